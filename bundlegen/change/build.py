@@ -11,12 +11,15 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change import ca_keys, contents, preparation, regeneration, saved_stub
+from bundlegen.change import ca_keys, contents, correction, preparation, regeneration, saved_stub
+from bundlegen.change.amendment import Amendment, find_change
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.publication import publish_change
+from bundlegen.change.rejection import describe_rejection
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_location import confirm_new_ca
+from bundlegen.change.withdraw import format_kept_directory_warning, remove_change_directory
 from bundlegen.errors import StoreError
 from bundlegen.output.directory import staging_directory
 from bundlegen.payload.change_payload import ChangePayload, prepare_payload
@@ -25,8 +28,9 @@ from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import require_snapshot
 from bundlegen.plan.request import warn_about_omitted_options
-from bundlegen.record import bundle_commands, files
+from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store
@@ -47,6 +51,10 @@ class BuildResult(NamedTuple):
         written: False if the change directory already existed and was left unchanged.
         plan: The plan of the change.
         unconfirmed_previous_change: The name of the previous change, if no receipt shows that a host has run it.
+        withdrawn: The names of the changes that ``--amend`` withdrew.
+        notes: Advice on how to correct a change, in case the user meant to do that.
+        rejection: Why the hosts will refuse the change, and the remedy. It is empty if nothing shows that they will.
+        has_unencrypted_ca_key: Whether the store holds the key of the signing CA without a passphrase.
     """
 
     directory: Path
@@ -56,6 +64,10 @@ class BuildResult(NamedTuple):
     written: bool
     plan: Plan
     unconfirmed_previous_change: str = ""
+    withdrawn: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    rejection: str = ""
+    has_unencrypted_ca_key: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,6 +77,7 @@ class _Build:
     plan: Plan
     store: Store
     history: History
+    amendment: Amendment
     settings: BuildSettings
     payload: ChangePayload
     stub: MakeselfStub
@@ -105,7 +118,11 @@ def build_change(
             or the result did not pass verification.
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
-    loaded = preparation.load_spec_and_check_store(spec, request, settings)
+    with correction.suggest_new_store():
+        loaded = preparation.load_spec_and_check_store(spec, request, settings)
+    if settings.amend is not None:
+        # Fail before a passphrase is requested and a store is created for a cluster that has none.
+        find_change(history_file.load_history(settings.pki / loaded.cluster.name), settings.amend, loaded.cluster)
     confirm_new_ca(loaded.cluster, settings.pki, request)
     downloads = preparation.load_downloads(loaded, request, settings)
     loaded = downloads.spec
@@ -115,10 +132,11 @@ def build_change(
     with Store.open(settings.pki, loaded.cluster.name) as store:
         stored_history = store.load_history()
         history, migration_warnings = preparation.migrate_if_legacy(loaded, request, settings, stored_history, now)
-        plan = preparation.prepare_plan(
+        plan, amendment = correction.plan_with_amendment(
             downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
         )
-        require_snapshot(plan, request)
+        history = amendment.history
+        require_snapshot(plan, amendment.request)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
         ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
         if stored_history.is_legacy_store and history.latest is not None:
@@ -127,6 +145,7 @@ def build_change(
             plan=plan,
             store=store,
             history=history,
+            amendment=amendment,
             settings=settings,
             payload=payload,
             stub=stub,
@@ -136,6 +155,7 @@ def build_change(
             on_issued=on_issued,
         )
         result = _keep_directory(build) if plan.outcome.name == "keep" else _write_directory(build)
+        removal_warnings = tuple(_remove_amended_directories(build))
 
     if plan.outcome.name == "keep":
         input_warnings = (*map(str, loaded.warnings), *preparation.collect_version_warnings(plan, loaded))
@@ -144,9 +164,18 @@ def build_change(
     previous_change = plan.prior_history.latest
     is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
     return result._replace(
-        warnings=tuple(dict.fromkeys((*input_warnings, *migration_warnings, *result.warnings))),
+        warnings=tuple(dict.fromkeys((*input_warnings, *migration_warnings, *result.warnings, *removal_warnings))),
         unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
+        withdrawn=tuple(change.name for change in amendment.changes),
+        notes=tuple(correction.list_correction_notes(plan, amendment, loaded.cluster, store.path, now)),
     )
+
+
+def _remove_amended_directories(build: _Build) -> Iterator[str]:
+    """Remove the directories of the changes that ``--amend`` withdrew, and yield a warning for each modified one."""
+    for change in build.amendment.changes:
+        if not remove_change_directory(build.directory.parent, change):
+            yield format_kept_directory_warning(build.directory.parent / change.name)
 
 
 def _keep_directory(build: _Build) -> BuildResult:
@@ -174,7 +203,7 @@ def _write_directory(build: _Build) -> BuildResult:
             staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, build.directory)])
         entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)
         entry = entry.model_copy(update={"earlier_builds": earlier_builds, "payload": payload})
-        written = publish_change(staging, plan, entry, store, build.history, replace=settings.replace)
+        written = publish_change(staging, plan, entry, store, build.amendment, replace=settings.replace)
 
     warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
     warnings += ca_keys.list_rotation_warnings(plan, issued.signer, store.path, build.history)
@@ -188,22 +217,20 @@ def _write_directory(build: _Build) -> BuildResult:
             f"{layout.PAYLOAD_FILE} was not written, because the downloads are missing; give the hosts your stored "
             "copy of that file, base.run, or an earlier bundle that embeds the binaries and images"
         )
-    warnings += _list_option_warnings(build, record)
-    return BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
+    rejection = describe_rejection(plan, record, entry, settings.sign_key)
+    warnings += _list_option_warnings(build, is_rejected=bool(rejection))
+    result = BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
+    is_protected = issued.signer.is_encrypted or issued.signer.is_external
+    return result._replace(rejection=rejection, has_unencrypted_ca_key=not is_protected)
 
 
-def _list_option_warnings(build: _Build, record: ChangeRecord) -> Iterator[str]:
-    """Yield the warnings about a missing or untrusted signature, and about options that earlier builds had."""
+def _list_option_warnings(build: _Build, *, is_rejected: bool) -> Iterator[str]:
+    """Yield the warnings about options that earlier builds had. A rejection already covers the signature."""
     plan = build.plan
-    yield from bundle_commands.list_unsigned_warnings(record)
-    if (plan.previous_cluster is None or plan.previous_cluster.trust is None) and (
-        problem := signature.check_signing_key(build.settings.sign_key, plan.cluster.trust)
-    ):
-        yield f"{problem}; the hosts will refuse changes that are signed with this key"
+    request = plan.request.model_copy(update={"signed": True}) if is_rejected else plan.request
     can_seal = not plan.cluster.pki.has_host_keys
-    yield from warn_about_omitted_options(
-        plan.request, plan.prior_history.latest, plan.existing_entry, can_seal=can_seal
-    )
+    replaced_build = plan.existing_entry or next(iter(build.amendment.changes), None)
+    yield from warn_about_omitted_options(request, plan.prior_history.latest, replaced_build, can_seal=can_seal)
 
 
 def _obtain_certificates(build: _Build) -> IssuedCertificates:

@@ -12,7 +12,7 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import preparation, regeneration
+from bundlegen.change import correction, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
@@ -56,7 +56,8 @@ class ChangePreview(NamedTuple):
 
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
     """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
-    loaded = preparation.load_spec_and_check_store(spec, request, settings)
+    with correction.suggest_new_store():
+        loaded = preparation.load_spec_and_check_store(spec, request, settings)
     downloads = preparation.load_downloads(loaded, request, settings)
     loaded = downloads.spec
     now = clock.issuing_time(allow_skew=settings.source_date)
@@ -71,9 +72,10 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             raise
         # In bundlegen 0.1, plan succeeded whatever the store held.
         history, store_warnings = stored_history, tuple(f"the build would fail: {line}" for line in error.lines())
-    plan = preparation.prepare_plan(
+    plan, amendment = correction.plan_with_amendment(
         downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
     )
+    request, history = amendment.request, amendment.history
     payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
     issuance_messages, certificate_warnings = _preview_certificates(plan, settings, store, now)
     store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))

@@ -4,23 +4,28 @@ from __future__ import annotations
 
 import os
 
+from bundlegen import layout
 from bundlegen.change import regeneration
+from bundlegen.change.amendment import Amendment
 from bundlegen.change.history_entry import is_same_except_time, require_identical_rebuild
 from bundlegen.change.preparation import outdated_store_error
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
+from bundlegen.plan.request import lacks_required_signature
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store
+from bundlegen.system.files import file_sha256
 
 
 def publish_change(
-    staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, history: History, *, replace: bool
+    staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, amendment: Amendment, *, replace: bool
 ) -> bool:
     """Append ``entry`` to the history unless it has it already, then publish the staged directory.
 
     If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
+    The withdrawals of ``amendment`` are recorded only now, so that a failed correction leaves everything as it was.
 
     Returns:
         False if an identical directory already existed.
@@ -28,7 +33,10 @@ def publish_change(
     Raises:
         ConflictError: The outcome does not allow the result to differ from the history or from an existing directory.
     """
-    existing = plan.existing_entry
+    existing, history = plan.existing_entry, amendment.history
+    if existing is not None and _only_adds_signature(existing, entry):
+        # A directory that the user has modified is still not overwritten without --replace.
+        replace = replace or _is_unmodified(staging, existing)
     new_entry: HistoryEntry | None
     if existing is None:
         _require_no_unrecorded_change(staging, store, history)
@@ -47,11 +55,28 @@ def publish_change(
         or can_be_replaced(existing, history)
     )
     needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
+    for withdrawal in amendment.withdrawals:
+        store.append_history(withdrawal)
     if new_entry is not None:
         store.append_history(new_entry)
     if needs_publishing:
         staging.publish()
     return needs_publishing
+
+
+def _only_adds_signature(existing: HistoryEntry, entry: HistoryEntry) -> bool:
+    """Return whether ``entry`` has the same bundles as ``existing``, and the signature that their hosts require."""
+    is_same_request = entry.request == existing.request.model_copy(update={"signed": True})
+    return lacks_required_signature(existing) and is_same_request and entry.hosts == existing.hosts
+
+
+def _is_unmodified(staging: StagingDirectory, existing: HistoryEntry) -> bool:
+    """Return whether the destination is missing, or is the build ``existing`` and has no other files."""
+    directory = staging.destination
+    if not os.path.lexists(directory):
+        return True
+    has_other_files = any(not (staging.path / path.name).exists() for path in directory.iterdir())
+    return not has_other_files and file_sha256(directory / layout.CHECKSUMS_FILE) == existing.sums
 
 
 def _require_no_unrecorded_change(staging: StagingDirectory, store: Store, history: History) -> None:

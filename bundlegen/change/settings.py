@@ -20,6 +20,7 @@ class BuildSettings:
             with their predecessor.
         source_date: Whether to use SOURCE_DATE_EPOCH even if it is far from the current time.
         change: The name of a change to rebuild, or None to build the next one.
+        amend: The name of a change to withdraw and correct, or None.
         existing: Whether the store must already exist.
     """
 
@@ -31,4 +32,5 @@ class BuildSettings:
     previous: Path | None = None
     source_date: bool = False
     change: str | None = None
+    amend: str | None = None
     existing: bool = False

@@ -11,14 +11,14 @@ from bundlegen import layout
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.output.directory import has_original_bundles, remove_directory, remove_stale_staging_dirs
-from bundlegen.plan.hints import format_import_hint
+from bundlegen.plan.hints import format_first_change_hint, format_import_hint
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.spec.load import load_spec
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store, load_current_spec
 from bundlegen.system import clock
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import quote_path
 
 
 class WithdrawalResult(NamedTuple):
@@ -66,12 +66,26 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
                     f"{format_import_hint(cluster.name, change.name)}",
                 )
             store.append_history(WithdrawalEntry(number=change.number, time=clock.now()))
+        is_removed = remove_change_directory(output / cluster.name, change)
         directory = output / cluster.name / change.name
-        remove_stale_staging_dirs(directory)
-        if has_original_bundles(directory.parent, change):
-            remove_directory(directory)
-        latest = store.load_history().latest
-        return WithdrawalResult(change, latest, already_withdrawn, directory, os.path.lexists(directory))
+        return WithdrawalResult(change, store.load_history().latest, already_withdrawn, directory, not is_removed)
+
+
+def remove_change_directory(cluster_output: Path, change: HistoryEntry) -> bool:
+    """Remove the directory of a withdrawn change unless its bundles were modified. Return whether it is gone."""
+    directory = cluster_output / change.name
+    remove_stale_staging_dirs(directory)
+    if has_original_bundles(cluster_output, change):
+        remove_directory(directory)
+    return not os.path.lexists(directory)
+
+
+def format_kept_directory_warning(directory: Path) -> str:
+    """Return the warning for a directory that :func:`remove_change_directory` did not remove."""
+    return (
+        f"{directory} was modified after the build, so it was not deleted; "
+        f"to make sure that nobody runs its bundles, run: rm -r {quote_path(directory)}"
+    )
 
 
 def _select_change(history: History, name: str | None) -> tuple[HistoryEntry, bool]:
@@ -80,7 +94,7 @@ def _select_change(history: History, name: str | None) -> tuple[HistoryEntry, bo
     if withdrawn is not None and name in (None, withdrawn.name):
         return withdrawn, True
     if latest is None:
-        raise UsageError("there is no change to withdraw", hint=f"to build one, run: {Command('build', SPEC)}")
+        raise UsageError("there is no change to withdraw", hint=f"to build one, {format_first_change_hint()}")
     if name not in (None, latest.name):
         raise UsageError(
             f"--change {name}: the latest change is {latest.name}", hint="only the latest change can be withdrawn"

@@ -54,8 +54,10 @@ class Arguments(NamedTuple):
     file: Path | None = None
     name: str | None = None
     kubernetes_version: str | None = None
+    production: bool = False
     arch: str = ""
     change: str | None = None
+    amend: str | None = None
     previous: Path | None = None
     existing: bool = False
     exit_code: bool = False

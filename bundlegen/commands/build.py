@@ -30,7 +30,7 @@ from bundlegen.record.tables import format_date
 from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
-from bundlegen.store.entries import HistoryEntry, ReceiptEntry, Request, Ticket
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry, ReceiptEntry, Request, Ticket
 from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import clock
@@ -91,6 +91,9 @@ def run(arguments: Arguments, console: Console) -> int:
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, operation, console)
     _report_result(result, arguments, console)
+    if result.rejection:
+        # It comes last and ignores --quiet, because the files must not leave the workstation as they are.
+        console.print_stderr(result.rejection, "bundlegen: warning: ")
     return EXIT_OK
 
 
@@ -207,8 +210,10 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
     warnings = [*result.warnings, *_warn_about_repeated_command(result, arguments)]
     for warning in warnings:
         console.warn(warning)
+    if result.withdrawn:
+        console.info(f"withdrew {', '.join(result.withdrawn)}; delete every copy of the withdrawn bundles")
     if arguments.json:
-        console.print_json(_build_json_output(result, warnings))
+        console.print_json(_build_json_output(result, [*warnings, *filter(None, [result.rejection])]))
         return
     if result.plan.outcome.name == "keep":
         version = result.record.versions["bundlegen"]
@@ -216,7 +221,7 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
         console.info(f"outcome: {result.plan.outcome}")
         console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
         return
-    for note in _list_history_notes(result, arguments):
+    for note in (*_list_history_notes(result, arguments), *result.notes, *_list_setup_notes(result)):
         console.info(note)
     if not result.written:
         console.info(f"{result.directory} is up to date; nothing was written")
@@ -241,7 +246,7 @@ def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> I
         has_same_options = plan.request == plan.existing_entry.request
         if arguments.replace and has_same_options and arguments.command not in ("build", "adopt"):
             yield f"--replace rebuilt {plan.name} and created no new change; to build the next one, remove --replace"
-    elif previous is not None and arguments.replace:
+    elif previous is not None and arguments.replace and not result.withdrawn:
         yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
 
 
@@ -249,7 +254,7 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     """Yield notes about changes that no imported receipt confirms.
 
     Importing receipts is optional. If the store has none, the lack of one does not suggest that a change was not run,
-    so the notes never propose to withdraw it.
+    so these notes never propose to withdraw it.
     """
     plan = result.plan
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
@@ -281,6 +286,17 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
             command = make_withdraw_command(plan.name)
             note += f"\nIf you are sure that no host has run it, you can withdraw it instead: {command}"
         yield note
+
+
+def _list_setup_notes(result: BuildResult) -> Iterator[str]:
+    """Yield what the cluster lacks for production. Only its very first build says so."""
+    plan, cluster = result.plan, result.plan.cluster
+    if plan.number != FIRST_CHANGE_NUMBER or plan.outcome.name != "new":
+        return
+    if cluster.backup is None:
+        yield f"{cluster.name} has no snapshots scheduled; for nightly ones, add to the specification: backup: {{}}"
+    if cluster.pki.has_host_keys and result.has_unencrypted_ca_key:
+        yield f"the CA key in the store is not encrypted; to encrypt it, run: {Command('encrypt-ca-key', SPEC)}"
 
 
 def _make_replace_command(change: HistoryEntry) -> Command:

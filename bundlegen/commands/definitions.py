@@ -46,6 +46,7 @@ class CommandDefinition(NamedTuple):
 _DIRECTORY_OPTIONS: Final = ("--output", "--pki")
 _REPORTING_OPTIONS: Final = ("--json", "--quiet", "--verbose")
 _BUILD_OPTIONS: Final = (
+    "--amend",
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
     *("--jobs", "--replace", "--sign-key", "--seal", "--shared-images", "--split", "--extension", "--source-date"),
@@ -63,8 +64,9 @@ COMMAND_DEFINITIONS: Final = {
             "NAME=ADDRESS...",
             "generate a commented cluster.yaml for the given hosts",
             "Prints the specification, or writes it to a new file with --file. The other commands read "
-            "cluster.yaml by default, so use that name.",
-            ("--name", "--kubernetes-version", "--file", "--quiet", "--verbose"),
+            "cluster.yaml by default, so use that name. With --production, also prints the commands that complete "
+            "the setup: a signing key, the downloads, the hosts' enrollment and an encrypted CA key.",
+            ("--name", "--kubernetes-version", "--production", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
@@ -180,7 +182,8 @@ COMMAND_DEFINITIONS: Final = {
             "cancel the latest change, if no host has run it",
             "Marks the change as withdrawn in the history and deletes its change directory. Its number is not "
             "reused. Do not withdraw a change that a host has run: bundlegen can detect that only if you have "
-            "imported the host's receipt.",
+            "imported the host's receipt. To correct the change instead of canceling it, add --amend to the command "
+            "that built it.",
             ("--change", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
         ),
         CommandDefinition(

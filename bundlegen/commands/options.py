@@ -69,6 +69,12 @@ OPTIONS: Final = {
     for option in (
         Option("--name", "NAME", "name of the cluster", "etcd"),
         Option("--kubernetes-version", "VERSION", "version of kubelet and kubeadm on the hosts, such as 1.35.9"),
+        Option(
+            "--production",
+            "",
+            "write the recommended setup: nightly snapshots, the health timer, signed bundles without secrets, and no "
+            "CA key on any host",
+        ),
         Option("--file", "FILE", "write to this new file instead of standard output"),
         Option(
             "--arch",
@@ -79,6 +85,12 @@ OPTIONS: Final = {
         Option("--output", "DIR", "output directory for bundles", "out"),
         Option("--pki", "DIR", "directory of the PKI stores", "pki"),
         Option("--change", "NAME", "name of an existing change, such as 2-configure"),
+        Option(
+            "--amend",
+            "NAME",
+            "correct a change that no host has run, such as create: withdraw it and all later ones, and build a new "
+            "one with its options",
+        ),
         Option("--within", "DURATION", "treat certificates as due if they expire within this time, such as 60d"),
         Option("--existing", "", "require an existing PKI store; never create a CA"),
         Option("--exit-code", "", "exit with status 8 if there are changes"),

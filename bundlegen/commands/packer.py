@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
+import json
+import os
+import shlex
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
 from bundlegen.commands.arguments import Arguments
-from bundlegen.errors import EXIT_OK
+from bundlegen.commands.options import OPTIONS
+from bundlegen.errors import EXIT_OK, StoreError
 from bundlegen.output.directory import require_output_outside_store, staging_directory
+from bundlegen.plan.hints import list_output_options
+from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.spec.model import Cluster
+from bundlegen.store import history_file
+from bundlegen.store.history import History
 from bundlegen.system.console import Console
-from bundlegen.system.files import open_regular_file
+from bundlegen.system.files import get_path_variable, open_regular_file
 from bundlegen.system.invocation import SPEC, Command, quote_path
 
 _VARIABLES_FILE: Final = "mine.pkrvars.hcl"
@@ -52,7 +61,7 @@ def run(arguments: Arguments, console: Console) -> int:
         return EXIT_OK
     if not written:
         console.info(f"{directory} is up to date; nothing was written")
-    console.print_summary("\n".join(_format_next_steps(directory)))
+    console.print_summary("\n".join(_format_next_steps(directory, _plan_base_bundle(loaded.cluster, arguments))))
     return EXIT_OK
 
 
@@ -65,20 +74,57 @@ def _is_unedited(directory: Path, name: str, cluster: Cluster) -> bool:
         return False
 
 
-def _format_next_steps(directory: Path) -> list[str]:
+class _BaseBundle(NamedTuple):
+    """The change directory for ``base.run``, and the command that writes it there, or None if it is there already."""
+
+    directory: Path
+    command: Command | None
+
+
+def _plan_base_bundle(cluster: Cluster, arguments: Arguments) -> _BaseBundle:
+    """Return how to get the base bundle, given what has been built so far."""
+    history = History()
+    with suppress(StoreError):  # The templates need no store, and the build reports what is wrong with it.
+        history = history_file.load_history(arguments.pki / cluster.name)
+    cluster_output, latest = arguments.output / cluster.name, history.latest
+    is_signed = cluster.trust is not None or (latest is not None and latest.request.signed)
+    key = ("--sign-key", "KEY") if is_signed and not get_path_variable(OPTIONS["--sign-key"].variable) else ()
+    if latest is None:
+        first = history.last_withdrawn
+        command = first.request.operation if first and first.request.operation == "restore" else "build"
+        name = layout.change_name(history.next_number, layout.FIRST_CHANGE if command == "build" else command)
+        return _BaseBundle(cluster_output / name, Command(command, SPEC, "--base", *key))
+    if (cluster_output / latest.name / layout.bundle_name(layout.BASE_BUNDLE_NAME)).exists():
+        return _BaseBundle(cluster_output / latest.name, None)
+    words = (*list_output_options(latest.request.model_copy(update={"base": True})), *key)
+    if can_be_replaced(latest, history):
+        return _BaseBundle(cluster_output / latest.name, Command("build", SPEC, *words, "--replace"))
+    # The directory of a change that hosts have run is never modified, so the base bundle goes into a copy.
+    output = arguments.output.absolute().with_name(f"{arguments.output.absolute().name}-base")
+    output = Path(os.path.relpath(output))
+    return _BaseBundle(output / cluster.name / latest.name, Command("build", SPEC, *words, "--output", output))
+
+
+def _format_next_steps(directory: Path, base: _BaseBundle) -> list[str]:
     """Return the instructions for building an image with the qemu builder. Every indented line is a command."""
     builders = ", ".join(builder.name for builder in packer.BUILDERS)
+    base_step = [f"1. The base bundle is already in {base.directory}."]
+    if base.command is not None:
+        base_step = ["1. Build the base bundle:", f"  {base.command}"]
+    variable_commands = [f"  cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}"]
+    if base.directory != directory.parent / layout.FIRST_CHANGE:
+        setting = f"change_folder = {json.dumps(os.path.relpath(base.directory, directory / 'qemu'))}"
+        variable_commands.append(f"  echo {shlex.quote(setting)} >> {_VARIABLES_FILE}")
     return [
         f"The templates are in {directory}, with one subdirectory per builder: {builders}.",
         "These steps are for qemu. For another builder, use its subdirectory and skip seed.sh.",
         "",
-        "1. Build the base bundle:",
-        f"  {Command('build', SPEC, '--base')}",
+        *base_step,
         "",
         "2. Create a temporary SSH key for the build, and a file for your variables:",
         f"  cd {quote_path(directory / 'qemu')}",
         "  bash scripts/seed.sh seed",
-        f"  cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}",
+        *variable_commands,
         "",
         "3. With Packer 1.7 or later, install the builder's plugin:",
         "  packer init plugins",

@@ -135,6 +135,10 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
     if cluster.problem:
         yield f"the status is unavailable: {cluster.problem}"
         return
+    if cluster.first_change_command == cluster_status.ANY_FIRST_COMMAND:
+        move_in = f"to move an existing cluster in instead, {suggest('restore')}"
+        yield f"the cluster has no changes yet; {suggest('build')}; {move_in}"
+        return
     if cluster.first_change_command:
         yield f"the cluster has no changes yet; {suggest(cluster.first_change_command)}"
         return

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.withdraw import withdraw_change
+from bundlegen.change.withdraw import format_kept_directory_warning, withdraw_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
-from bundlegen.plan.operations import registry
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import SPEC, Command, quote_path
+from bundlegen.system.invocation import SPEC, Command
+
+_FIRST_CHANGE_GOALS: Final = {
+    "build": "create the cluster",
+    "adopt": "adopt the cluster",
+    "restore": "move the cluster in",
+}
 
 
 class WithdrawOutput(TypedDict):
@@ -37,10 +42,7 @@ def run(arguments: Arguments, console: Console) -> int:
     result = withdraw_change(arguments.spec, arguments.output, arguments.pki, arguments.change)
     latest = result.latest.name if result.latest else None
     if result.directory_kept:
-        console.warn(
-            f"{result.directory} was modified after the build, so it was not deleted; "
-            f"to make sure that nobody runs its bundles, run: rm -r {quote_path(result.directory)}"
-        )
+        console.warn(format_kept_directory_warning(result.directory))
     if arguments.json:
         output: WithdrawOutput = {
             "format": 1,
@@ -61,9 +63,8 @@ def run(arguments: Arguments, console: Console) -> int:
             "Delete every copy of its bundles: they would still apply the change if they were run.",
         ]
     if latest is None:
-        was_adoption = registry.get_operation(result.change.operation).adopts_cluster
-        goal, command = ("adopt the cluster", "adopt") if was_adoption else ("create the cluster", "build")
-        lines += [f"No changes remain. To {goal}, run:", f"  {Command(command, SPEC)}"]
+        command = result.change.request.operation or "build"
+        lines += [f"No changes remain. To {_FIRST_CHANGE_GOALS[command]}, run:", f"  {Command(command, SPEC)}"]
     else:
         lines.append(f"The latest change is {latest}.")
         if result.already_withdrawn:

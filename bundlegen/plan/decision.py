@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import __version__
 from bundlegen.errors import ConflictError, Problem, SpecError, StoreError, UsageError
-from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint, make_rebuild_command
+from bundlegen.plan.hints import format_unconfirmed_change_hint, make_rebuild_command
 from bundlegen.plan.operations import registry
 from bundlegen.plan.operations.operation import Operation, require_same_cluster
 from bundlegen.plan.recorded_spec import (
@@ -286,8 +286,6 @@ def _describe_differences(
         if difference.kind == "fixed":
             message = f"differs from {latest.name}: {values}, but cannot be changed on an existing cluster"
             hint = "revert the edit"
-            if difference.path == ("binaries",) and latest.operation == registry.CREATE.name:
-                hint += f"; or, {format_withdraw_hint(latest.name)}"
         else:
             [operation] = registry.operations_for_differences([difference])
             message = f"differs from {latest.name} ({operation.name}): {values}"

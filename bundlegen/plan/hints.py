@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
-from bundlegen.store.entries import HistoryEntry
-from bundlegen.system.invocation import SPEC, Command, get_invocation
+import shlex
+from pathlib import Path
+
+from bundlegen.plan.request import format_options, strip_change_selection
+from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 
 def make_import_command(cluster: str, change: str) -> Command:
@@ -26,6 +30,12 @@ def make_rebuild_command(change: HistoryEntry) -> Command:
     return Command("build", SPEC, "--change", change.name, *key_words)
 
 
+def list_output_options(request: Request) -> list[str]:
+    """Return the words that make ``build`` write the same files as ``request`` did, except for a signature."""
+    words = shlex.split(format_options(strip_change_selection(request).model_copy(update={"signed": False})))
+    return [*words, "--allowed-signers", "FILE"] if request.signer else words
+
+
 def format_import_hint(cluster: str, change: str) -> str:
     """Return the instructions for importing the receipts of ``change``."""
     return f"copy the hosts' receipts to receipts/ and run: {make_import_command(cluster, change)}"
@@ -43,3 +53,20 @@ def format_withdraw_hint(change: str) -> str:
 def format_unconfirmed_change_hint(cluster: str, change: str) -> str:
     """Return the remedies for an error that arises because it is unknown whether ``change`` was run."""
     return f"if a host has run {change}, {format_import_hint(cluster, change)}; {format_withdraw_hint(change)}"
+
+
+def format_new_store_hint(change: str, request: Request, store: Path) -> str:
+    """Return the instructions for building the first change again with another CA. No CA is ever deleted."""
+    options = format_options(request.model_copy(update={"signed": False, "signer": ""}))
+    build = Command(request.operation or "build", SPEC, *shlex.split(options))
+    template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
+    move = f'mv {quote_path(store)} "$(mktemp -d {template})"'
+    return (
+        f"if no host has run {change}, set the store aside and start again with another CA: "
+        f"{make_withdraw_command(change)} && {move} && {build}"
+    )
+
+
+def format_first_change_hint() -> str:
+    """Return the advice to build the first change. It names both commands, because ``build`` starts with no data."""
+    return f"run: {Command('build', SPEC)}; to move an existing cluster in instead, run: {Command('restore', SPEC)}"

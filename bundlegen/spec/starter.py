@@ -17,16 +17,21 @@ from bundlegen.upstream import get_default_version
 DEFAULT_CLUSTER_NAME: Final = "etcd"
 KUBERNETES_VERSION: Final = get_default_version("kubernetes")
 ETCD_TAG: Final = get_default_version("etcd")
+SIGNER: Final = "etcd-operators"
+SIGNERS_FILE: Final = "allowed_signers"
 TEMPLATE: Final = "cluster.yaml.j2"
 
 
-def render_starter_spec(arguments: Sequence[str], name: str | None = None, version: str | None = None) -> str:
+def render_starter_spec(
+    arguments: Sequence[str], name: str | None = None, version: str | None = None, *, production: bool = False
+) -> str:
     """Render a commented cluster.yaml that shows the default values.
 
     Args:
         arguments: The hosts, each as ``NAME=ADDRESS`` or as a table row.
         name: The cluster name, or None for the default.
         version: The Kubernetes version, with or without its ``v``, or None for the default.
+        production: Whether to write the recommended settings for production.
 
     Raises:
         UsageError: A host, the cluster name or the version is invalid.
@@ -59,6 +64,9 @@ def render_starter_spec(arguments: Sequence[str], name: str | None = None, versi
         etcd_tag=ETCD_TAG,
         oldest_version=f"1.{OLDEST_MINOR}",
         newest_version=f"1.{NEWEST_MINOR}",
+        production=production,
+        signer=SIGNER,
+        signers_file=SIGNERS_FILE,
         hosts=result.cluster.hosts,
         default=result.cluster.model_dump(by_alias=True, mode="json"),
     )

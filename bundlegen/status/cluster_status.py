@@ -18,8 +18,8 @@ from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.pki.issuance import request_digest
 from bundlegen.pki.validation import parse_chain
+from bundlegen.plan.hints import format_first_change_hint
 from bundlegen.plan.host_keys import list_host_keys
-from bundlegen.plan.operations import registry
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
@@ -29,8 +29,9 @@ from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
-from bundlegen.system.invocation import SPEC, Command
 
+ANY_FIRST_COMMAND: Final = "any"
+"""The first command of a store that does not show whether its cluster is new or is being moved in."""
 _DIGEST_PATTERN: Final = re.compile(r"[0-9a-f]{64}")
 _RESTORE_HINT: Final = "restore it from a backup"
 
@@ -52,8 +53,8 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
     require_private_dir(store)
     if not is_store(store):
         if has_enrollments(store):
-            return ClusterStatus(name, first_change_command="build")
-        raise StoreError(f"{store} has no changes yet", hint=f"build the first change: {Command('build', SPEC)}")
+            return ClusterStatus(name, first_change_command=ANY_FIRST_COMMAND)
+        raise StoreError(f"{store} has no changes yet", hint=format_first_change_hint())
     history = history_file.load_history(store)
     info = store_json.load_store_info(store / STORE_JSON, name)
     if info is None:
@@ -64,9 +65,9 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
     ca_expiry = min((_read_ca_expiry(path) for path in ca_paths if path is not None), default=None)
     if latest is None:
         withdrawn = history.last_withdrawn
-        first_command = "" if history.is_legacy_store else "build"
-        if withdrawn is not None and registry.get_operation(withdrawn.operation).adopts_cluster:
-            first_command = withdrawn.operation
+        first_command = "" if history.is_legacy_store else ANY_FIRST_COMMAND
+        if withdrawn is not None:
+            first_command = withdrawn.request.operation or "build"
         hosts = tuple(_read_ledger_statuses(store))
         return ClusterStatus(name, ca_expiry=ca_expiry, hosts=hosts, first_change_command=first_command)
     return ClusterStatus(

@@ -124,6 +124,14 @@ def is_ca_renewed(store: Path, cluster: Cluster, active: Authority) -> bool:
     return external is not None and external.is_renewal_of(active)
 
 
+class CaChangedError(StoreError):
+    """``pki.ca`` was edited, so that it no longer describes the active CA of ``store``."""
+
+    def __init__(self, message: str, store: Path) -> None:
+        super().__init__(message, hint=_format_ca_changed_hint())
+        self.store = store
+
+
 def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_fingerprint: str) -> None:
     """Raise StoreError unless ``pki.ca`` agrees with the signing CA, which only a rotation may change."""
     files = cluster.pki.ca_files
@@ -137,11 +145,9 @@ def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_f
                 f"{files.certificate} is a renewed certificate for the active CA, and the hosts do not have it yet",
                 hint=f"to install it without downtime, run: {Command('rotate-ca', SPEC)}",
             )
-        raise StoreError(f"{files.certificate} is not the active CA of {store}", hint=_format_ca_changed_hint())
+        raise CaChangedError(f"{files.certificate} is not the active CA of {store}", store)
     if _locate_ca(store, info, ca_fingerprint)[1]:
-        raise StoreError(
-            f"{store} uses an external CA, but pki.ca does not specify a CA", hint=_format_ca_changed_hint()
-        )
+        raise CaChangedError(f"{store} uses an external CA, but pki.ca does not specify a CA", store)
 
 
 def require_pinned_ca(cluster: Cluster, store: Path, fingerprints: Collection[str]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -12,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import builds
+from tests.support.cli import run_bundlegen
 from tests.support.packer_templates import (
     checksum_variables,
     generate_packer_templates,
@@ -19,6 +21,7 @@ from tests.support.packer_templates import (
     run_packer_script,
     write_fake_change,
 )
+from tests.support.spec_changes import import_fake_receipts
 
 CONFLICT = 4
 
@@ -36,6 +39,24 @@ def test_printed_commands_work_with_custom_output_directory(tmp_path: Path) -> N
     built = builds.run_cli_in_process(tmp_path, *shlex.split(build)[1:])
     assert built.returncode == 0, built.stderr
     assert list((tmp_path / shlex.split(directory)[1] / "../..").glob("*/base.run"))
+
+
+@pytest.mark.parametrize("state", ["built", "amended", "run"])
+def test_printed_steps_find_the_base_bundle_after_a_build(tmp_path: Path, state: str) -> None:
+    builds.write_spec(tmp_path, builds.make_spec_data(1))
+    run_bundlegen(tmp_path, "build", "--seal", "--ticket", "CHG-1")
+    if state == "amended":
+        run_bundlegen(tmp_path, "build", "--amend", "create")
+    elif state == "run":
+        import_fake_receipts(tmp_path, "create", 0)
+    [bundle] = tmp_path.glob("out/prod/*/infra0.run")
+    content = bundle.read_bytes()
+    steps = run_bundlegen(tmp_path, "packer").stdout
+    [build] = re.findall(r"^  bundlegen (.*)", steps, re.MULTILINE)
+    run_bundlegen(tmp_path, *shlex.split(build))
+    [folder] = re.findall(r'change_folder = "(.*)"', steps) or ["../../create"]
+    assert (tmp_path / "out/prod/packer/qemu" / folder / "base.run").is_file()
+    assert bundle.read_bytes() == content
 
 
 def test_templates_are_reproducible(tmp_path: Path) -> None:

@@ -188,8 +188,8 @@ def test_missing_store_or_invalid_cluster_name_is_an_error(
     out, err = run_status(4, "prod", "typo")
     assert "pki/typo" in err
     assert "3-configure" in out
-    for invalid_name in ("../pki/prod", "other.yaml"):
-        assert invalid_name in run_status(2, invalid_name)[1]
+    assert "../pki/prod" in run_status(2, "../pki/prod")[1]
+    assert "missing.yaml" in run_status(3, "missing.yaml")[1]
 
 
 def test_status_works_while_a_build_holds_the_lock(

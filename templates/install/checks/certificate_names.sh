@@ -42,7 +42,7 @@ check_certificate_names() {
     if [[ -n ${lost_names} ]]; then
       hint="To keep them, add them to extraSANs of ${CONF[HOST]} in the specification, then run: "
       if [[ ${TASK} == adopt ]]; then
-        hint+="bundlegen withdraw cluster.yaml && bundlegen adopt cluster.yaml"
+        hint+=$(print_amend_command "${CONF[CHANGE]}")
       else
         hint+="bundlegen build cluster.yaml"
       fi

@@ -1,0 +1,181 @@
+"""The correction of a change that no host has run, with ``--amend``.
+
+The change is withdrawn, and its successor is planned as if the user had run ``withdraw`` first. The successor gets a
+new number, so that hosts and receipts can tell the two apart if a host did run the withdrawn change after all.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from typing import Final, NamedTuple
+
+from bundlegen.errors import BundlegenError, ConflictError, UsageError
+from bundlegen.plan.decision import REPLACE_PERIOD, decide_from_request, decide_from_spec, find_recent_change
+from bundlegen.plan.hints import make_withdraw_command
+from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
+from bundlegen.plan.request import format_options
+from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
+from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command
+
+_PAYLOAD_PLACEMENTS: Final = ("thin", "embed_payload", "shared_images")
+_MAX_SUGGESTED_CHANGES: Final = 3
+"""A longer series of changes without receipts suggests a running cluster whose operators do not import them."""
+
+
+class Amendment(NamedTuple):
+    """The inputs of the planner after a withdrawal that has not been recorded yet.
+
+    Attributes:
+        history: The history, including ``withdrawals``.
+        request: The request, completed with the options of the corrected change.
+        changes: The corrected change and all later ones, oldest first.
+        withdrawals: The entries to record along with the new change.
+    """
+
+    history: History
+    request: Request
+    changes: tuple[HistoryEntry, ...] = ()
+    withdrawals: tuple[WithdrawalEntry, ...] = ()
+
+
+def plan_amendment(history: History, name: str, spec: Cluster, request: Request, now: datetime) -> Amendment:
+    """Withdraw the change ``name`` and all later ones in memory. Repeating the command withdraws nothing more.
+
+    Raises:
+        UsageError: There is no such change, or another command built it.
+        ConflictError: A host has run one of the changes or probably has, or the correction leaves nothing to build.
+    """
+    change = find_change(history, name, spec)
+    active = tuple(entry for entry in history.changes if entry.number >= change.number)
+    if request.operation != change.request.operation:
+        raise UsageError(
+            f"--amend: {name} was built by another command, {change.request.operation or 'build'}",
+            hint=f"to correct it, run: {make_amend_command(change, request)}",
+        )
+    if active and active[0] != change:
+        _require_repetition(history, change, spec, now)
+        return Amendment(history, _inherit_options(request, active[-1].request, spec), (change,))
+
+    changes = active or (change,)
+    _require_no_evidence_of_run(history, changes, now)
+    withdrawals = tuple(WithdrawalEntry(number=entry.number, time=now) for entry in reversed(active))
+    amended = replace(history, entries=(*history.entries, *withdrawals))
+    if not request.operation and not request.by and amended.latest and not has_edits(amended.latest, spec):
+        commands = " && ".join(str(make_withdraw_command(entry.name)) for entry in reversed(changes))
+        raise ConflictError(
+            f"--amend: the specification matches {amended.latest.name}, so no change would take the place of {name}",
+            hint=f"to cancel it, run: {commands}",
+        )
+    # Without `new`, the request could be taken for a repetition of the change before the withdrawn one.
+    request = _inherit_options(request, change.request, spec).model_copy(update={"new": True, "replace": False})
+    return Amendment(amended, request, changes, withdrawals)
+
+
+def find_change(history: History, name: str, spec: Cluster) -> HistoryEntry:
+    """Return the change called ``name``, even if it was withdrawn. Raise UsageError if there is none."""
+    for change in map(history.find_by_number, range(history.next_number)):
+        if change is not None and change.name == name:
+            return change
+    hint = "for a new cluster, or one that you renamed, remove --amend"
+    if history.latest is not None:
+        hint = f"the latest change is {history.latest.name}"
+    raise UsageError(f"--amend {name}: the cluster {spec.name} has no such change", hint=hint)
+
+
+def _require_repetition(history: History, withdrawn: HistoryEntry, spec: Cluster, now: datetime) -> None:
+    """Raise ConflictError unless the latest change is the one that the same command has just built."""
+    successor, *later = (entry for entry in history.changes if entry.number > withdrawn.number)
+    is_same_command = successor.request.operation == withdrawn.request.operation
+    is_recent = find_recent_change(history, successor.operation, now) == successor
+    if is_same_command and is_recent and not has_edits(successor, spec):
+        return
+    hint = "to build the next change, remove --amend"
+    if not any(map(history.hosts_that_ran, (successor, *later))):
+        hint += f"; {format_amend_hint((successor, *later), Request())}"
+    raise ConflictError(f"--amend: {withdrawn.name} was already withdrawn, and {successor.name} followed it", hint=hint)
+
+
+def _require_no_evidence_of_run(history: History, changes: Sequence[HistoryEntry], now: datetime) -> None:
+    """Raise ConflictError if a host has run one of ``changes``, or if one is so old that it probably has."""
+    for change in changes:
+        if hosts := history.hosts_that_ran(change):
+            raise ConflictError(
+                f"--amend: receipts show that {', '.join(hosts[:4])} ran {change.name}",
+                hint="to build the next change, remove --amend",
+            )
+    if now - changes[0].time > REPLACE_PERIOD:
+        commands = " && ".join(str(make_withdraw_command(change.name)) for change in reversed(changes))
+        raise ConflictError(
+            f"--amend: {changes[0].name} is more than {REPLACE_PERIOD.days} days old, so a host has probably run it",
+            hint=f"remove --amend; if you are sure that no host has run it, first run: {commands}",
+        )
+
+
+def has_edits(change: HistoryEntry, spec: Cluster) -> bool:
+    """Return whether ``spec`` differs from the specification of ``change`` in a way that affects a host."""
+    recorded = load_recorded_cluster(change, spec)
+    return bool(list_host_differences(recorded, keep_ca_key_host(recorded, spec)))
+
+
+def _inherit_options(request: Request, recorded: Request, spec: Cluster) -> Request:
+    """Return ``request`` with the options of ``recorded`` that it omits, unless ``spec`` now rules them out."""
+    names = ["snapshot", "base", "split", "extension"]
+    if not any(getattr(request, name) for name in _PAYLOAD_PLACEMENTS):
+        names += _PAYLOAD_PLACEMENTS
+    if not spec.pki.has_host_keys:
+        names.append("seal")
+    if spec.trust is None:
+        names += ["signer", "signers"]
+    options = {name: getattr(request, name) or getattr(recorded, name) for name in names}
+    ticket = recorded.ticket.model_copy(update={name: text for name, text in request.ticket if text})
+    return request.model_copy(update={**options, "ticket": ticket})
+
+
+def find_correctable_changes(
+    history: History, spec: Cluster, request: Request, now: datetime, limit: int = _MAX_SUGGESTED_CHANGES
+) -> tuple[HistoryEntry, ...]:
+    """Return the fewest changes whose amendment the planner accepts for ``spec``, oldest first, or none."""
+    for change in reversed(history.changes[-limit:]):
+        # Other commands act on a running cluster. An edited address leads to `replace` whether or not it runs.
+        if request.operation not in ("", "replace", change.request.operation):
+            break
+        try:
+            amendment = plan_amendment(history, change.name, spec, _repeat_request(change, request), now)
+        except BundlegenError:
+            break
+        decide = decide_from_request if amendment.request.operation else decide_from_spec
+        with suppress(BundlegenError):
+            decide(amendment.history, spec, lambda _path: "", amendment.request)
+            return amendment.changes
+    return ()
+
+
+def _repeat_request(change: HistoryEntry, request: Request) -> Request:
+    """Return ``request`` if it is for the command that built ``change``, or else the selection of that command."""
+    recorded = change.request
+    if request.operation == recorded.operation:
+        return request
+    return Request(operation=recorded.operation, hosts=recorded.hosts, by=recorded.by, now=recorded.now)
+
+
+def make_amend_command(change: HistoryEntry, request: Request) -> Command:
+    """Return the command that corrects ``change``, with the options of the user's ``request`` where they apply."""
+    request = _repeat_request(change, request)
+    # The history does not record the path that goes with each of these two options.
+    options = format_options(request.model_copy(update={"signed": False, "signer": ""}))
+    return Command(request.operation or "build", SPEC, *request.hosts, "--amend", change.name, *shlex.split(options))
+
+
+def format_amend_hint(changes: Sequence[HistoryEntry], request: Request) -> str:
+    """Return the instructions for correcting ``changes``. A missing receipt proves nothing, hence the condition."""
+    names, pronoun = " or ".join(change.name for change in changes), "it" if len(changes) == 1 else "them"
+    return (
+        f"if no host has run {names}, withdraw {pronoun} and build the corrected change in one step: "
+        f"{make_amend_command(changes[0], request)}"
+    )

@@ -1,0 +1,72 @@
+"""A first install: its output on a terminal, the health timer, and a first change that was corrected too late."""
+
+import json
+import os
+import pty
+import re
+import subprocess
+from contextlib import suppress
+
+import pytest
+
+from bundlegen.system.jinja import get_jinja_environment
+from tests.support.parametrization import LONG
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
+
+SECOND_CREATE = {"CHANGE": "2-create", "CHANGE_NUMBER": "2"}
+
+
+def run_on_terminal(host, payload, *arguments):
+    """Run the installer with a terminal as its standard output, and return what that shows."""
+    terminal, installer_end = pty.openpty()
+    argv = ["/bin/bash", "-p", f"{host.unpack(payload)}/install.sh", *arguments]
+    output = b""
+    with host.start(argv, stdin=subprocess.DEVNULL, stdout=installer_end):
+        os.close(installer_end)
+        # Linux reports the end of a terminal's output as an error.
+        with suppress(OSError):
+            while chunk := os.read(terminal, 4096):
+                output += chunk
+    os.close(terminal)
+    return output.decode()
+
+
+def test_terminal_shows_only_checks_that_need_attention(host):
+    host.set_stub("fstype", "nfs")
+    piped = re.findall(r"^  (ok|warning) +(\S+)", host.expect_exit(0, Payload(), "preflight"), re.MULTILINE)
+    problems = [verdict for verdict in piped if verdict[0] != "ok"]
+    shown = run_on_terminal(host, Payload(), "preflight")
+    assert ("warning", "data-dir") in problems
+    assert re.findall(r"^  (ok|warning) +(\S+)", shown, re.MULTILINE) == problems
+    assert f"{len(piped) - len(problems)} of {len(piped)} checks are ok" in shown
+
+
+def test_install_on_a_terminal_lists_its_files_only_in_the_receipt(host):
+    shown = run_on_terminal(host, Payload())
+    (receipt,) = host.path(f"{CLUSTER_STATE_DIR}/receipts").iterdir()
+    assert "Installed." in shown
+    assert "placed " not in shown
+    assert "placed /etc/kubernetes/pki/etcd/ca.crt" in json.dumps(json.loads(receipt.read_text()))
+
+
+@pytest.mark.parametrize(
+    ("setting", "action"),
+    [(True, "enable"), pytest.param(False, "disable", marks=LONG), pytest.param(None, "untouched", marks=LONG)],
+)
+def test_health_timer_follows_the_specification(host, setting, action):
+    unit = (
+        get_jinja_environment().get_template("bundlegen-health.timer.j2").render(timer=setting, often=False, subject="")
+    )
+    payload = Payload()
+    payload.files["/etc/systemd/system/bundlegen-health.timer"] = ("0644", unit.encode())
+    host.set_stub("health-timer", "untouched")
+    host.expect_exit(0, payload)
+    assert host.read_stub("health-timer").strip() == action
+
+
+def test_member_refuses_a_corrected_first_change_with_other_members(host):
+    host.ensure_installed(Payload())
+    corrected = Payload(members={"infra0": "10.0.0.6", "infra1": "10.0.0.7"}, conf=SECOND_CREATE)
+    assert "history" in host.expect_refusal(corrected)
+    # The refusal advises reverting the edit and amending again, which gives this bundle.
+    host.expect_exit(0, Payload(conf={"CHANGE": "3-create", "CHANGE_NUMBER": "3"}))
