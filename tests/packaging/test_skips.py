@@ -31,6 +31,8 @@ def run_pytest(
     shutil.copy(ROOT / "setup.cfg", directory)
     for needed in (*(ROOT / "tests").glob("*.py"), *(ROOT / "tests").glob("*.txt")):
         shutil.copy(needed, tests)
+    (tests / "support").mkdir()
+    shutil.copy(ROOT / "tests/support/cpu_time.py", tests / "support")
     for name, source in sources.items():
         (tests / tier / name).write_text(source, encoding="utf-8")
     environment = {name: value for name, value in os.environ.items() if name != "CI" and not name.startswith("PYTEST_")}
