@@ -114,7 +114,7 @@ def list_correction_notes(plan: Plan, amendment: Amendment, spec: Cluster, store
     if plan.outcome.name == "new" and plan.differences and not amendment.changes:
         changes = find_correctable_changes(amendment.history, spec, plan.request, now, limit=1)
         if changes:
-            yield format_amend_hint(changes, plan.request)
+            yield f"if the edits correct a mistake, and {format_amend_hint(changes, plan.request)}"
 
 
 def _has_other_ca_settings(change: HistoryEntry, spec: Cluster) -> bool:
