@@ -18,6 +18,7 @@ from bundlegen.record.bundle_commands import format_bundle_command, format_signe
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.store import history_file
+from bundlegen.store.payload import StoredArchive
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -38,12 +39,12 @@ JsonOutput = ReportOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Write ``report.run``. It needs neither the store nor the downloads, because they may be what is lost."""
-    cluster = _load_cluster(arguments)
+    cluster, archives = _load_cluster(arguments)
     directory = arguments.output / cluster.name / layout.REPORT_DIR
     require_output_outside_store(directory, arguments.pki)
     stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
     warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "report")
-    checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, verb="report")
+    checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, "report", archives)
     for warning in warnings:
         console.warn(warning)
     script = directory / layout.REPORT_SCRIPT
@@ -76,17 +77,21 @@ def run(arguments: Arguments, console: Console) -> int:
     return EXIT_OK
 
 
-def _load_cluster(arguments: Arguments) -> Cluster:
-    """Load the specification, and identify its binaries from the downloads or the history if either is left."""
+def _load_cluster(arguments: Arguments) -> tuple[Cluster, tuple[StoredArchive, ...] | None]:
+    """Load the specification, and identify its payload from the downloads or the history if either is left.
+
+    With the image archives, ``snapshot`` can take etcd from ``payload.tar.gz`` on a host that has no runtime.
+    """
     running = partial(load_current_spec, arguments.pki)
     load = partial(load_spec, arguments.spec, running=running, is_adoption=True, needs_ca=False)
     cluster = load(with_images=False).cluster
     if cluster.binaries is None:
-        return cluster
+        return cluster, None
     latest = history_file.load_history(arguments.pki / cluster.name).latest
     try:
         loaded = load(defer_download_problems=True)
-        return read_downloads(loaded, latest, arguments.output / cluster.name, are_optional=True).spec.cluster
+        downloads = read_downloads(loaded, latest, arguments.output / cluster.name, are_optional=True)
     except SpecError:
         # The facts come from the installed bundle. Only the checks of an enrollment use the binaries.
-        return cluster.model_copy(update={"binaries": None})
+        return cluster.model_copy(update={"binaries": None}), None
+    return downloads.spec.cluster, downloads.archives
