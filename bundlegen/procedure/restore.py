@@ -38,6 +38,7 @@ def list_restore_steps(change: Outline) -> Procedure:
             *prepare_machines(change, [host for host in members if not change.was_member(host)]),
             *deliver_files(change),
             *copy_snapshot(change),
+            *prepare_members(change),
         ),
         implementation=(
             *do_on_control_planes(
@@ -78,6 +79,19 @@ def list_restore_steps(change: Outline) -> Procedure:
         ),
         verification=tuple(control_planes.wait_for_api_servers(change.control_planes)),
         rollback=tuple(roll_back_with_bundles(change)),
+    )
+
+
+def prepare_members(change: Outline) -> list[Step]:
+    """Return the step that does the part of a restore that needs no downtime."""
+    return run_bundles(
+        change,
+        change.member_hosts,
+        "Prepare the members, which causes no downtime.",
+        "prepare",
+        note="This runs the preflight checks. A new machine also gets its binaries, images and certificates.",
+        parallel=True,
+        expected_output=(WILDCARD, f"Prepared. {WILDCARD}"),
     )
 
 

@@ -345,6 +345,8 @@ def _classify_run(receipt: HostReceipt) -> tuple[State, str]:
         return "failed", f"{receipt.verb}: {receipt.outcome}: {receipt.error}"
     if receipt.verb == "install" and receipt.outcome in ("installed", "removed"):
         return "installed", "ran this change's bundle"
+    if receipt.outcome == "prepared":
+        return "missing", "was prepared, but not restored"
     if receipt.outcome in ("rolled-back", "uninstalled"):
         return "undone", f"was reverted by {receipt.verb}"
     return "failed", f"{receipt.verb}: {receipt.outcome}"

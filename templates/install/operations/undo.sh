@@ -119,7 +119,7 @@ can_roll_back_with_quorum() {
 # Globals: TRANSACTION_STATE
 roll_back_failed_install() {
   local reason='' cause="First error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
-  if [[ ${CONF[OPERATION]} == restore ]] && ! is_moving_in; then
+  if [[ ${CONF[OPERATION]} == restore && ${VERB} != prepare ]] && ! is_moving_in; then
     reason='a failed restore never restarts the old member automatically'
   fi
   if [[ -n ${reason} ]] || reason=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then

@@ -14,6 +14,8 @@ Verbs:
   etcdctl      Run etcdctl with all remaining arguments. Also installed as bundlegen-etcdctl.
   maintain     Reclaim space in the database. Also installed as bundlegen-maintain.
   shutdown     Hand over leadership and stop etcd. Run by bundlegen-shutdown.service.
+  prepare      Before the downtime of a restore: run its checks, and on a new machine install
+               the binaries, images and certificates. A rollback of the restore keeps them.
   stop         Stop etcd on this host, as the first step of a restore. With --local, any bundle
                stops kubelet and etcd until "systemctl start kubelet" or the next boot.
   rejoin       Re-create this member from the other members. Its data is moved aside, never deleted.

@@ -64,6 +64,10 @@ select_journals_of_newest_change() {
   if is_journal_of_this_bundle "$1" || is_installed_copy; then
     for dir in "$@"; do
       header=$(read_journal_entry "${dir}" begin) || return 0
+      if is_preparation_journal "${dir}" && ! is_preparation_journal "$1"; then
+        log_info "This host stays prepared. To undo that too, run afterward: ${RUN} ${CONF[HOST]}.run -- uninstall"
+        return 0
+      fi
       if [[ ${header} != *" ${newest_digest} "* ]]; then
         # The change stays installed if the host ran it before, from a bundle that another version of bundlegen built.
         if is_header_of_change "${header}" "${CHANGE}"; then

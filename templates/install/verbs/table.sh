@@ -30,6 +30,7 @@ declare -rA VERB_REQUIREMENTS=(
   [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'
   ['stop --local']='root  state-dir  host-bundle                   lock  live  installed'
   [rejoin]='    root  state-dir  host-bundle                       lock  live  installed'
+  [prepare]='   root  state-dir  host-bundle  right-host  payload  lock  live  restore'
   [rollback]='  root  state-dir  host-bundle                       lock'
   [uninstall]=' root  state-dir  host-bundle                       lock'
   ['uninstall --local']='root  state-dir  host-bundle              lock  live  installed'

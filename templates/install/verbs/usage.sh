@@ -1,10 +1,7 @@
 # shellcheck shell=bash
 # Command-line parsing. The help texts are in verbs/help.sh.
 
-# Each row has three fields, separated by `|`:
-#   1. The option, followed by the kind of its value if it takes one (see set_option_value).
-#   2. The variable that receives the value, or VARIABLE=VALUE for an option that takes none.
-#   3. The verbs that accept the option, or `all`.
+# verbs/options.sh explains the rows.
 readonly OPTION_TABLE=(
   '--ignore NAME|IGNORED_CHECKS|all'
   '--allow PATH|ALLOWED|hygiene'
@@ -28,7 +25,7 @@ readonly OPTION_TABLE=(
   '--no-snapshot|TAKE_SNAPSHOT=no|install'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'
   '--accept-downtime|DOWNTIME=yes|install preflight plan maintain health stop'
-  '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan stop'
+  '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan prepare stop'
   '--payload FILE|PAYLOAD_OPTION|all'
   '--images FILE|IMAGES_OPTION|all'
   '--json|JSON_OUTPUT=yes|health preflight hygiene'
@@ -43,23 +40,15 @@ ACTS_LOCALLY=no # --local
 # Arguments: the command line.
 # Globals: sets VERB, SECONDS_TO_WAIT, ETCDCTL_ARGUMENTS and the variables in OPTION_TABLE.
 parse_arguments() {
-  local verb='' show_help=no row synopsis target
-  local -a given_rows=()
+  local verb='' show_help=no
   while (($# > 0)); do
     case $1 in
       --) ;;
       --help | -h | help) show_help=yes ;;
       -*)
-        find_option_row "$1" row || die_usage "unknown option \"$1\""
-        given_rows+=("${row}")
-        IFS='|' read -r synopsis target _ <<< "${row}"
-        if [[ ${target} == *=* ]]; then
-          printf -v "${target%=*}" '%s' "${target#*=}"
-        else
-          (($# > 1)) || die_usage "$1 requires a value"
-          set_option_value "$1" "$2" "${synopsis#* }" "${target}"
-          shift
-        fi
+        read_option "$@"
+        shift "${OPTION_WORD_COUNT}"
+        continue
         ;;
       *)
         is_verb "$1" || die_usage "unknown verb \"$1\""
@@ -82,7 +71,7 @@ parse_arguments() {
   if [[ ${VERB} == bake && ${CHECK_ONLY} == yes ]]; then
     VERB=hygiene
   fi
-  require_options_of_verb "${given_rows[@]}"
+  require_options_of_verb
   require_compatible_options
 
   parse_number SECONDS_TO_WAIT "${WAIT}" "${SECONDS_TO_WAIT}" || true
@@ -90,32 +79,6 @@ parse_arguments() {
   if [[ ${VERB} == @(bake|hygiene) ]]; then
     ROOT=${ROOT:-/.}
   fi
-}
-
-# Finds an option's row in OPTION_TABLE.
-# Arguments: option, result variable.
-# Returns: 1 for an unknown option.
-find_option_row() {
-  local _option=$1 _result=$2 _row
-  for _row in "${OPTION_TABLE[@]}"; do
-    if [[ ${_row%%[ |]*} == "${_option}" ]]; then
-      printf -v "${_result}" '%s' "${_row}"
-      return 0
-    fi
-  done
-  return 1
-}
-
-# Exits with a usage error unless the verb accepts all of the given options.
-# Arguments: the options' rows from OPTION_TABLE.
-require_options_of_verb() {
-  local row synopsis verbs
-  for row in "$@"; do
-    IFS='|' read -r synopsis _ verbs <<< "${row}"
-    if [[ ${verbs} != all && " ${verbs} " != *" ${VERB} "* ]]; then
-      die_usage "${synopsis% *} can only be used with: ${verbs// /, }"
-    fi
-  done
 }
 
 # Exits with a usage error if the options conflict with each other, or if --root conflicts with the verb.
@@ -141,66 +104,4 @@ require_compatible_options() {
   if [[ ${VERB} == stop && ${ACTS_LOCALLY} == no && ${DOWNTIME} == yes ]]; then
     die_usage "stop accepts --accept-downtime only with --local"
   fi
-}
-
-# Validates an option's value and stores it. Exits with a usage error if the value is invalid.
-# Arguments: option, value, kind of value (CHANGE, SECONDS, STATE, DIR, FILE, NAME, OUTPUT, or PATH with an optional
-#   file name extension), name of the global variable to set.
-# Globals: sets that variable; IGNORED_CHECKS and ALLOWED are appended to.
-set_option_value() {
-  local option=$1 given=$2 kind=$3 variable=$4 value=$2 valid_form=''
-  case ${kind} in
-    SECONDS)
-      if [[ ${given} =~ ^[0-9]{1,5}$ ]]; then
-        parse_padded_number value "${given}"
-      else
-        valid_form='a number of seconds'
-      fi
-      ;;
-    CHANGE)
-      if [[ ! ${given} =~ ^${CHANGE_SHAPE}$ ]]; then
-        valid_form='the name of a change, such as create or 2-configure'
-      fi
-      ;;
-    STATE)
-      if [[ ! ${given} =~ ^(none|[0-9a-f]{1,16}:[0-9a-f]{1,16}(:(0|[1-9][0-9]{0,19}):(0|[1-9][0-9]{0,19}))?)$ ]]; then
-        valid_form='none, CLUSTERID:MEMBERID or CLUSTERID:MEMBERID:TERM:INDEX, with the IDs in lowercase hexadecimal'
-      fi
-      ;;
-    DIR)
-      value=${given%/}
-      if [[ ${given} != /* || ! -d ${given} ]]; then
-        valid_form='the absolute path of an existing directory'
-      fi
-      ;;
-    FILE)
-      # The stub has changed the working directory, so resolve a relative path against the caller's.
-      if [[ ${given} != /* ]]; then
-        value=${CALLER_PWD}/${given}
-      fi
-      if [[ ! -f ${value} || ! -r ${value} ]]; then
-        valid_form='a readable file'
-      fi
-      ;;
-    OUTPUT)
-      if [[ ${given} != /* ]]; then
-        value=${CALLER_PWD}/${given}
-      fi
-      if [[ -z ${given} || ${given} == -* || ${given} == */ ]]; then
-        valid_form='the name of a file to write'
-      fi
-      ;;
-    PATH*)
-      if [[ ${given} != /?*"${kind#PATH}" || ${given} == *[!A-Za-z0-9/._@+-]* || ${given}/ == */../* ]]; then
-        valid_form="an absolute path of the form /${kind} that contains only letters, digits and / . _ @ + -"
-      fi
-      ;;
-    *) ;;
-  esac
-  [[ -z ${valid_form} ]] || die_usage "invalid value \"${given}\" for ${option}: expected ${valid_form}"
-  case ${variable} in
-    IGNORED_CHECKS) IGNORED_CHECKS+=("${value}") ;;
-    ALLOWED) ALLOWED+=("${value}") ;;
-    *) printf -v "${variable}" '%s' "${value}" ;;
-  esac
 }
