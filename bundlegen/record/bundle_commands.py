@@ -74,19 +74,6 @@ def format_checksum_command(names: Sequence[str]) -> str:
     return " && ".join(f"grep '  {pattern}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for pattern in patterns)
 
 
-def list_unsigned_warnings(change: ChangeRecord) -> tuple[str, ...]:
-    """Return a warning if the change is unsigned although its hosts or its golden images require a signature."""
-    base_files = change.base.files if change.base else ()
-    if signer := get_signer(change):
-        requirement = f"the hosts require a signature from {signer}"
-    elif any(file.path == layout.ALLOWED_SIGNERS for file in base_files):
-        requirement = "its golden images require a signature"
-    else:
-        return ()
-    problem = f"this change is not signed, but {requirement}"
-    return () if change.signed else (f"{problem}; run the same command again with --sign-key KEY --replace",)
-
-
 def get_previous_signer(change: ChangeRecord) -> str:
     """Return the signer that hosts require before this change runs, or an empty string if they require none."""
     return next((edit.old for edit in change.differences if edit.field == "trust.signer"), change.signer)

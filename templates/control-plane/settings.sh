@@ -178,5 +178,5 @@ print_settings_hint() {
 
 # Prints how to build the first change again from an edited specification.
 print_rebuild_hint() {
-  printf 'Then, on the workstation: bundlegen withdraw cluster.yaml && bundlegen restore cluster.yaml'
+  printf 'Then, on the workstation: %s' "$(print_amend_command "${CONF[CHANGE]}")"
 }

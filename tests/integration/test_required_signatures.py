@@ -209,3 +209,18 @@ def test_no_command_starts_a_bundle_unverified_and_any_receipt_shows_the_apply_c
     assert [f"{layout.APPLY_COMMAND} cp0.run" in output for output in outputs] == [False, False, True]
     for text in (*outputs, *(path.read_text() for path in directory.glob("out/prod/*/CHANGE.md"))):
         assert not re.search(r"(?<!\| sha256sum -c &&)[ `\n]sh \S+\.run", text)
+
+
+@pytest.mark.parametrize("use_hint", [True, False])
+def test_unsigned_change_is_reported_despite_quiet_and_needs_only_the_key(directory: Path, use_hint: bool) -> None:
+    write_trust_spec(directory)
+    assert "not signed" not in run(directory, "build", "--sign-key", "key", "--quiet").stderr
+    [hint] = re.findall(r"not signed.* run: bundlegen (.*)", run(directory, "renew", "--quiet").stderr)
+    command = hint.replace("KEY", "key").split() if use_hint else ["renew", "--sign-key", "key"]
+
+    notes = directory / "out/prod/2-renew/notes.txt"
+    notes.touch()
+    assert run(directory, *command).returncode == 4
+    notes.unlink()
+    assert run(directory, *command).returncode == 0
+    assert run(directory, "verify", "--allowed-signers", "allowed", "--signer", SIGNER).returncode == 0

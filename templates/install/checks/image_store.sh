@@ -18,8 +18,8 @@ check_image_store() {
   elif [[ -d ${root}/io.containerd.content.v1.content/blobs ]]; then
     pass_check_by_default image-store "containerd already keeps images in ${root}"
   elif ! reason=$(can_hold_image_store); then
-    hint="Mount an ext4 or XFS file system on ${root}. For a new cluster, you can instead withdraw the change,"
-    hint+=" set containerd.root or \`containerd.snapshotter: native\` in the specification, and build again."
+    hint="Mount an ext4 or XFS file system on ${root}. For a new cluster, you can instead set"
+    hint+=" containerd.root or \`containerd.snapshotter: native\` in the specification."
     fail_check "containerd cannot keep images on the file system of ${root}: ${reason}" "${hint}"
   fi
   pass_check_by_default image-store "the ${CONF[CONTAINERD_SNAPSHOTTER]} snapshotter works in ${root}"
