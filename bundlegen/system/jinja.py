@@ -16,6 +16,8 @@ from bundlegen import durations
 from bundlegen.system import resources
 
 _PLAIN_SCALAR: Final = re.compile(r"[A-Za-z/\-][A-Za-z0-9 _./:@=,?&+-]*", re.ASCII)
+_SHORT_BOOLEANS: Final = ("y", "Y", "n", "N")
+"""The YAML 1.1 booleans that kubeadm and kubelet recognize, but PyYAML does not."""
 _UNLIMITED_WIDTH: Final = 1 << 30
 _SCALAR_CACHE_SIZE: Final = 256
 """Most scalars are the same for every host, so a small cache avoids most of the YAML parsing."""
@@ -27,6 +29,7 @@ def format_yaml_scalar(text: str) -> str:
     """Format ``text`` as a YAML string, with quotes unless it is certain to parse back unchanged without them."""
     if (
         _PLAIN_SCALAR.fullmatch(text)
+        and text not in _SHORT_BOOLEANS
         and ": " not in text
         and not text.endswith((" ", ":"))
         and not text.startswith(("- ", "---"))
@@ -67,7 +70,8 @@ class _SingleLineDumper(yaml.CSafeDumper):
 
 def _represent_string(dumper: yaml.CSafeDumper, text: str) -> yaml.ScalarNode:
     """Represent a string in YAML, using double quotes if it contains newlines so that they are escaped."""
-    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"' if "\n" in text else None)
+    needs_quotes = "\n" in text or text in _SHORT_BOOLEANS
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"' if needs_quotes else None)
 
 
 _SingleLineDumper.add_representer(str, _represent_string)

@@ -285,3 +285,9 @@ def test_every_valid_specification_renders_and_reads_back(data: dict[str, Any]) 
     config = yaml.load(renderer.render_template("kubelet/kubelet.conf.j2"), yaml.CSafeLoader)
     assert {key: config[key] for key in cluster.kubelet.extra_config} == dict(cluster.kubelet.extra_config)
     assert cluster.kubernetes.minor == cluster.minor
+
+
+@pytest.mark.parametrize("text", ["y", "Y", "n", "N"])
+def test_strings_that_only_kubeadm_reads_as_booleans_are_quoted(text: str) -> None:
+    assert jinja.format_yaml_scalar(text) == f'"{text}"'
+    assert jinja.format_yaml_block({"name": text}) == f'name: "{text}"\n'
