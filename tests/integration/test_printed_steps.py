@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen import layout
 from bundlegen.system import clock
 from bundlegen.system.text import format_timestamp
 from tests.support import records
@@ -21,13 +22,26 @@ from tests.support.prerequisites import require_command
 # The spaces, brackets and colon would break a command that is not quoted properly.
 DIRECTORIES = ("--output", "site:1 [out]", "--pki", "my pki")
 INTERACTIVE_SHELLS = {"bash": ["bash", "--norc", "-i"], "zsh": ["zsh", "-f", "-i"]}
-STUBBED_COMMANDS = ("scp", "sh", "bash", "mv", "pkill", "systemctl", "packer", "bundlegen")
+STUBBED_COMMANDS = (
+    "scp",
+    "sh",
+    "bash",
+    "mv",
+    "pkill",
+    "systemctl",
+    "packer",
+    "bundlegen",
+    "less",
+    layout.HEALTH_COMMAND,
+)
 
 
 def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
     """Paste the indented lines after the first step into an interactive shell, and return the stubs' argument lists."""
     require_command(shell)
     commands = [line for line in output[output.index("\n1. ") :].splitlines() if line.startswith("  ")]
+    # test_record_build.py runs the checks of the checksums, which need the directory of each host.
+    commands = [line for line in commands if not line.startswith("  grep ")]
     log = directory / "calls"
     log.write_text("")
     record_call = f"printf '%s\\037' \"$@\" >> {shlex.quote(str(log))}; echo >> {shlex.quote(str(log))}"
@@ -99,7 +113,7 @@ def test_plan_summary_fits_with_long_names_and_many_edits(tmp_path: Path) -> Non
     edits["etcd"]["extraArgs"] |= {"max-txn-ops": "256", "max-request-bytes": "2000000"}
     write_spec(tmp_path, make_spec_data() | edits)
     summary = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--base").stdout
-    assert_fits_one_screen(summary)
+    assert_fits_one_screen(summary.partition("Steps:")[0])
     assert re.search(r"^  and \d+ more$", summary, re.MULTILINE)
     detailed = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--files").stdout
     differences = json.loads(run_bundlegen(tmp_path, "plan", "cluster.yaml", "--json").stdout)["differences"]
@@ -125,7 +139,10 @@ def test_build_steps_copy_the_checksums_and_cover_every_host(tmp_path: Path, she
             ["scp", f"{change}/{host['name']}.run", f"{change}/SHA256SUMS", f"root@[{host['address']}]:"]
             for host in hosts
         ),
+        *(["sh", f"{host['name']}.run", "--", "preflight"] for host in hosts),
         *(["sh", f"{host['name']}.run"] for host in hosts),
+        [layout.HEALTH_COMMAND, "--cluster", "--wait", "60"],
+        ["less", f"{change}/CHANGE.md"],
     ]
 
 
@@ -141,10 +158,11 @@ def test_restore_steps_copy_the_snapshot_and_stop_all_members_first(tmp_path: Pa
     remote_name = f"restore-{hashlib.sha256(snapshot).hexdigest()[:12]}.db"
     calls = paste_steps(shell, tmp_path, output)
     assert calls[2:4] == [["scp", "last night.bak", f"root@10.0.0.{last}:{remote_name}"] for last in (6, 7)]
-    assert [call[0] for call in calls[4:]] == ["mv", "sh", "sh", "bash", "sh", "sh", "mv", "pkill", *["systemctl"] * 2]
-    assert calls[5:7] == [["sh", f"infra{index}.run", "--", "stop"] for index in (0, 1)]
-    assert calls[7][2:] == ["uninstall", "--no-etcd"]
-    assert calls[8:10] == [["sh", f"infra{index}.run"] for index in (0, 1)]
+    runs = [call[1:] for call in calls if call[0] in ("sh", "bash") and call[-1] != "prepare"]
+    assert runs[:2] == [[f"infra{index}.run", "--", "stop"] for index in (0, 1)]
+    assert runs[2][1:] == ["uninstall", "--no-etcd"]
+    assert runs[3:] == [[f"infra{index}.run"] for index in (0, 1)]
+    assert [call[0] for call in calls[-4:]] == ["pkill", "systemctl", "systemctl", "less"]
 
 
 def test_restore_steps_name_a_snapshot_that_is_already_on_the_hosts(tmp_path: Path) -> None:

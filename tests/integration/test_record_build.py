@@ -170,3 +170,15 @@ def test_checksum_command_fails_for_unlisted_altered_or_missing_file(tmp_path: P
     assert check() != 0
     (tmp_path / "infra0.a-b.run").rename(tmp_path / "infra0-a-b.run")
     assert check() != 0
+
+
+def test_verify_rejects_a_command_that_was_added_to_the_procedure(change_dir: Path, tmp_path: Path) -> None:
+    change = shutil.copytree(change_dir, tmp_path / "create")
+    record_file, checksums_file = change / "change.json", change / "SHA256SUMS"
+    original = record_file.read_bytes()
+    record_file.write_bytes(original.replace(b'"sh infra0.run"', b'"sh evil; sh infra0.run"'))
+    old, new = (sha256(content).hexdigest() for content in (original, record_file.read_bytes()))
+    checksums_file.write_text(checksums_file.read_text().replace(old, new))
+    assert (
+        "procedure.implementation[0].actions[0].command" in run_bundlegen(tmp_path, "verify", "create", expect=6).stdout
+    )

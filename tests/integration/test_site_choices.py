@@ -1,4 +1,4 @@
-"""Every operation with every pair of site choices, and ``verify`` after each."""
+"""Every operation with every pair of site choices, with a comparison of its steps in all readers, and ``verify``."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.plan.operations import registry
+from tests.support.procedures import build_and_compare_steps
 from tests.support.site_choices import CHOICES, SiteChoices, list_pairwise_sites
 from tests.support.sites import Site
 
@@ -25,34 +26,36 @@ def test_sites_cover_every_pair_of_choices() -> None:
 def test_every_operation_builds_a_change_that_verifies(tmp_path: Path, choices: SiteChoices) -> None:
     site, operations = Site(tmp_path, choices), []
 
-    def roll_out(output, *, installs=True):
+    def roll_out(*words, installs=True):
+        record = build_and_compare_steps(site, *words)
         site.verify()
-        record = output["change"]
-        assert (output["outcome"], record["sealed"]) == ("new", choices.keys == "sealed")
+        assert record["sealed"] == (choices.keys == "sealed")
         assert record["keyOrigin"] == ("host" if choices.keys == "host" else "workstation")
-        operations.append(output["operation"])
+        operations.append(record["operation"])
         if installs:
             site.install(record["change"])
 
-    roll_out(site.create())
+    ca_options = site.prepare_new_ca()
+    site.enroll()
+    roll_out("build", *ca_options)
     site.spec["etcd"] = {"extraArgs": {"heartbeat-interval": "200"}}
-    roll_out(site.run("build"))
+    roll_out("build")
     site.set_version("v1.35.1")
-    roll_out(site.run("build"))
-    roll_out(site.run("renew"))
+    roll_out("build")
+    roll_out("renew")
 
     site.spec["hosts"] += [{"name": f"new{number}", "address": f"10.0.1.{number}"} for number in (1, 2)]
     site.enroll("new1", "new2")
-    roll_out(site.run("build"))
+    roll_out("build")
     site.enroll("new1")
-    roll_out(site.run("replace", "new1"))
+    roll_out("replace", "new1")
     del site.spec["hosts"][-2:]
-    roll_out(site.run("build"))
+    roll_out("build")
 
-    roll_out(site.run("rotate-ca", *site.prepare_new_ca()))
-    roll_out(site.run("rotate-ca"))
-    roll_out(site.run("rotate-ca", "--now", *site.prepare_new_ca()))
-    roll_out(site.run("restore", *SNAPSHOT), installs=False)
+    roll_out("rotate-ca", *site.prepare_new_ca())
+    roll_out("rotate-ca")
+    roll_out("rotate-ca", "--now", *site.prepare_new_ca())
+    roll_out("restore", *SNAPSHOT, installs=False)
     site.run("withdraw")
     site.verify()
     assert site.run("build")["written"] is False
@@ -67,5 +70,14 @@ def test_adoption_builds_a_change_that_verifies(tmp_path: Path, choices: SiteCho
     site = Site(tmp_path, choices)
     site.prepare_new_ca()
     site.enroll()
-    assert site.run("adopt")["operation"] == "adopt"
+    assert build_and_compare_steps(site, "adopt")["operation"] == "adopt"
+    site.verify()
+
+
+@pytest.mark.parametrize("choices", list_pairwise_sites(), ids=str)
+def test_move_in_builds_a_change_that_verifies(tmp_path: Path, choices: SiteChoices) -> None:
+    site = Site(tmp_path, choices)
+    ca_options = site.prepare_new_ca()
+    site.enroll()
+    assert build_and_compare_steps(site, "restore", *ca_options)["movesIn"]
     site.verify()

@@ -1,0 +1,100 @@
+"""Comparison of the steps that ``plan``, the terminal and the change record show for one change."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import subprocess
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from bundlegen.commands.parser import parse_command_line
+from bundlegen.record.procedure import PLACE_NAMES, Procedure
+from tests.support.e2e.record_commands import parse_record_commands
+from tests.support.sites import OUTPUT, Site
+
+# These stubs fail if a local file is missing. The last argument of scp is its target. A move-in takes final.db.
+_WORKSTATION_STUBS = """
+scp() { for file in "${@:1:$#-1}"; do [[ $file == @(-p|root@*) || -f $file ]] || return; done; }
+less() { test -f "$1"; }
+CONTROL_PLANE=cp
+touch final.db
+"""
+
+
+class ShownStep(NamedTuple):
+    """A numbered step, and its commands with their hosts. The host is empty for the change directory."""
+
+    heading: str
+    commands: list[tuple[str, str]]
+
+
+def list_stored_steps(procedure: Procedure) -> list[ShownStep]:
+    """Return the steps that every reader must show."""
+    return [
+        ShownStep(
+            f"{number}. {step.description}",
+            [(PLACE_NAMES.get(step.place, action.host), action.command) for action in step.actions if action.command],
+        )
+        for number, step in enumerate(procedure.steps, start=1)
+    ]
+
+
+def parse_record_steps(change: Path) -> list[ShownStep]:
+    """Return the numbered steps of CHANGE.md and its annex."""
+    markdown = "".join(file.read_text() for file in change.glob("CHANGE*.md"))
+    steps = sorted(
+        re.findall(r"^### (\d+)(\. [^\n]*)(.*?)(?=^##|\Z)", markdown, re.MULTILINE | re.DOTALL),
+        key=lambda step: int(step[0]),
+    )
+    return [
+        ShownStep(number + title, [(command.host, command.text) for command in parse_record_commands(body)])
+        for number, title, body in steps
+    ]
+
+
+def parse_terminal_steps(output: str) -> list[ShownStep]:
+    """Return the steps that a build prints, without the commands that only the workstation's files allow it to add."""
+    steps = []
+    for heading, body in re.findall(r"^\n(\d+\. .*)\n((?:.+\n)*)", output, re.MULTILINE):
+        commands = [("", command) for command in re.findall(r"^  \(cd .*? && (.*)\)$", body, re.MULTILINE)]
+        for hosts, command in re.findall(r"^On (.*), as root:\n  (.*)$", body, re.MULTILINE):
+            if not command.endswith("> /root/allowed_signers"):
+                commands += [(host, command) for host in hosts.split(", ")]
+        steps.append(ShownStep(heading, commands))
+    return steps
+
+
+def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
+    """Build a new change, require that all readers show its procedure, and return the content of its change.json."""
+    operation = () if command == "build" else (command,)
+    plan = site.run("plan", *operation, *(word for word in words if word != "--encrypt-ca-key"))
+    result = site.type(*site.complete(command, *words))
+    assert (result.returncode, plan["outcome"]) == (0, "new"), result.stderr
+    change = site.directory / OUTPUT / "prod" / plan["change"]
+    record = json.loads((change / "change.json").read_text())
+    assert plan["procedure"] == record["procedure"]
+
+    steps = list_stored_steps(Procedure.model_validate(record["procedure"]))
+    assert parse_record_steps(change) == steps
+    assert parse_terminal_steps(result.stdout) == steps
+    _run_workstation_commands(site, result.stdout)
+    for text in re.findall(r"`bundlegen (\S+ cluster\.yaml[^`]*)`", (change / "CHANGE.md").read_text()):
+        assert parse_command_line(shlex.split(text)), text
+    return record
+
+
+def _run_workstation_commands(site: Site, output: str) -> None:
+    """Run each printed command that is not for a host, as it is."""
+    script = ["set -e", _WORKSTATION_STUBS]
+    for line in re.findall(r"(?<!, as root:)\n  ((?:bundlegen|scp|less|\(cd) .*)", output):
+        words = shlex.split(line)
+        if words[0] == "bundlegen":
+            assert parse_command_line(words[1:]), line
+        else:
+            script.append(line)
+    assert len(script) > 4
+    argv = ["bash", "-c", "\n".join(script)]
+    result = subprocess.run(argv, cwd=site.directory, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, f"{output}{result.stderr}"
