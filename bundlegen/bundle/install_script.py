@@ -128,6 +128,7 @@ SHARED_PARTS: Final = (
     "steps/receipt.sh",
     "steps/transaction.sh",
     "verbs/enroll.sh",
+    "verbs/options.sh",
     "verbs/report.sh",
     "verbs/rollback.sh",
 )

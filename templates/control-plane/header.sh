@@ -29,7 +29,7 @@ JOINING_HOST=''   # join: the name of the control plane that is to join.
 IGNORED_CHECKS=() # --ignore: the checks whose failures become warnings.
 PAYLOAD_DIR=''    # The directory that contains this script and the rest of the payload.
 
-SNAPSHOT_FILE=''    # snapshot: the file to write.
+SNAPSHOT_FILE=''    # snapshot, stop --snapshot: the file to write.
 ACCEPTS_DOWNTIME=no # stop --accept-downtime
 DISCARDS_WRITES=no  # rollback --discard-writes
 

@@ -127,14 +127,22 @@ list_old_etcd_api_servers() {
 
 # Implements `snapshot`: saves a snapshot of the old etcd as SNAPSHOT_FILE.
 do_snapshot() {
-  local database_bytes=0 shortage running_host=''
+  require_possible_snapshot
+  save_old_etcd_snapshot
+}
+
+# Exits unless the old etcd responds, and its snapshot can be written to SNAPSHOT_FILE.
+# Globals:
+#   Sets OLD_ETCD_URL.
+require_possible_snapshot() {
+  local database_bytes=0 shortage
   if ! is_switch_needed; then
-    refuse "this verb saves the etcd that an API server uses before a switch, and this bundle has none to make here" \
+    refuse "a control plane saves only the etcd that it uses before a switch, and this bundle has none to make here" \
       "To save a snapshot of ${CONF[CLUSTER]}, run this on a member: ${INSTALLED_COMMAND} snapshot"
   elif [[ ! -d ${SNAPSHOT_FILE%/*}/ ]]; then
     refuse "the directory ${SNAPSHOT_FILE%/*}/ does not exist" "Create it, or choose another file."
   elif [[ -e ${SNAPSHOT_FILE} || -L ${SNAPSHOT_FILE} ]]; then
-    refuse "${SNAPSHOT_FILE} already exists" "Choose another file name."
+    refuse "${SNAPSHOT_FILE} already exists" "If it is from an earlier attempt, delete it. Or choose another file name."
   elif ! find_old_etcd false; then
     die "${EXIT_UNHEALTHY}" "$(describe_silent_old_etcd); ${SNAPSHOT_FILE} was not written" \
       "$(print_etcdctl_hint "${SNAPSHOT_FILE}")"
@@ -146,11 +154,17 @@ do_snapshot() {
   if [[ -n ${shortage} ]]; then
     refuse "the snapshot and a reserve need ${shortage}" "Choose a file on another disk."
   fi
+}
+
+# Writes a snapshot of the old etcd to SNAPSHOT_FILE. Call require_possible_snapshot first. Exits on failure.
+save_old_etcd_snapshot() {
+  local running_host=''
   if ! has_api_server_manifest; then
     capture_first_line running_host list_running_control_planes
   fi
   log_info "Taking a snapshot of ${OLD_ETCD_URL} ..."
-  if ! write_snapshot "${SNAPSHOT_FILE}" stream_old_etcd_snapshot; then
+  # A member that has served a linearizable read has applied every write that was acknowledged before it.
+  if ! find_old_etcd false || ! write_snapshot "${SNAPSHOT_FILE}" stream_old_etcd_snapshot; then
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${SNAPSHOT_FILE} was not written" \
       "$(print_etcdctl_hint "${SNAPSHOT_FILE}")"
   fi
@@ -181,7 +195,8 @@ describe_silent_old_etcd() {
 print_etcdctl_hint() {
   local file=$1 urls pair value
   urls=$(read_api_server_flag etcd-servers)
-  printf 'Check that it is running and has quorum. If its gateway is disabled, save the snapshot with etcdctl:\n'
+  printf 'Check that it is running and has quorum. If its gateway is disabled, run stop without --snapshot, '
+  printf 'and save the snapshot with etcdctl:\n'
   printf 'ETCDCTL_API=3 etcdctl --endpoints %q' "${urls%%,*}"
   for pair in cacert=cafile cert=certfile key=keyfile; do
     value=$(locate_api_server_file "etcd-${pair#*=}")

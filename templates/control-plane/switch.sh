@@ -57,6 +57,7 @@ print_finish_switch_hint() {
 }
 
 # Implements `stop`: stops the API server, before the final snapshot or before the rollback of a switch.
+# With --snapshot, it then takes the final snapshot.
 do_stop() {
   take_lock
   recover_interrupted_run
@@ -69,6 +70,10 @@ do_stop() {
   elif [[ ${ACCEPTS_DOWNTIME} == no ]]; then
     refuse "the Kubernetes API is unavailable from the last stop until the first switch or rollback" \
       "Running Pods are not affected. To continue, run: ${RUN} ${CONF[HOST]}.run -- stop --accept-downtime"
+  fi
+  if [[ -n ${SNAPSHOT_FILE} ]]; then
+    require_last_api_server
+    require_possible_snapshot
   fi
   if is_switched || ! has_api_server_manifest; then
     require_known_static_pods
@@ -88,6 +93,19 @@ do_stop() {
     log_info "To cancel the move and start it again, run: ${RUN} ${CONF[HOST]}.run -- rollback"
   fi
   log_info "The API server is stopped."
+  if [[ -n ${SNAPSHOT_FILE} ]]; then
+    save_old_etcd_snapshot
+  fi
+}
+
+# Exits if the API server of another control plane is running, because the final snapshot would lack its writes.
+require_last_api_server() {
+  local name
+  capture_first_line name list_running_control_planes
+  if [[ -n ${name} ]]; then
+    refuse "the API server on ${name} must be stopped before the final snapshot" \
+      "Run this on ${name} first: ${RUN} ${name}.run -- stop --accept-downtime"
+  fi
 }
 
 # Installs the bundle and switches the stopped API server to this cluster.

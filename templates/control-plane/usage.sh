@@ -1,6 +1,22 @@
 # shellcheck shell=bash
 # The help text and command-line parsing.
 
+# verbs/options.sh explains the rows.
+readonly OPTION_TABLE=(
+  '--ignore NAME|IGNORED_CHECKS|all'
+  '--wait SECONDS|WAIT|all'
+  '--metrics PATH.prom|METRICS_FILE|health'
+  '--report OUTPUT|REPORT_FILE|health'
+  '--json|JSON_OUTPUT=yes|health preflight'
+  '--to CHANGE|ROLLBACK_TARGET|rollback'
+  '--yes|ASSUME_YES=yes|rollback'
+  '--accept-downtime|ACCEPTS_DOWNTIME=yes|stop'
+  '--snapshot OUTPUT|SNAPSHOT_FILE|stop'
+  '--discard-writes|DISCARDS_WRITES=yes|rollback'
+  '--payload FILE|PAYLOAD_OPTION|all'
+  '--unlock-file FILE|UNLOCK_FILE|all'
+)
+
 # Prints the help text.
 print_usage() {
   printf '%s\n' \
@@ -34,6 +50,7 @@ print_usage() {
     '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
     '  --yes               rollback --to: do not ask for confirmation' \
     '  --accept-downtime   stop: confirm that the Kubernetes API becomes unavailable' \
+    '  --snapshot FILE     stop: then save the final snapshot as FILE; for the last control plane to stop' \
     '  --discard-writes    rollback: return to the previous etcd, which lacks every write since the switch' \
     '  --payload FILE      take missing binaries and images from FILE: payload.tar.gz or another bundle' \
     '  --unlock-file FILE  read the unlock code from FILE instead of standard input or the terminal' \
@@ -43,144 +60,49 @@ print_usage() {
     '            12 damaged bundle; 13 failed and rolled back; 14 unhealthy; 15 another run is in progress'
 }
 
-# Exits with a usage error if an option is the last argument and therefore has no value.
-# Arguments:
-#   The option, followed by the remaining command-line arguments.
-require_option_value() {
-  (($# > 1)) || die_usage "$1 requires a value"
-}
-
 # Parses the command line, and exits with a usage error if it is invalid.
 # Arguments:
 #   The command line.
 # Globals:
-#   Sets VERB, JOINING_HOST and the variable of each option that is present.
+#   Sets VERB, JOINING_HOST, SNAPSHOT_FILE and the variables in OPTION_TABLE.
 parse_arguments() {
-  local verb=''
+  local verb='' check
   while (($# > 0)); do
     case $1 in
       install | preflight | plan | health | join | rollback | uninstall | enroll | report | identify | snapshot | stop)
         [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then
-          require_option_value "$@"
+          (($# > 1)) || die_usage "join requires a value"
           JOINING_HOST=$2
           shift
         elif [[ ${verb} == snapshot ]]; then
-          store_snapshot_file "${2-}"
+          set_option_value snapshot "${2-}" OUTPUT SNAPSHOT_FILE
           shift
         fi
         ;;
-      --ignore | --wait | --metrics | --payload | --report | --unlock-file | --to)
-        require_option_value "$@"
-        store_option_value "$1" "$2"
-        shift
-        ;;
-      --yes) ASSUME_YES=yes ;;
-      --accept-downtime) ACCEPTS_DOWNTIME=yes ;;
-      --discard-writes) DISCARDS_WRITES=yes ;;
-      --json) JSON_OUTPUT=yes ;;
       --help | -h | help)
         print_output_of print_usage
         exit 0
         ;;
       --) ;;
-      *) die_usage "unknown verb or option \"$1\"" ;;
+      -*)
+        read_option "$@"
+        shift "${OPTION_WORD_COUNT}"
+        continue
+        ;;
+      *) die_usage "unknown verb \"$1\"" ;;
     esac
     shift
   done
   VERB=${verb:-install}
-  require_options_match_verb
-}
-
-# Validates and stores the argument of `snapshot`, and exits with a usage error if it is invalid.
-# Globals:
-#   Sets SNAPSHOT_FILE.
-store_snapshot_file() {
-  local file=$1
-  [[ -n ${file} && ${file} != -* && ${file} != */ ]] || die_usage "snapshot requires the name of a file to write"
-  SNAPSHOT_FILE=${file}
-  if [[ ${file} != /* ]]; then
-    SNAPSHOT_FILE=${CALLER_PWD%/}/${file}
-  fi
-}
-
-# Validates and stores the value of an option, and exits with a usage error if it is invalid.
-# Arguments:
-#   The option and its value.
-# Globals:
-#   Sets IGNORED_CHECKS, WAIT, METRICS_FILE, PAYLOAD_OPTION, REPORT_FILE, UNLOCK_FILE or ROLLBACK_TARGET.
-store_option_value() {
-  local option=$1 value=$2
-  case ${option} in
-    --ignore)
-      require_ignorable_check "${value}"
-      IGNORED_CHECKS+=("${value}")
-      ;;
-    --wait)
-      if ((${#value} > 5)) || ! parse_padded_number WAIT "${value}"; then
-        die_usage "--wait requires a number of seconds, not \"${value}\""
-      fi
-      ;;
-    --metrics)
-      if [[ ${value} != /?*.prom || ${value} == *[!A-Za-z0-9/._@+-]* || ${value}/ == */../* ]]; then
-        die_usage "--metrics requires an absolute path that ends in .prom, not \"${value}\""
-      fi
-      METRICS_FILE=${value}
-      ;;
-    --payload)
-      PAYLOAD_OPTION=${value}
-      if [[ ${value} != /* ]]; then
-        PAYLOAD_OPTION=${CALLER_PWD}/${value}
-      fi
-      if [[ ! -f ${PAYLOAD_OPTION} || ! -r ${PAYLOAD_OPTION} ]]; then
-        die_usage "--payload requires a readable file, not \"${value}\""
-      fi
-      ;;
-    --report)
-      [[ -n ${value} && ${value} != -* && ${value} != */ ]] || die_usage "--report requires the name of a file to write"
-      REPORT_FILE=${value}
-      if [[ ${value} != /* ]]; then
-        REPORT_FILE=${CALLER_PWD}/${value}
-      fi
-      ;;
-    --unlock-file)
-      UNLOCK_FILE=${value}
-      if [[ ${value} != /* ]]; then
-        UNLOCK_FILE=${CALLER_PWD}/${value}
-      fi
-      if [[ ! -f ${UNLOCK_FILE} || ! -r ${UNLOCK_FILE} ]]; then
-        die_usage "--unlock-file requires a readable file, not \"${value}\""
-      fi
-      ;;
-    --to)
-      if [[ ! ${value} =~ ^${CHANGE_SHAPE}$ ]]; then
-        die_usage "--to requires the name of a change, such as create or 2-configure, not \"${value}\""
-      fi
-      ROLLBACK_TARGET=${value}
-      ;;
-    *) ;;
-  esac
-}
-
-# Exits with a usage error if an option was given that does not apply to the verb.
-require_options_match_verb() {
-  if [[ ${JSON_OUTPUT} == yes && ${VERB} != @(health|preflight) ]]; then
-    die_usage "--json can only be used with health and preflight"
-  fi
-  if [[ ${VERB} != health ]] && [[ ${WAIT} != 0 || -n ${METRICS_FILE} || -n ${REPORT_FILE} ]]; then
-    die_usage "--wait, --metrics and --report can only be used with health"
-  fi
-  if [[ -n ${ROLLBACK_TARGET} && ${VERB} != rollback ]]; then
-    die_usage "--to can only be used with rollback"
-  fi
-  if [[ ${ACCEPTS_DOWNTIME} == yes && ${VERB} != stop ]]; then
-    die_usage "--accept-downtime can only be used with stop"
-  fi
-  if [[ ${DISCARDS_WRITES} == yes && ${VERB} != rollback ]]; then
-    die_usage "--discard-writes can only be used with rollback"
-  fi
-  if [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
+  require_options_of_verb
+  if [[ ${WAIT} != 0 && ${VERB} != health ]]; then
+    die_usage "--wait can only be used with: health"
+  elif [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
     die_usage "--yes can only be used with rollback --to"
   fi
+  for check in "${IGNORED_CHECKS[@]}"; do
+    require_ignorable_check "${check}"
+  done
 }

@@ -37,8 +37,7 @@ def payload():
 
 
 def stop_and_restore(site, payload):
-    site.host.expect_exit(0, payload, *STOP)
-    site.host.expect_exit(0, payload, "snapshot", "/media/final.db")
+    site.host.expect_exit(0, payload, *STOP, "--snapshot", "/media/final.db")
     site.restore("/media/final.db")
 
 
@@ -158,7 +157,7 @@ def test_expired_kubernetes_certificate_stops_only_a_move(host, site, payload):
     refusal = host.expect_exit(11, payload, *STOP)
     assert re.findall(r"kubeadm certs renew (\S+)", refusal) == ["apiserver", "scheduler.conf"]
 
-    host.expect_exit(0, payload, *STOP, "--ignore", "kubernetes-certs", "--ignore", "settings")
+    host.expect_exit(0, payload, *STOP, "--ignore", "kubernetes-certs")
     stop_and_restore(site, payload)
     host.expect_exit(0, payload)
     later = make_move_in_payload(OPERATION="renew", CHANGE="2-renew", CHANGE_NUMBER="2", AFTER_CHANGE="1-restore")
@@ -258,7 +257,10 @@ def test_sealed_bundle_needs_its_code_only_for_the_switch(host, site):
     site.put("old", PEER_LEASE)
     host.expect_exit(0, payload, "rollback")
 
-    stop_and_restore(site, payload)
+    host.expect_refusal(payload, *STOP, "--snapshot", "/media/final.db")
+    host.expect_exit(0, payload, *STOP)
+    assert "on cp1 is still running" in host.expect_exit(0, payload, "snapshot", "/media/final.db")
+    site.restore("/media/final.db")
     site.put("new", PEER_LEASE)
     host.expect_exit(2, payload)
     host.expect_exit(0, payload, *unlock)
