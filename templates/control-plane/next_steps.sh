@@ -58,10 +58,17 @@ print_reconfigure_step() {
   # Applying the bundle's configuration would downgrade Kubernetes.
   if has_newer_api_server; then
     urls=$(list_member_client_urls | sort)
-    if [[ $(get_api_server_etcd_endpoints | sort) != "${urls}" ]]; then
+    if ! uses_current_members; then
       printf 'Next, set --etcd-servers=%s in %s.' "${urls//$'\n'/,}" "${API_SERVER_MANIFEST}"
       printf ' Then set kubernetesVersion to %s, and build the next change.' "${current_version}"
     fi
+  elif [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]] && ! uses_current_members; then
+    # kubeadm needs a working API server to store its configuration, and this one may reach no member.
+    command="kubeadm init phase control-plane apiserver --config ${config} && ${CONF[HEALTH_COMMAND]} --wait 180"
+    if [[ ${CONF[HOST]} == "${first_host}" ]]; then
+      command+=" && kubeadm init phase upload-config kubeadm --config ${config}"
+    fi
+    printf 'Next, run this command on this host: %s' "${command}"
   elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
     command="kubeadm init phase upload-config kubeadm --config ${config}"
     command+=" && kubeadm init phase control-plane all --config ${config}"
@@ -86,10 +93,15 @@ print_reconfigure_step() {
 is_kubeadm_config_applied() {
   local current_version=$1
   [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]] || return 1
-  [[ $(get_api_server_etcd_endpoints | tr , '\n' | sort) == "$(list_member_client_urls | sort)" ]] || return 1
+  uses_current_members || return 1
   if [[ ${IS_UPDATE} == yes ]] && is_journaled "${CONF[KUBEADM_CONFIG]}"; then
     return 1
   fi
+}
+
+# Returns 0 if the API server's etcd endpoints are exactly the members in this bundle.
+uses_current_members() {
+  [[ $(get_api_server_etcd_endpoints | tr , '\n' | sort) == "$(list_member_client_urls | sort)" ]]
 }
 
 # Prints the names of the other control planes whose API server port is open, one per line.
