@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.procedure.control_planes import wait_for_api_servers
-from bundlegen.procedure.outline import Outline
-from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines, run_preflight
+from bundlegen.procedure.outline import BundleHost, Outline
+from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
+from bundlegen.procedure.restore import prepare_members
 from bundlegen.procedure.steps import do_at, expect_line, run_bundles, wait_for_members
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Procedure, Step
@@ -20,6 +22,8 @@ _STOP_OLD_ETCD: Final = (
 )
 _START_OLD_ETCD: Final = f"rm -f {_STOP_FILE} && systemctl daemon-reload && systemctl start --no-block etcd"
 _SWITCHED_BACK: Final = expect_line(f"The API server uses the previous etcd again.{WILDCARD}")
+_SAVED: Final = expect_line(f"SHA-256: {WILDCARD}")
+_STAYS_STOPPED: Final = "A stopped API server also stays stopped after a reboot."
 _REHEARSAL_SNAPSHOT: Final = "rehearsal.db"
 _FINAL_SNAPSHOT: Final = "final.db"
 
@@ -28,12 +32,8 @@ def list_move_in_steps(change: Outline) -> Procedure:
     """Return the procedure of a restore that is the first change."""
     members, planes = change.member_hosts, change.control_plane_hosts
     preflight_note = (
-        "On the control planes, they report any setting of the API server that the specification lacks, and warn that "
-        "the members do not respond yet."
-    )
-    stop_note = (
-        "THE DOWNTIME BEGINS HERE. Also stop any other client that writes to the old etcd, such as a network plugin "
-        "with an etcd data store."
+        "The control planes report what the move would change or could not handle, such as a setting of the API server "
+        "or of the old etcd that the specification lacks. They warn that the members do not respond yet."
     )
     snapshot_options = () if change.snapshot else ("--snapshot", _FINAL_SNAPSHOT)
     return Procedure(
@@ -41,18 +41,25 @@ def list_move_in_steps(change: Outline) -> Procedure:
             *prepare_machines(change, members),
             *deliver_files(change),
             *(copy_snapshot(change) if change.snapshot else ()),
-            *run_preflight(change, change.hosts, note=preflight_note if planes else ""),
+            *run_bundles(
+                change,
+                planes,
+                "Run the preflight checks, which change nothing.",
+                "preflight",
+                note=preflight_note,
+                parallel=True,
+            ),
+            *prepare_members(change),
         ),
         rehearsal=() if change.snapshot else tuple(_rehearse(change)),
         implementation=(
-            *_stop_api_servers(change, "Stop the API server on every control plane.", stop_note),
-            *(() if change.snapshot else _take_snapshot(change, "Take the final snapshot.", _FINAL_SNAPSHOT)),
+            *_stop_writes(change),
             *run_bundles(change, members, "Start the members.", "install", *snapshot_options, parallel=True),
             *_switch_api_servers(change),
         ),
         verification=(
-            *wait_for_members(change, members),
             *wait_for_api_servers(planes),
+            *wait_for_members(change, members[:1]),
             *do_at(
                 "old-etcd",
                 "Stop the old etcd, unless it was stacked, and keep it from starting again with outdated data.",
@@ -64,20 +71,51 @@ def list_move_in_steps(change: Outline) -> Procedure:
     )
 
 
-def _stop_api_servers(change: Outline, description: str, note: str = "") -> list[Step]:
-    if not change.control_plane_hosts:
+def _stop_writes(change: Outline) -> list[Step]:
+    """Return the steps that stop the API servers and, unless the bundles name a snapshot, provide the final one."""
+    planes = change.control_plane_hosts
+    note = "THE DOWNTIME BEGINS HERE. First stop any other client of the old etcd, such as a network plugin."
+    if change.snapshot or not planes:
+        return [
+            *_stop_api_servers(change, planes, "Stop the API server on every control plane.", note),
+            *(() if change.snapshot else _take_snapshot(change, "Take the final snapshot.", _FINAL_SNAPSHOT)),
+        ]
+    last_stop = run_bundles(
+        change,
+        planes[:1],
+        f"Stop the {'last ' if planes[1:] else ''}API server, and take the final snapshot.",
+        "stop",
+        "--accept-downtime",
+        "--snapshot",
+        _FINAL_SNAPSHOT,
+        note=f"{note} {_STAYS_STOPPED}",
+        fetch_files=(_FINAL_SNAPSHOT,),
+        expected_output=_SAVED,
+    )
+    description = f"Stop the API servers, except on {planes[0].name}."
+    return [
+        *(_stop_api_servers(change, planes[1:], description) if planes[1:] else ()),
+        *last_stop,
+        *copy_snapshot(change, _FINAL_SNAPSHOT),
+    ]
+
+
+def _stop_api_servers(change: Outline, hosts: Sequence[BundleHost], description: str, note: str = "") -> list[Step]:
+    """Return the step that stops the API servers of ``hosts`` or, without any, of the unlisted control planes."""
+    if not hosts:
         note = (
-            f"Move its manifest out of `{layout.STATIC_POD_DIR}`. {note} If you only test a snapshot, skip every step "
-            "that concerns the API servers or the old etcd."
+            f"Move its manifest out of `{layout.STATIC_POD_DIR}`, together with any copy of it. {note} If you only "
+            "test a snapshot, skip every step that concerns the API servers or the old etcd."
         )
         return do_at("control-planes", description, kind="stop-api-server", note=" ".join(note.split()))
     return run_bundles(
         change,
-        change.control_plane_hosts,
+        hosts,
         description,
         "stop",
         "--accept-downtime",
-        note=f"{note} A stopped API server also stays stopped after a reboot.".strip(),
+        note=f"{note} {_STAYS_STOPPED}".strip(),
+        parallel=True,
         expected_output=expect_line(f"The API server is stopped.{WILDCARD}"),
     )
 
@@ -91,7 +129,7 @@ def _take_snapshot(change: Outline, description: str, name: str) -> list[Step]:
         "snapshot",
         name,
         fetch_files=(name,),
-        expected_output=expect_line(f"SHA-256: {WILDCARD}"),
+        expected_output=_SAVED,
     )
     note = f"Use `etcdctl snapshot save {name}` with the endpoint and the certificates of the old etcd."
     return [*(steps or do_at("workstation", description, note=note)), *copy_snapshot(change, name)]
@@ -125,16 +163,22 @@ def _rehearse(change: Outline) -> list[Step]:
         ),
         *wait_for_members(change, members[:1]),
         *run_bundles(
-            change, change.control_plane_hosts, "Check that the control planes can reach the members.", "preflight"
+            change,
+            change.control_plane_hosts,
+            "Check that the control planes can reach the members.",
+            "preflight",
+            note="The warning that the members do not respond must be gone.",
+            parallel=True,
         ),
         *run_bundles(
             change,
-            members[::-1],
+            members,
             "End the rehearsal.",
             "rollback",
-            note=f"Until then, the members refuse any other snapshot. Afterward, delete every copy of "
-            f"`{_REHEARSAL_SNAPSHOT}`, and the data that the rollback moved to `{change.data_dir}.bundlegen-…` or "
-            f"`{change.data_dir}/member.bundlegen-…`.",
+            note="Until then, the members refuse any other snapshot. They stay prepared. Afterward, delete every "
+            f"copy of `{_REHEARSAL_SNAPSHOT}`, and the data that the rollback moved to `{change.data_dir}.bundlegen-…` "
+            f"or `{change.data_dir}/member.bundlegen-…`.",
+            parallel=True,
         ),
     ]
 
@@ -147,7 +191,7 @@ def _roll_back(change: Outline) -> list[Step]:
         description = f"To roll back BEFORE {planes[0].name} runs its bundle, start the API servers on the old etcd."
         steps = [
             *run_bundles(change, planes, description, "rollback", expected_output=_SWITCHED_BACK),
-            *_stop_api_servers(change, f"To roll back AFTER that, first stop every API server, {reason}"),
+            *_stop_api_servers(change, planes, f"To roll back AFTER that, first stop every API server, {reason}"),
             *start_old_etcd,
             *run_bundles(
                 change,
@@ -160,7 +204,7 @@ def _roll_back(change: Outline) -> list[Step]:
         ]
     else:
         steps = [
-            *_stop_api_servers(change, f"Stop every API server, {reason}"),
+            *_stop_api_servers(change, planes, f"Stop every API server, {reason}"),
             *start_old_etcd,
             *do_at("control-planes", "Put back the previous certificates and manifests, and restart kubelet."),
         ]
@@ -173,5 +217,11 @@ def _roll_back(change: Outline) -> list[Step]:
             kind="restart-kubelet",
             parallel=True,
         ),
-        *run_bundles(change, change.member_hosts[::-1], "In any case, roll back the members last.", "rollback"),
+        *run_bundles(
+            change,
+            change.member_hosts[::-1],
+            "In any case, roll back the members last.",
+            "rollback",
+            note="They stay prepared for another attempt. To clear a machine, then run its bundle with `-- uninstall`.",
+        ),
     ]

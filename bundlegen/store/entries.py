@@ -286,9 +286,10 @@ class StolenKeysEntry(JsonModel):
 def is_no_op_run(verb: str, outcome: str) -> bool:
     """Return whether a run left the installed change as it was.
 
-    That is the case if a failed install was rolled back, if etcd was only stopped, or if only a repair was rolled back.
+    That is the case if a failed install was rolled back, if the host was only prepared or etcd only stopped, or if only
+    a repair was rolled back.
     """
-    return (verb, outcome) == ("install", "rolled-back") or outcome in ("stopped", "repair-undone")
+    return verb == "prepare" or (verb, outcome) == ("install", "rolled-back") or outcome in ("stopped", "repair-undone")
 
 
 def order_receipts(

@@ -5,10 +5,11 @@ import hashlib
 import pytest
 
 from tests.support.etcd_database import make_database, make_snapshot
+from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
 from tests.support.shell.members import compute_cluster_id, compute_member_id
-from tests.support.shell.payload import POD_MANIFEST
+from tests.support.shell.payload import PKI, POD_MANIFEST
 from tests.support.shell.restore import DATA_MARKER, MEMBER_DIR, put_snapshot, snapshot_host_files
 
 OTHER_SNAPSHOT = make_snapshot("3.5.0")
@@ -38,11 +39,16 @@ def test_member_joins_only_peers_with_the_same_snapshot(host):
 
 
 def test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back(host):
+    host.expect_exit(0, move_in_payload(), "prepare")
+    prepared_files = snapshot_host_files(host)
+    assert host.path(f"{PKI}/etcd/server.key").exists()
+    assert not host.path(POD_MANIFEST).exists()
     host.expect_exit(0, move_in_payload(), "--snapshot", put_snapshot(host, OTHER_SNAPSHOT))
     host.write(DATA_MARKER)
     final = put_snapshot(host)
     assert host.expect_refusal(move_in_payload(), "--snapshot", final) == {"snapshot"}
     host.expect_exit(0, move_in_payload(), "rollback")
+    assert snapshot_host_files(host) == prepared_files
     host.expect_exit(0, move_in_payload(), "--snapshot", final)
     assert host.path(f"{MEMBER_DIR}/snap/db").read_bytes() == DATABASE
     assert not host.path(DATA_MARKER).exists()
@@ -63,6 +69,36 @@ def test_bundle_built_for_a_snapshot_accepts_only_that_one(host):
     payload = move_in_payload(SNAPSHOT_SHA256=hashlib.sha256(VALID_SNAPSHOT).hexdigest())
     assert host.expect_refusal(payload, "--snapshot", put_snapshot(host, OTHER_SNAPSHOT)) == {"snapshot"}
     host.expect_exit(0, payload, "--snapshot", put_snapshot(host))
+
+
+@pytest.mark.long("test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back covers a host with packages")
+def test_bare_host_stays_prepared_after_a_failed_restore_until_it_is_uninstalled(host):
+    make_bare(host)
+    snapshot = put_snapshot(host)
+    payload, before = with_binaries(move_in_payload()), describe_host(host)
+    host.expect_exit(0, payload, "prepare")
+    prepared_files = snapshot_host_files(host)
+    assert host.path(f"{BINARY_DIR}/containerd").exists()
+    host.set_stub("restore-fails", "no space left on device")
+    host.expect_exit(13, payload, "--snapshot", snapshot)
+    host.expect_exit(0, payload, "prepare")
+    assert snapshot_host_files(host) == prepared_files
+    host.expect_exit(0, payload, "uninstall")
+    assert describe_host(host) == before
+
+
+@pytest.mark.long("a regression would cause a refusal before the downtime")
+def test_killed_preparation_is_completed_by_the_restore(host):
+    assert host.run_with_fault(host.unpack(move_in_payload()), "prepare", at="systemctl restart").fault_injected
+    host.expect_exit(0, move_in_payload(), "--snapshot", put_snapshot(host))
+    host.expect_exit(0, move_in_payload(), "rollback")
+    assert not host.path(f"{PKI}/etcd/server.key").exists()
+
+
+def test_preparation_leaves_a_running_member_alone(three):
+    before, pid = three.tree(times=True), three.read_stub("etcd-pid")
+    assert "cannot find the snapshot" in three.expect_exit(0, restore_payload(VALID_SNAPSHOT), "prepare")
+    assert (three.tree(times=True), three.read_stub("etcd-pid")) == (before, pid)
 
 
 def test_move_refuses_a_host_that_has_a_member(three):

@@ -60,6 +60,10 @@ print_other_snapshot_hint() {
 # A member of the old cluster would accept writes that the restore then discards.
 check_stopped() {
   local running_members
+  if [[ ${VERB} == prepare ]]; then
+    pass_check_by_default stopped "skipped: the preparation comes before the members are stopped"
+    return 0
+  fi
   running_members=$(list_running_old_members)
   if [[ -n ${running_members} ]] && ! is_moving_in; then
     fail_check "these members of the old cluster are still running:${running_members}" \
@@ -95,7 +99,7 @@ check_restorer() {
 # Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
 # Globals: sets SNAPSHOT_FILE.
 check_snapshot() {
-  local candidate mismatches=''
+  local candidate mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
   local -a candidates=()
   if has_data_from_other_snapshot; then
     report_data_from_other_snapshot
@@ -135,6 +139,8 @@ check_snapshot() {
   if [[ ${VERB} == stop ]]; then
     pass_check_by_default snapshot "the snapshot is needed only after all members have stopped"
     return 0
+  elif [[ ${VERB} == prepare ]]; then
+    FAILURE_VERDICT=warning
   fi
   mismatches=${mismatches:+; these files do not match:${mismatches}}
   fail_check "cannot find the snapshot (SHA-256 ${SNAPSHOT_CHECKSUM})${mismatches}" \

@@ -112,6 +112,12 @@ is_journal_of_this_bundle() {
   [[ $(read_journal_entry "${dir}" begin) == *" ${PAYLOAD_DIGEST} "* ]]
 }
 
+# Tests whether the `prepare` verb began the journal in the given directory.
+is_preparation_journal() {
+  local dir=$1
+  [[ $(read_journal_entry "${dir}" begin) == 'prepare '* ]]
+}
+
 # Tests whether there is an open journal, which at the start of a run means that an earlier run was interrupted.
 # A journal without a "begin" entry does not count, because no step can have been made.
 has_interrupted_transaction() {
