@@ -86,4 +86,3 @@ def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(r
     assert writer.report.lost == [], writer.report
     assert re.findall(r"Rejoined as member (\w+)", output) == [f"{list_member_ids(running)[name]:x}"]
     assert_healthy(running)
-    running.cluster.with_change(renewal.change_name).import_receipts(running.hosts)
