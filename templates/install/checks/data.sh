@@ -82,7 +82,7 @@ has_immovable_wal_dir() {
   [[ -n ${CONF[WAL_DIR]} ]] || return 1
   is_mounted "${ROOT}${CONF[WAL_DIR]}" || return 1
   if has_wal; then
-    [[ ${TASK} == @(replace|restore) ]]
+    has_task_property moves-data
   fi
 }
 

@@ -2,17 +2,16 @@
 # The preflight check of a member that is replaced or moves to another address.
 
 # Checks that all other members are healthy, and that the member to replace or move is not running anywhere else.
-# Globals: may change TASK from `replace` to `move`.
 check_replaceable() {
   local previous_address is_responding=no hint KEY_SOURCE=bundle
   if ! can_add_member; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
     return 0
   fi
-  # A leader that changes its address causes an election, so there may have been no member list when the task was
-  # selected. A member that has caused an alarm is still replaced, because that clears the alarm.
   if [[ ${TASK} == replace && -z ${ALARM} ]] && has_member_moved; then
-    TASK=move
+    fail_check "${CONF[HOST]} can keep its data, but the other members had no leader when this run began" \
+      "Run the bundle again."
+    return 0
   fi
   previous_address=$(address_of_url "$(get_previous_peer_url)")
   if is_member_responding "${previous_address}"; then

@@ -10,7 +10,7 @@ declare -A MEMBER_VERSIONS=() # The etcd version of each member, by member name.
 # Succeeds if this bundle is not an upgrade but would change etcd's minor version, because the host skipped an upgrade.
 has_skipped_minor_upgrade() {
   local image installed_version bundle_version
-  if ! is_live_system || [[ ${TASK} != @(configure|trust|trust_now) ]]; then
+  if ! is_live_system || ! has_task_property keeps-version; then
     return 1
   fi
   installed_version=$(get_installed_etcd_version) || return 1

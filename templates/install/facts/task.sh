@@ -5,9 +5,47 @@ TASK=''                # The current task: a key of CHECKS and, except for `leav
 IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with its existing data.
 IS_REVIVING=no         # Whether this run starts an installed member that is not serving; see operations/revival.sh.
 
-# Determines this host's task from bundle.conf alone. Exits with EXIT_DAMAGED if the operation is unknown.
+# What the tasks have in common, for code that is shared by several of them:
+#
+#   no-restart     etcd keeps running, so files that would need a restart are left out.
+#   no-import      No images are imported.
+#   moves-data     Any existing data is moved aside for a new member.
+#   replaces       The change was built to replace this host's member.
+#   keeps-version  etcd restarts, and is meant to keep its minor version.
+#   swaps-runtime  Binaries may be replaced under a running member, before the task itself checks the quorum.
+#   needs-leader   The member must be serving at the end.
+#   may-wait       The member may lack a leader at the end, even if it was serving before.
+declare -rA TASK_PROPERTIES=(
+  [create]='swaps-runtime'
+  [configure]='swaps-runtime keeps-version'
+  [upgrade]='swaps-runtime'
+  [trust]='keeps-version'
+  [trust_now]='keeps-version may-wait'
+  [join]='needs-leader'
+  [replace]='needs-leader replaces moves-data'
+  [move]='needs-leader replaces'
+  [restore]='moves-data may-wait'
+  [adopt]='no-restart no-import needs-leader'
+  [renew]='no-restart no-import'
+  [leave]='no-import'
+)
+
+# Tests whether TASK_PROPERTIES lists a property for the current task. A base bundle has no task.
+# Arguments: the property.
+has_task_property() {
+  local property=$1
+  [[ -n ${TASK} && " ${TASK_PROPERTIES[${TASK}]} " == *" ${property} "* ]]
+}
+
+# Determines this host's task from bundle.conf alone. Only select_task, which also considers the host, changes it later.
+# Exits with EXIT_DAMAGED if the operation is unknown.
 # Globals: sets TASK.
 derive_task_from_bundle() {
+  # A rejoin does the same whichever change is installed.
+  if [[ ${VERB} == rejoin ]]; then
+    TASK='join'
+    return 0
+  fi
   # CA_ROUND is empty for every operation except rotate-ca.
   case ${CONF[OPERATION]}:${CONF[CA_ROUND]} in
     create: | configure: | upgrade: | adopt: | renew: | restore:) TASK=${CONF[OPERATION]} ;;
@@ -46,7 +84,7 @@ is_joining_host() {
 # Arguments: the file's destination path.
 is_installed_by_task() {
   local path=$1
-  [[ ${TASK} == @(renew|adopt) ]] || return 0
+  has_task_property no-restart || return 0
   if [[ ${TASK} == renew ]]; then
     has_restart_effect none "${path}" && ! is_binary_path "${path}"
   elif [[ ${path} == "${CONF[PKI_DIR]}"/etcd/ca.* ]]; then
@@ -85,6 +123,6 @@ describe_available_voters() {
 
 # Succeeds if this run can be one of several that bring valid certificates to members that cannot talk to each other.
 may_peers_have_outdated_certificates() {
-  [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == @(now|renewal) ]] \
+  has_task_property no-restart || [[ ${CONF[CA_ROUND]} == @(now|renewal) ]] \
     || [[ ${IS_REVIVING} == yes || ${IS_RETURNING_MEMBER} == yes ]]
 }

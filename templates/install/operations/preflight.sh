@@ -48,7 +48,10 @@ require_preflight_pass() {
   # A member that leaves the cluster uses the installed keys, so the bundle's keys can stay sealed.
   if ((FAILED_CHECK_COUNT == 0)) && [[ ${TASK} != leave ]] && ! has_bundle_keys; then
     unseal_keys
-    select_replace_task
+    # Only the other members can tell a move from a replacement, and asking them needs the keys.
+    if [[ ${TASK} == replace ]]; then
+      select_task
+    fi
     run_preflight
   fi
   print_check_problems

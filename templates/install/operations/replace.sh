@@ -2,20 +2,12 @@
 # The replace operation. A member that has lost its WAL must never start again, so a new member takes its place.
 # A member that still has its data and only changes its address keeps its ID (the `move` task).
 
-# Changes the task from `replace` to `configure` or `move` if this host has data that should be kept.
-# Detecting a move needs the bundle's keys, so this is called again after sealed keys are unlocked.
-# Globals: may set TASK.
-select_replace_task() {
+# Tests whether this host has the data of the member that etcd lists at the host's previous address. A member that has
+# caused an alarm is replaced anyway, because that clears the alarm. Fails while the bundle's keys are sealed.
+can_move_member() {
   local KEY_SOURCE=bundle
-  if [[ ${TASK} != replace ]] || ! is_live_system || ! has_wal; then
-    return 0
-  fi
-  if is_replacement_complete; then
-    # Running the bundle again only reinstalls missing files.
-    TASK=configure
-  elif has_bundle_keys && read_member_list_from_any _ "${OTHER_MEMBERS[@]}" && has_member_moved; then
-    TASK=move
-  fi
+  # A leader that changes its address causes an election, for which can_add_member waits.
+  has_bundle_keys && can_add_member && [[ -z ${ALARM} ]] && has_member_moved
 }
 
 # Succeeds if this change is the last one that completed on this host and the new member's data is still intact.

@@ -4,20 +4,6 @@
 # Such a member loses nothing by a restart. Its newest bundle therefore installs all of its files and starts it,
 # whatever the bundle's operation is and whichever changes the host has missed. Such a run is called a revival.
 
-# Selects a task that installs all files and starts etcd, if this bundle's member is not serving.
-# Globals: sets IS_REVIVING, and may set TASK.
-select_revival_task() {
-  IS_REVIVING=no
-  needs_revival || return 0
-  IS_REVIVING=yes
-  if [[ ${TASK} == @(renew|join|adopt) ]]; then
-    TASK=configure
-  fi
-  if [[ ${TASK} == configure ]] && has_skipped_minor_upgrade; then
-    TASK=upgrade
-  fi
-}
-
 # Tests whether this bundle's member is installed with its data, and is either down or cut off by missed changes.
 needs_revival() {
   local status=0 journal_dir=${HOST_STATE_DIR}/transaction

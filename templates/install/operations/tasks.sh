@@ -98,8 +98,25 @@ select_task() {
     # With expired certificates, the members may still serve old connections, but their quorum cannot be checked.
     TASK=trust_now
   fi
-  select_revival_task
-  select_replace_task
+  IS_REVIVING=no
+  if needs_revival; then
+    # The task must install all files and start etcd.
+    IS_REVIVING=yes
+    case ${TASK} in
+      renew | join | adopt) TASK=configure ;;
+      *) ;;
+    esac
+    if [[ ${TASK} == configure ]] && has_skipped_minor_upgrade; then
+      TASK=upgrade
+    fi
+  elif [[ ${TASK} == replace ]] && is_live_system && has_wal; then
+    if is_replacement_complete; then
+      # Running the bundle again only reinstalls missing files.
+      TASK=configure
+    elif can_move_member; then
+      TASK=move
+    fi
+  fi
 }
 
 # Succeeds if this bundle is the installed one, and a file of the runtime is lost or containerd is not running.
@@ -159,14 +176,14 @@ is_already_installed() {
 wait_for_task_health() {
   local minimum_level=$1 version
   is_live_system || return 0
-  if [[ ${TASK} == @(renew|adopt) ]]; then
+  if has_task_property no-restart; then
     wait_for_new_certificates
   fi
-  case ${TASK} in
-    adopt | join | replace | move) minimum_level=member ;;
-    restore | trust_now) minimum_level=waiting ;;
-    *) ;;
-  esac
+  if has_task_property needs-leader; then
+    minimum_level=member
+  elif has_task_property may-wait; then
+    minimum_level=waiting
+  fi
 
   if [[ ${TASK} == renew && ${minimum_level} == waiting ]]; then
     # etcd was already unavailable. That is not a failure, because other members may need new certificates first.

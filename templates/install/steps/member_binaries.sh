@@ -5,7 +5,7 @@
 # the new files at once. Exits if that would endanger the quorum.
 prepare_for_binaries() {
   has_managed_binaries || return 0
-  if [[ ${TASK} == @(create|configure|upgrade) ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
+  if has_task_property swaps-runtime && ((${#OUTDATED_BINARIES[@]} > 0)); then
     require_safe_restart
   fi
   journal_append units

@@ -4,9 +4,7 @@
 ACCEPTS_LOSS=no # --accept-loss
 
 # Implements the `rejoin` verb.
-# Globals: sets TASK, because the installed bundle's task does not apply to the steps that this verb shares with a join.
 do_rejoin() {
-  TASK='join'
   require_rejoinable_host
   read_rejoin_state || true
   if has_rejoined_wal; then
