@@ -140,6 +140,13 @@ def test_data_that_is_ahead_of_the_peers_is_given_up_only_with_accept_loss(broke
     assert len(list_kept_databases(broken)) == 1
 
 
+def test_member_record_shows_that_data_with_an_unreadable_wal_is_ahead(broken):
+    """The record has the index 70."""
+    broken.write(WAL_FILE, "noise")
+    set_peer_statuses(broken, raftIndex="69")
+    assert_refused(broken, "--accept-loss")
+
+
 def test_serving_member_is_started_again_if_etcd_rejects_its_removal(serving):
     serving.set_stub("refuse-remove", "9 etcdserver: re-configuration failed due to not enough started members\n")
     before = serving.path(WAL_FILE).read_bytes()

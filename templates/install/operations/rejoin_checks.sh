@@ -187,14 +187,27 @@ require_capable_peers() {
 # --accept-loss was given. Call read_data_position and then survey_peers first: in that order, a member of a working
 # cluster is never ahead.
 require_peers_up_to_date() {
-  local term commit problem
-  [[ ${DATA_POSITION[cluster_id]-} == "$(printf '%x' "${MEMBER_LIST_CLUSTER_ID}")" ]] || return 0
-  parse_number term "${DATA_POSITION[term]}" || true
-  parse_number commit "${DATA_POSITION[commit]}" || true
-  # An entry's term was won in an election, so every quorum has a member that knows it.
-  ((commit > PEER_RAFT_INDEX || term > PEER_RAFT_TERM)) || return 0
-  problem="the data in ${SOURCE_DIR} is ahead of the other members: it has committed index ${commit} and has reached"
-  problem+=" term ${term}, but they are at index ${PEER_RAFT_INDEX} in term ${PEER_RAFT_TERM}"
+  local term=0 commit=0 problem
+  if [[ ${DATA_POSITION[is_wal_damaged]-true} == true && -e ${CONF[DATA_DIR]}/member ]] \
+    && read_member_record "${HOST_STATE_DIR}/member"; then
+    # The WAL cannot tell, but the database may still have what the last health check saw.
+    parse_number commit "${MEMBER_RECORD[RAFT_INDEX]-}" || true
+  fi
+  if [[ ${DATA_POSITION[cluster_id]-} == "$(printf '%x' "${MEMBER_LIST_CLUSTER_ID}")" ]]; then
+    parse_number term "${DATA_POSITION[term]}" || true
+    if is_greater_decimal "${DATA_POSITION[commit]}" "${commit}"; then
+      parse_number commit "${DATA_POSITION[commit]}" || true
+    fi
+  fi
+  problem="the data in ${CONF[DATA_DIR]} is ahead of the other members: "
+  if ((commit > PEER_RAFT_INDEX)); then
+    problem+="it has committed Raft index ${commit}, and they only ${PEER_RAFT_INDEX}"
+  elif ((term > PEER_RAFT_TERM)); then
+    # An entry's term was won in an election, so every quorum has a member that knows it.
+    problem+="it has entries of Raft term ${term}, and they are in term ${PEER_RAFT_TERM}"
+  else
+    return 0
+  fi
   if [[ ${ACCEPTS_LOSS} == yes ]]; then
     warn "${problem}" "The cluster will not get the writes that only this data has."
   else
