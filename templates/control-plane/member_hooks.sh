@@ -9,6 +9,11 @@ EXPECTED_RESTART=no
 NO_ETCD=no
 MOVED_ASIDE=()
 
+# Returns 1 for every property, because a control plane has no task.
+has_task_property() {
+  return 1
+}
+
 # Returns 0 for every path, because an install on a control plane always includes all of the bundle's files.
 is_installed_by_task() {
   return 0

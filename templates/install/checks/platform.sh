@@ -53,8 +53,8 @@ check_tools() {
   local -a tools=("${REQUIRED_TOOLS[@]}")
   if ((${#IMAGE_ARCHIVES[@]} > 0)); then
     tools+=(dd gzip head tar)
-    # Images are not imported with --root, or by these tasks. The bundle's own binaries include the tool.
-    if [[ -z ${ROOT} && ${TASK} != @(renew|adopt|leave) ]] && ! has_managed_binaries; then
+    # Images are not imported with --root. The bundle's own binaries include the tool.
+    if [[ -z ${ROOT} ]] && ! has_task_property no-import && ! has_managed_binaries; then
       tools+=("$(get_image_tool)")
     fi
   fi

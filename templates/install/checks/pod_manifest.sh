@@ -111,7 +111,7 @@ print_relocated_data_hint() {
 # Checks that replacing the Pod manifest does not switch etcd from its current data to an abandoned copy.
 check_data_mount() {
   local data_dir
-  if [[ ${TASK} == @(replace|restore) ]]; then
+  if has_task_property moves-data; then
     pass_check_by_default data-mount "skipped: this run replaces or restores the member"
   elif is_same_host_installed && data_dir=$(find_relocated_data_dir); then
     fail_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but this bundle would switch to ${CONF[DATA_DIR]}" \

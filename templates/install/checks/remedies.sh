@@ -79,7 +79,7 @@ print_new_keys_hint() {
   if [[ ${TASK} == restore ]] && ! has_restored_data; then
     printf '%s\n' "If the restored cluster has no quorum yet, run \`bundlegen restore\` again, as the import shows."
     print_diagnose_hint Otherwise
-  elif [[ ${TASK} != @(replace|move) ]] && has_wal && ! has_foreign_data; then
+  elif ! has_task_property replaces && has_wal && ! has_foreign_data; then
     printf 'This member keeps its data. To certify the new keys, run: bundlegen renew cluster.yaml %s%s' \
       "${CONF[HOST]}" "$(print_embed_option)"
   else
