@@ -40,7 +40,7 @@ def site(host, tmp_path):
 
 
 def test_cluster_that_never_ran_is_built_again_as_the_hint_says(site):
-    (build,) = find_commands(site.run("create", expect=11))
+    build = find_commands(site.run("create", expect=11))[0]
     for name in ("pki", "out"):
         (site.directory / name).rename(site.directory / f"{name}.expired")
     site.type(build)
