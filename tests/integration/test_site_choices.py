@@ -8,11 +8,13 @@ from pathlib import Path
 import pytest
 
 from bundlegen.plan.operations import registry
+from tests.support.parametrization import LONG
 from tests.support.procedures import build_and_compare_steps
-from tests.support.site_choices import CHOICES, SiteChoices, list_pairwise_sites
+from tests.support.site_choices import CHOICES, PLAIN_SITE, SiteChoices, list_pairwise_sites
 from tests.support.sites import Site
 
 SNAPSHOT = ("--snapshot", f"sha256:{'5c' * 32}")
+OTHER_SITES = [site for site in list_pairwise_sites() if site != PLAIN_SITE]
 
 
 def test_sites_cover_every_pair_of_choices() -> None:
@@ -74,7 +76,7 @@ def test_adoption_builds_a_change_that_verifies(tmp_path: Path, choices: SiteCho
     site.verify()
 
 
-@pytest.mark.parametrize("choices", list_pairwise_sites(), ids=str)
+@pytest.mark.parametrize("choices", [PLAIN_SITE, *(pytest.param(site, marks=LONG) for site in OTHER_SITES)], ids=str)
 def test_move_in_builds_a_change_that_verifies(tmp_path: Path, choices: SiteChoices) -> None:
     site = Site(tmp_path, choices)
     ca_options = site.prepare_new_ca()

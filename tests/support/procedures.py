@@ -12,7 +12,8 @@ from typing import Any, NamedTuple
 from bundlegen.commands.parser import parse_command_line
 from bundlegen.record.procedure import PLACE_NAMES, Procedure
 from tests.support.e2e.record_commands import parse_record_commands
-from tests.support.sites import OUTPUT, Site
+from tests.support.site_choices import PLAIN_SITE
+from tests.support.sites import Site
 
 # These stubs fail if a local file is missing. The last argument of scp is its target. A move-in takes final.db.
 _WORKSTATION_STUBS = """
@@ -68,13 +69,17 @@ def parse_terminal_steps(output: str) -> list[ShownStep]:
 
 def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
     """Build a new change, require that all readers show its procedure, and return the content of its change.json."""
-    operation = () if command == "build" else (command,)
-    plan = site.run("plan", *operation, *(word for word in words if word != "--encrypt-ca-key"))
+    plan = None
+    # To save time, only these sites preview. A plan and a record find the control planes' files in different ways.
+    if site.choices.control_planes or site.choices == PLAIN_SITE:
+        operation = () if command == "build" else (command,)
+        plan = site.run("plan", *operation, *(word for word in words if word != "--encrypt-ca-key"))
     result = site.type(*site.complete(command, *words))
-    assert (result.returncode, plan["outcome"]) == (0, "new"), result.stderr
-    change = site.directory / OUTPUT / "prod" / plan["change"]
+    assert (result.returncode, "Outcome: new" in result.stdout) == (0, True), result.stderr
+    [directory] = re.findall(r"^The change is in (.*)$", result.stdout, re.MULTILINE)
+    change = site.directory / directory
     record = json.loads((change / "change.json").read_text())
-    assert plan["procedure"] == record["procedure"]
+    assert plan is None or plan["procedure"] == record["procedure"]
 
     steps = list_stored_steps(Procedure.model_validate(record["procedure"]))
     assert parse_record_steps(change) == steps
