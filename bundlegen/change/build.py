@@ -11,7 +11,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change import ca_keys, contents, correction, preparation, regeneration, saved_stub
+from bundlegen.change import ca_keys, contents, correction, legacy_store, preparation, regeneration, saved_stub
 from bundlegen.change.amendment import Amendment, find_change
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
@@ -130,17 +130,15 @@ def build_change(
     now = clock.issuing_time(allow_skew=settings.source_date)
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
-        stored_history = store.load_history()
-        history, migration_warnings = preparation.migrate_if_legacy(loaded, request, settings, stored_history, now)
-        plan, amendment = correction.plan_with_amendment(
-            downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
+        history, migration_warnings = legacy_store.migrate_if_legacy(
+            loaded, request, settings, store.load_history(), now
         )
+        plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
         history = amendment.history
         require_snapshot(plan, amendment.request)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
         ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
-        if stored_history.is_legacy_store and history.latest is not None:
-            store.append_history(history.latest)
+        legacy_store.save_migration(store, history)
         build = _Build(
             plan=plan,
             store=store,

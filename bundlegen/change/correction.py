@@ -22,16 +22,11 @@ from bundlegen.store import history_file
 from bundlegen.store.authorities import CaChangedError
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
+from bundlegen.store.legacy import is_legacy_store
 
 
 def plan_with_amendment(
-    downloads: Downloads,
-    request: Request,
-    settings: BuildSettings,
-    history: History,
-    now: datetime,
-    *,
-    was_legacy_store: bool,
+    downloads: Downloads, request: Request, settings: BuildSettings, history: History, now: datetime
 ) -> tuple[Plan, Amendment]:
     """Plan a change after applying ``--amend`` in memory. If the plan is refused, say whether ``--amend`` would help.
 
@@ -47,10 +42,9 @@ def plan_with_amendment(
             raise UsageError("--change rebuilds a change as it was, but --amend corrects it", hint="remove one of them")
         amendment = plan_amendment(history, settings.amend, cluster, request, now)
     # The history of a migrated store does not show how long its cluster has been running.
-    with _suggest_amendment(History() if was_legacy_store else history, cluster, request, settings, now):
-        plan = preparation.prepare_plan(
-            downloads, amendment.request, settings, amendment.history, now, was_legacy_store=was_legacy_store
-        )
+    known_history = History() if is_legacy_store(settings.pki / cluster.name) else history
+    with _suggest_amendment(known_history, cluster, request, settings, now):
+        plan = preparation.prepare_plan(downloads, amendment.request, settings, amendment.history, now)
     if amendment.changes and plan.outcome.name == "new":
         plan = replace(plan, outcome=Outcome("new", f"it takes the place of {settings.amend}"))
     return plan, amendment

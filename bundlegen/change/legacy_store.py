@@ -20,13 +20,16 @@ from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.pki.catalog import RequiredCertificates
 from bundlegen.plan.decision import FieldLocator
+from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.ledger import IssuanceMessage
+from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.store import Store, preview_issuance
 from bundlegen.system import clock
 from bundlegen.system.files import file_sha256
@@ -39,7 +42,44 @@ _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "m
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
 
 
-def migrate_history(
+def migrate_if_legacy(
+    loaded: LoadedSpec, request: Request, settings: BuildSettings, history: History, now: datetime
+) -> tuple[History, tuple[str, ...]]:
+    """Return the history to plan from, and any warnings. It differs from ``history`` for a store of bundlegen 0.1.
+
+    Raises:
+        ConflictError: That store cannot be migrated with this specification, or the request needs an empty store.
+    """
+    name = loaded.cluster.name
+    if not is_legacy_store(settings.pki / name):
+        return history, ()
+    if get_operation(request.operation).adopts_cluster:
+        raise ConflictError(
+            f"the store for {name} already has a history: its latest change is {layout.FIRST_CHANGE}",
+            hint=f"adopt needs an empty store; to build the next change, run: {Command('build', SPEC)}",
+        )
+    return _migrate_history(loaded.cluster, loaded.locate_field, request, settings, now)
+
+
+def migrate_for_preview(
+    loaded: LoadedSpec, request: Request, settings: BuildSettings, history: History, now: datetime
+) -> tuple[History, tuple[str, ...]]:
+    """Like :func:`migrate_if_legacy`, but a plain ``plan`` only warns, because in 0.1 it succeeded with any store."""
+    try:
+        return migrate_if_legacy(loaded, request, settings, history, now)
+    except ConflictError as error:
+        if request.operation:
+            raise
+        return history, tuple(f"the build would fail: {line}" for line in error.lines())
+
+
+def save_migration(store: Store, history: History) -> None:
+    """Record the first change that :func:`migrate_if_legacy` reconstructed, if it did."""
+    if history.latest is not None and is_legacy_store(store.path):
+        store.append_history(history.latest)
+
+
+def _migrate_history(
     cluster: Cluster, locate: FieldLocator, request: Request, settings: BuildSettings, now: datetime
 ) -> tuple[History, tuple[str, ...]]:
     """Return the history that a store of bundlegen 0.1 should have, and any warnings. Nothing is written.

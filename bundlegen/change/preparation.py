@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change import ca_keys, leftovers, legacy_store, regeneration
+from bundlegen.change import ca_keys, leftovers, regeneration
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import list_new_store_warnings, require_expected_store
@@ -36,6 +36,7 @@ from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
+from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.invocation import SPEC, Command, get_invocation
@@ -75,27 +76,8 @@ def load_downloads(loaded: LoadedSpec, request: Request, settings: BuildSettings
     return read_downloads(loaded, change, settings.output / cluster.name, are_optional=are_optional)
 
 
-def migrate_if_legacy(
-    loaded: LoadedSpec, request: Request, settings: BuildSettings, history: History, now: datetime
-) -> tuple[History, tuple[str, ...]]:
-    """Return the history to plan from, and any warnings. It differs from ``history`` for a store of bundlegen 0.1.
-
-    Raises:
-        ConflictError: That store cannot be migrated with this specification.
-    """
-    if not history.is_legacy_store or get_operation(request.operation).adopts_cluster:
-        return history, ()
-    return legacy_store.migrate_history(loaded.cluster, loaded.locate_field, request, settings, now)
-
-
 def prepare_plan(
-    downloads: Downloads,
-    request: Request,
-    settings: BuildSettings,
-    history: History,
-    now: datetime,
-    *,
-    was_legacy_store: bool,
+    downloads: Downloads, request: Request, settings: BuildSettings, history: History, now: datetime
 ) -> Plan:
     """Collect the planner's inputs, call it, and check the plan against the store, the signing key and the output.
 
@@ -105,6 +87,7 @@ def prepare_plan(
     """
     loaded = downloads.spec
     store = settings.pki / loaded.cluster.name
+    was_legacy_store = is_legacy_store(store)
     if not was_legacy_store:
         leftovers.require_reusable_first_ca(store, loaded.cluster, history)
     cluster, locate = ca_keys.apply_default_key_host(loaded.cluster, store, history), loaded.locate_field

@@ -12,12 +12,11 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import correction, preparation, regeneration
+from bundlegen.change import correction, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
-from bundlegen.errors import ConflictError
 from bundlegen.payload.change_payload import prepare_payload
 from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
@@ -64,17 +63,9 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
         require_private_dir(store)
-    stored_history = history_file.load_history(store)
-    try:
-        history, store_warnings = preparation.migrate_if_legacy(loaded, request, settings, stored_history, now)
-    except ConflictError as error:
-        if request.operation:
-            raise
-        # In bundlegen 0.1, plan succeeded whatever the store held.
-        history, store_warnings = stored_history, tuple(f"the build would fail: {line}" for line in error.lines())
-    plan, amendment = correction.plan_with_amendment(
-        downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
-    )
+    history = history_file.load_history(store)
+    history, store_warnings = legacy_store.migrate_for_preview(loaded, request, settings, history, now)
+    plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
     request, history = amendment.request, amendment.history
     payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
     issuance_messages, certificate_warnings = _preview_certificates(plan, settings, store, now)

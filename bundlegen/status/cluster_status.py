@@ -27,6 +27,7 @@ from bundlegen.store import authorities, generated_ca, history_file, key_pairs, 
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
+from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
 
@@ -65,7 +66,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
     ca_expiry = min((_read_ca_expiry(path) for path in ca_paths if path is not None), default=None)
     if latest is None:
         withdrawn = history.last_withdrawn
-        first_command = "" if history.is_legacy_store else ANY_FIRST_COMMAND
+        first_command = "" if is_legacy_store(store) else ANY_FIRST_COMMAND
         if withdrawn is not None:
             first_command = withdrawn.request.operation or "build"
         hosts = tuple(_read_ledger_statuses(store))

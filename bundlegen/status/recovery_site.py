@@ -29,10 +29,10 @@ from bundlegen.status.cluster_status import find_first_expiry
 from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
+from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
-from bundlegen.system.invocation import SPEC, Command
 
 _RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 
@@ -49,11 +49,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     if has_store:
         require_private_dir(store)
     history = history_file.load_history(store)
-    if history.is_legacy_store:
-        raise StoreError(
-            f"{store} was written by bundlegen 0.1, and has no history",
-            hint=f"to add the history without changing any bundle, run: {Command('build', SPEC)}",
-        )
+    require_history(store)
     external, ca_problem = _load_external_ca(cluster, store)
     site = Site(
         cluster=cluster,

@@ -14,6 +14,7 @@ from bundlegen.store.authorities import EXTERNAL_CA_FILE
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.generated_ca import KEY_FILE
 from bundlegen.store.history_file import load_history
+from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, replace_private_file
 from bundlegen.store.store import Store
@@ -54,11 +55,7 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
         )
     with Store.open(pki, name) as store:
         history = load_history(store.path)
-        if history.is_legacy_store:
-            raise StoreError(
-                f"{store.path} was created by bundlegen 0.1, which kept no history",
-                hint=f"first build once with the unedited specification: {Command('build', SPEC)}",
-            )
+        require_history(store.path)
         cas = _load_generated_cas(store.path)
         keys = {
             directory: ca.key

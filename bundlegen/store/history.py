@@ -30,14 +30,12 @@ class History:
     Callers query it once per host or per change, so it builds an index for each such query on first use.
 
     Attributes:
-        is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
         features: The features that the store uses or has used, and that earlier releases lack.
         key_offers: The public keys that hosts have offered, in the order of their import. They belong to no change.
         stolen_keys: The public keys whose private halves someone else may have.
     """
 
     entries: tuple[HistoryLine, ...] = ()
-    is_legacy_store: bool = False
     features: frozenset[Feature] = frozenset()
     key_offers: tuple[HostKeysEntry, ...] = ()
     stolen_keys: frozenset[str] = frozenset()

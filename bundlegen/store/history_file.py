@@ -52,7 +52,7 @@ def load_history(store: Path) -> History:
             raise StoreError(
                 f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
             ) from None
-        return History(is_legacy_store=key_pairs.has_leaf_certificates(store))
+        return History()
     lines = ledger.split_json_lines(content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)

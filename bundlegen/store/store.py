@@ -26,6 +26,7 @@ from bundlegen.store.entries import HistoryLine
 from bundlegen.store.history import History
 from bundlegen.store.issuer import CertificateIssuer, IssuanceProgress, find_missing_certificates
 from bundlegen.store.ledger import LedgerUpdate, append_json_lines
+from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import (
     LEDGER_FILE,
@@ -178,7 +179,7 @@ class Store:
     def load_history(self) -> History:
         """Load the history, starting one in a new store. Raise StoreError if it is damaged or lost."""
         history = history_file.load_history(self.path)
-        if not history.entries and not history.is_legacy_store:
+        if not history.entries and not is_legacy_store(self.path):
             history_file.begin_history(self.path)
         return history
 
@@ -213,7 +214,7 @@ def load_current_spec(pki_root: Path, cluster: Cluster) -> Mapping[str, Any]:
     existing bundles later.
     """
     history = history_file.load_history(pki_root / cluster.name)
-    if history.is_legacy_store:
+    if is_legacy_store(pki_root / cluster.name):
         return canonical.spec_to_dict(cluster)
     return {} if history.latest is None else history.latest.spec
 

@@ -179,3 +179,14 @@ def test_interrupted_first_build_is_not_treated_as_legacy_store(cwd: Path) -> No
     build_quietly()
     assert (cwd / "out/prod/create/SHA256SUMS").exists()
     assert len(read_history(cwd)) == 2
+
+
+@pytest.mark.parametrize(
+    ("command", "message"), [("adopt", "adopt needs an empty store"), ("encrypt-ca-key", "which kept no history")]
+)
+def test_command_that_needs_a_history_or_an_empty_store_names_the_build(
+    cwd: Path, command: str, message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call_main([command, "cluster.yaml" if command == "adopt" else "prod"]) == 4
+    assert message in capsys.readouterr().err
+    assert read_history(cwd) == []

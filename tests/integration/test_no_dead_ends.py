@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 import pytest
 
 from bundlegen.store.history_file import load_history
+from bundlegen.store.legacy import is_legacy_store
 from bundlegen.system.text import format_timestamp
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support import records
@@ -108,7 +109,7 @@ class Operator:
     def draw_command(self, number):
         """Return a command, after making any edit to the specification that it needs."""
         kind = self.rng.choice(("build", "configure", "add", "renew", "replace", "restore", "rotate", "external"))
-        if self.history.is_legacy_store:
+        if is_legacy_store(self.directory / "pki/prod"):
             return ("build",)
         if kind == "configure":
             self.spec["etcd"] = {"extraArgs": {"heartbeat-interval": str(100 + number)}}

@@ -199,9 +199,8 @@ def test_requested_operation_needs_an_unedited_existing_cluster() -> None:
     for name in ("create", "configure", "teleport"):
         with pytest.raises(UsageError, match=name):
             plan_next_change(History((CREATE_ENTRY,)), make_decision_cluster(), Request(operation=name))
-    for history in (History(is_legacy_store=True), History()):
-        with pytest.raises(ConflictError):
-            plan_next_change(history, make_decision_cluster(), Request(operation="renew"))
+    with pytest.raises(ConflictError):
+        plan_next_change(History(), make_decision_cluster(), Request(operation="renew"))
 
 
 def test_restore_accepts_new_machine_ids() -> None:

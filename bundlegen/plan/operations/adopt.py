@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bundlegen import layout
 from bundlegen.errors import ConflictError
 from bundlegen.plan.hints import format_withdraw_hint
 from bundlegen.plan.operations.operation import FoundingOperation
@@ -23,13 +22,14 @@ class Adopt(FoundingOperation):
     def check_history(self, history: History, spec: Cluster) -> None:
         """Require a store without changes."""
         latest = history.latest
-        if latest is None and not history.is_legacy_store:
+        if latest is None:
             return
         hint = f"adopt needs an empty store; to build the next change, run: {Command('build', SPEC)}"
-        if latest is not None and latest.operation == self.name and not history.hosts_that_ran(latest):
+        if latest.operation == self.name and not history.hosts_that_ran(latest):
             hint = f"adopt can be repeated after a withdrawal; {format_withdraw_hint(latest.name)}"
-        name = layout.FIRST_CHANGE if latest is None else latest.name
-        raise ConflictError(f"the store for {spec.name} already has a history: its latest change is {name}", hint=hint)
+        raise ConflictError(
+            f"the store for {spec.name} already has a history: its latest change is {latest.name}", hint=hint
+        )
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return all hosts."""
