@@ -9,9 +9,18 @@ from typing import Any
 
 import pytest
 
+from bundlegen.pki import key_encryption
 from tests.support import browser as browsers
 from tests.support.builds import build_cluster_in_process, call_main
 from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extra_san, read_stable_files
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _derive_keys_quickly() -> Iterator[None]:
+    """With the real number of iterations, each use of a passphrase would cost as much as a whole build."""
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setattr(key_encryption, "ITERATIONS", 1000)
+        yield
 
 
 @pytest.fixture(scope="module")
