@@ -89,9 +89,9 @@ class BuiltCluster:
         """Build the change for the current specification, with optional extra arguments."""
         return self._build_change("build", "cluster.yaml", *args)
 
-    def replace_member(self, host: str) -> Self:
-        """Build a change that replaces the member on ``host``."""
-        return self._build_change("replace", "cluster.yaml", host)
+    def replace_member(self, host: str, *args: str) -> Self:
+        """Build a change that replaces the member on ``host``, with optional extra arguments."""
+        return self._build_change("replace", "cluster.yaml", host, *args)
 
     def rotate_ca(self, *args: str) -> Self:
         """Build the next round of a CA rotation, with optional extra arguments."""
