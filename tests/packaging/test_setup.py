@@ -138,6 +138,7 @@ def test_every_requirement_is_pinned_with_hashes() -> None:
     needed = {"run": [config["options"]["install_requires"], "setuptools"]}
     needed["dist"] = [*needed["run"], extras["dist"], "pip"]
     needed["test"] = [*needed["run"], extras["dist"], extras["test"]]
+    needed["mutate"] = ["mutmut"]
     pins = {}
     for level, texts in needed.items():
         text = (ROOT / f".ci/pins/{level}.txt").read_text("ascii")
@@ -147,6 +148,7 @@ def test_every_requirement_is_pinned_with_hashes() -> None:
         names = {re.split("[<>=]", requirement)[0].lower() for line in texts for requirement in line.split()}
         assert names <= pins[level].keys()
     assert pins["run"].items() <= pins["test"].items()
+    assert all(pins["test"].get(name, version) == version for name, version in pins["mutate"].items())
     assert {**pins["dist"], "pip": ""}.items() <= {**pins["test"], "pip": ""}.items()
 
 
