@@ -6,9 +6,11 @@ DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 # With the default time limit, the slowest long test would count as hanging.
 LONG_PYTEST := $(DECLARED_ONLY) $(PYTEST) -o faulthandler_timeout=2700
 RECOVERY_TESTS := tests/e2e/test_diagnose.py
+SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 .PHONY: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older
+.PHONY: quick test-versions mutate mutate-installer
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
 
@@ -21,6 +23,10 @@ setup: ## create .venv with .venv/bin/bundlegen; as root, also install missing D
 demo: ## build the bundles of examples/three-hosts.yaml into out/
 	@.ci/setup demo
 	.venv/bin/bundlegen build examples/three-hosts.yaml
+
+quick: ## lint what has changed since the last commit, and run the unit tests and the changed integration tests
+	@.ci/setup dev
+	@.ci/quick
 
 test: ## run all tests except those marked long
 	@.ci/setup test
@@ -55,12 +61,24 @@ test-vm: ## run the tests on a real kernel in QEMU (needs root; slow without KVM
 	@.ci/setup vm
 	$(PYTEST) --exitfirst --verbose --durations=0 -o faulthandler_timeout=0 tests/vm
 
+test-versions: ## run a cluster's life on test hosts with your downloads (needs root): make test-versions SPEC=FILE
+	@.ci/setup test
+	@.venv/bin/python -m tests.e2e.own_versions "$(SPEC)"
+
 test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (needs root; takes an hour)
 	@.ci/fresh
 
 e2e: ## run the end-to-end tests on real test hosts (needs root)
 	@.ci/setup test
 	$(DECLARED_ONLY) $(PYTEST) -n auto --dist loadfile --no-loadscope-reorder -m 'not long' tests/e2e
+
+mutate: ## list the bugs in the Python code that no test notices (takes hours): make mutate [MODULES=...] [TESTS=...]
+	@.ci/setup test
+	set -f; .ci/mutate $(MODULES) -- $(TESTS)
+
+mutate-installer: ## do the same for the installer's guards (needs root): make mutate-installer [FILES=...] [TESTS=...]
+	@.ci/setup test
+	.venv/bin/python -m tests.mutation.installer $(FILES) -- $(TESTS)
 
 bench: ## run the benchmarks
 	@.ci/setup dev
