@@ -41,6 +41,7 @@ from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_com
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
+PAGES_THAT_QUOTE_OUTPUT = {"README.md", "routine-care.md"}  # In a text block that follows the commands.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
 
@@ -134,7 +135,7 @@ def test_workstation_commands_of_page_succeed(
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
     output = ""
-    for kind, text in page:
+    for previous, (kind, text) in zip([None, *page], page, strict=False):
         if kind == "yaml":
             merge_into_spec(directory / "cluster.yaml", text)
         elif kind == "sh" and text.startswith("bundlegen diagnose"):
@@ -144,10 +145,17 @@ def test_workstation_commands_of_page_succeed(
         elif kind == "sh printed":
             # The block must be one of the steps that the preceding workstation command printed.
             assert textwrap.indent(text, "  ") in output
+        elif kind == "text" and name in PAGES_THAT_QUOTE_OUTPUT and previous and previous.kind == "sh":
+            assert [part for part in text.split("…") if mask_numbers(part) not in mask_numbers(output)] == []
         elif kind == "yaml other":
             run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(text))))
     for command in list_inline_commands(name):
         run_commands(build_cluster_with_host_keys(tmp_path) if "--stolen" in command else directory, command)
+
+
+def mask_numbers(text: str) -> str:
+    """Hide the sizes and dates in an output, and the widths of their columns."""
+    return " ".join(re.sub(r"\d+", "0", text).split())
 
 
 def build_cluster_with_host_keys(parent: Path) -> Path:

@@ -42,6 +42,13 @@ def run_on_host(host, workstation, commands):
     return result.stdout + result.stderr
 
 
+def adapt_spec_to_sandbox(workstation):
+    """Give the specification the sandbox's only host and its versions, and keep the other settings."""
+    spec = yaml.safe_load((workstation / "cluster.yaml").read_text())
+    settings = {name: spec[name] for name in spec.keys() - {"hosts", "kubernetesVersion", "etcd"}}
+    write_spec(workstation, make_spec_data(1, **SANDBOX_FIELDS, **settings))
+
+
 def follow_page(page, host, workstation):
     """Run all commands of a page, and return the host's output."""
     assert page in HOST_KEY_PAGES
@@ -52,10 +59,10 @@ def follow_page(page, host, workstation):
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", workstation / ".ssh/id_ed25519"], check=True)
     host_output = ""
     for kind, text in read_code_blocks(page):
-        if kind == "yaml":
-            write_spec(workstation, make_spec_data(1, name="prod-etcd", **SANDBOX_FIELDS, **yaml.safe_load(text)))
-        elif kind == "sh":
+        if kind == "sh":
             run_on_workstation(workstation, drive, text)
+            if text.startswith("bundlegen init"):
+                adapt_spec_to_sandbox(workstation)
         elif kind == "sh host":
             host_output += run_on_host(host, workstation, text)
     return host_output
