@@ -41,7 +41,7 @@ from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_com
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
-PAGES_THAT_QUOTE_OUTPUT = {"README.md", "routine-care.md"}  # In a text block that follows the commands.
+QUOTED_TABLE_HEADERS = ("HOST ", "CLUSTER ")  # A text block that starts so is the output of the preceding commands.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
 
@@ -60,7 +60,8 @@ def list_inline_commands(name: str) -> list[str]:
     need_operands = {
         f"bundlegen {page.command}"
         for page in definitions.COMMAND_DEFINITIONS.values()
-        if page.operands[:1] not in ("", "[")
+        # diagnose needs reports. diagnose_lost_host provides them for the page that explains it.
+        if definitions.list_required_operands(page) or page.command == "diagnose"
     }
     # Only the cluster of air-gap.md has a payload, so its commands are not repeated for the pages that quote them.
     payload_commands = {text.strip() for _, text in read_code_blocks("air-gap.md", "Give a host what it lacks")}
@@ -135,7 +136,7 @@ def test_workstation_commands_of_page_succeed(
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
     output = ""
-    for previous, (kind, text) in zip([None, *page], page, strict=False):
+    for kind, text in page:
         if kind == "yaml":
             merge_into_spec(directory / "cluster.yaml", text)
         elif kind == "sh" and text.startswith("bundlegen diagnose"):
@@ -145,7 +146,7 @@ def test_workstation_commands_of_page_succeed(
         elif kind == "sh printed":
             # The block must be one of the steps that the preceding workstation command printed.
             assert textwrap.indent(text, "  ") in output
-        elif kind == "text" and name in PAGES_THAT_QUOTE_OUTPUT and previous and previous.kind == "sh":
+        elif kind == "text" and text.startswith(QUOTED_TABLE_HEADERS):
             assert [part for part in text.split("…") if mask_numbers(part) not in mask_numbers(output)] == []
         elif kind == "yaml other":
             run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(text))))
