@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.result import Fetch
-from bundlegen.recovery.runbook import Machine, Runbook
+from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import CaState
 from bundlegen.recovery.timeline import has_expired_certificates
+from bundlegen.store.entries import Request
 from bundlegen.system.invocation import quote_path
 
 _CA_FILES: Final = ("ca.crt", "ca.key")
@@ -32,24 +34,27 @@ def rebuild_store(runbook: Runbook) -> None:
                 f"test ! -e {old} || mv {old} {new}",
                 "No output.",
             )
+    runbook.forecast.start_new_store()
     keeps_ca = _provide_current_ca(runbook, machines, Path(f"{site.store}.{suffix}"))
     if not keeps_ca:
         _unpin_ca(runbook)
     runbook.require_downloads()
     runbook.prepare_spec(change.members)
     runbook.enroll(machines)
-    build = partial(runbook.build_change, members=change.members)
     # The bundles of an adoption need a healthy cluster, but those that follow work in any state.
-    first = "adopt" if keeps_ca else "create"
-    is_encrypted = site.encrypts_ca_key and site.cluster.pki.ca_files is None
-    words = ["adopt"] if keeps_ca else ["build", *(["--encrypt-ca-key"] if is_encrypted else [])]
-    build("Start a new store. Do not run these bundles.", words, operation=first, hosts=())
+    description = "Start a new store. Do not run these bundles."
     if keeps_ca:
-        build("Build bundles with new certificates.", ["renew"], operation="renew", hosts=change.bundles)
+        runbook.build_change(description, Request(operation="adopt"))
+    else:
+        is_encrypted = site.encrypts_ca_key and site.cluster.pki.ca_files is None
+        runbook.build_change(description, Request(), *(["--encrypt-ca-key"] if is_encrypted else []))
+    runbook.changes[-1] = replace(runbook.changes[-1], bundles={})
+    if keeps_ca:
+        runbook.build_change("Build bundles with new certificates.", Request(operation="renew"))
     else:
         # The new store already has an external CA as its active one.
-        words = ["rotate-ca", "--now", *([] if site.cluster.pki.ca_files is None else ["--new"])]
-        build("Replace the hosts' CA in one round.", words, operation="rotate-ca", hosts=change.bundles, ca_round="now")
+        rotation = Request(operation="rotate-ca", now=True, new=site.cluster.pki.ca_files is not None)
+        runbook.build_change("Replace the hosts' CA in one round.", rotation)
 
 
 def _provide_current_ca(runbook: Runbook, machines: Sequence[Machine], old_store: Path) -> bool:
@@ -130,30 +135,19 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
     if has_lost_key or (runbook.ca_state is not CaState.VALID and (machines or issues_later)):
         runbook.prepare_spec(members)
         _unpin_ca(runbook)
-        everyone = runbook.machines
-        exposed = [machine for machine in everyone if machine.target.name in site.exposed_hosts]
+        exposed = [machine for machine in runbook.machines if machine.target.name in site.exposed_hosts]
         runbook.enroll([*_list_keyless(runbook, machines, exposed), *exposed])
         is_renewal = runbook.ca_state is CaState.RENEWED and not has_lost_key
         runbook.build_change(
             "Issue certificates under the renewed CA." if is_renewal else "Replace the CA in one round.",
-            ["rotate-ca", *([] if is_renewal else ["--now"]), *(["--encrypt-ca-key"] if has_lost_key else [])],
-            operation="rotate-ca",
-            hosts=[machine.target.name for machine in everyone],
-            members=members,
-            ca_round="renewal" if is_renewal else "now",
+            Request(operation="rotate-ca", now=not is_renewal),
+            *(["--encrypt-ca-key"] if has_lost_key else []),
         )
     elif machines:
         runbook.prepare_spec(members)
         runbook.enroll(_list_keyless(runbook, machines))
-        names = [machine.target.name for machine in machines]
-        is_everyone = len(names) == len(runbook.machines)
-        runbook.build_change(
-            "Build bundles with new certificates.",
-            ["renew", *([] if is_everyone else names)],
-            operation="renew",
-            hosts=names,
-            members=members,
-        )
+        names = () if len(machines) == len(runbook.machines) else tuple(machine.target.name for machine in machines)
+        runbook.build_change("Build bundles with new certificates.", Request(operation="renew", hosts=names))
 
 
 def lacks_keys(runbook: Runbook, machine: Machine) -> bool:

@@ -1,55 +1,78 @@
-"""The steps that connect the API servers to the recovered cluster."""
+"""The steps that the control planes need because of their own state, beyond the procedure of a change."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.procedure.control_planes import SET_ENDPOINTS_COMMAND, UPLOAD_COMMAND
+from bundlegen.procedure.restore import START_API_SERVER_COMMAND
+from bundlegen.record import procedure
 from bundlegen.recovery import certificates, hosts
+from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.result import Fetch, Step
-from bundlegen.recovery.runbook import HOST_DIR, Machine, Runbook
+from bundlegen.recovery.runbook import HOST_DIR, Runbook
 
-_MANIFEST: Final = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"
-_PARKED_MANIFEST: Final = "/etc/kubernetes/kube-apiserver.yaml"
-_STOP: Final = f"test ! -e {_MANIFEST} || mv {_MANIFEST} {_PARKED_MANIFEST}"
-_START: Final = f"test ! -e {_PARKED_MANIFEST} || mv {_PARKED_MANIFEST} {_MANIFEST}"
-_RESTART_CACHES: Final = "pkill -x 'kube-(controller|scheduler)'; systemctl restart kubelet"
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
 _KUBECTL: Final = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 _WAIT: Final = f"{layout.HEALTH_COMMAND} --wait 300"
-_STOP_DESCRIPTION: Final = "Stop the API server, if there is one, because its cache would not match the restored data."
 
 
-def stop_api_servers(runbook: Runbook) -> None:
-    """Add the steps that stop the API servers before a restore."""
+def accept_step(machine: Machine, step: procedure.Step) -> bool:
+    """Return whether a step of a procedure has anything to do on a control plane, and note its effect if so."""
+    api_server = machine.api_server
+    if api_server is None or (step.kind == "set-endpoints" and api_server.endpoints == api_server.wanted_endpoints):
+        return False
+    if step.kind == "wait-for-api-server" and not api_server.is_unverified:
+        return False
+    if step.kind == "set-endpoints":
+        api_server.endpoints, api_server.has_new_endpoints = api_server.wanted_endpoints, True
+    if step.kind in ("start-api-server", "restart-api-server", "set-endpoints"):
+        api_server.has_outdated_ca = False
+    # The commands of the other kinds wait for the API server themselves.
+    api_server.is_unverified = step.kind == "start-api-server"
+    api_server.is_stopped = step.kind == "stop-api-server"
+    return True
+
+
+def install_files(runbook: Runbook, machine: Machine) -> None:
+    """Run the newest bundle on a control plane that has an API server, and start that unless a restore is under way."""
+    api_server = machine.api_server
+    if api_server is None:
+        return
+    if hosts.needs_bundle(runbook, machine):
+        missed = runbook.list_missed_changes(machine)
+        api_server.has_outdated_ca |= any(change.ca_round in ("2", "now", "renewal") for change in missed)
+        api_server.wanted_endpoints = frozenset(runbook.get_newest_change(machine).members.values())
+        api_server.is_unverified = True
+        _install(runbook, machine)
+    if api_server.is_stopped and not runbook.is_restore:
+        description = "Start the API server, and restart the components that cache its data."
+        runbook.add_host_step(machine, description, START_API_SERVER_COMMAND, "No output.")
+        api_server.is_stopped, api_server.is_unverified = False, True
+
+
+def upload_config(runbook: Runbook) -> None:
+    """Store the endpoints in the cluster, if a step has changed them."""
+    changed = [
+        machine for machine in runbook.control_planes if machine.api_server and machine.api_server.has_new_endpoints
+    ]
+    if changed:
+        description = "Store the new etcd endpoints in the cluster, for later upgrades and joins."
+        runbook.add_host_step(changed[0], description, UPLOAD_COMMAND, "Exit status 0.")
+    for api_server in filter(None, (machine.api_server for machine in changed)):
+        api_server.has_new_endpoints = False
+
+
+def complete_control_planes(runbook: Runbook) -> None:
+    """Make up for what the control planes have missed, and set up those that were reinstalled."""
     if not runbook.control_planes:
-        runbook.steps.append(
-            Step(place="control-planes", description=_STOP_DESCRIPTION, command=_STOP, expected="No output.")
-        )
-    for machine in runbook.control_planes:
-        if _has_api_server(runbook, machine):
-            runbook.add_host_step(machine, _STOP_DESCRIPTION, _STOP, "No output.")
-
-
-def update_control_planes(runbook: Runbook, *, is_restore: bool) -> None:
-    """Install the control planes' newest bundles, and make their API servers use them."""
-    if not runbook.control_planes:
-        _update_unlisted_control_planes(runbook, is_restore=is_restore)
-    initialized = [machine for machine in runbook.control_planes if _has_api_server(runbook, machine)]
-    changed, has_new_endpoints = [], False
+        _update_unlisted_control_planes(runbook)
+    initialized = [machine for machine in runbook.control_planes if machine.api_server]
     for machine in initialized:
-        step_count = len(runbook.steps)
-        has_new_endpoints |= _update_api_server(runbook, machine, is_restore=is_restore)
-        if len(runbook.steps) > step_count:
-            changed.append(machine)
-            runbook.add_host_step(machine, "Wait for the API server.", _WAIT, _describe_health(runbook))
-    if has_new_endpoints:
-        runbook.add_host_step(
-            changed[0],
-            "Store the new etcd endpoints in the cluster, for later upgrades and joins.",
-            f"kubeadm init phase upload-config kubeadm --config {layout.KUBEADM_CONFIG}",
-            "Exit status 0.",
-        )
+        install_files(runbook, machine)
+        _apply_files(runbook, machine)
+    upload_config(runbook)
     for machine in runbook.control_planes:
         if machine not in initialized and hosts.needs_bundle(runbook, machine):
             is_new_system = machine.report is None or machine.report.installed is None
@@ -58,17 +81,6 @@ def update_control_planes(runbook: Runbook, *, is_restore: bool) -> None:
             _install(runbook, machine)
             if is_new_system:
                 _join(runbook, machine, next(iter(initialized), None))
-    if is_restore:
-        description = "Restart kubelet, because its cache may be newer than the restored data."
-        runbook.steps.append(
-            Step(place="nodes", description=description, command="systemctl restart kubelet", expected="No output.")
-        )
-
-
-def _has_api_server(runbook: Runbook, machine: Machine) -> bool:
-    if machine.report is None:
-        return machine.target.name not in runbook.survey.lost
-    return machine.report.api_server is not None
 
 
 def _describe_health(runbook: Runbook) -> str:
@@ -80,31 +92,22 @@ def _install(runbook: Runbook, machine: Machine) -> None:
     runbook.install(machine, change, "Install the control plane's certificates and configuration.")
 
 
-def _update_api_server(runbook: Runbook, machine: Machine, *, is_restore: bool) -> bool:
-    """Add the steps for a control plane that has an API server. Return whether its etcd endpoints change."""
-    report = machine.report
-    api_server = report.api_server if report else None
-    endpoints = api_server.etcd_addresses if api_server else runbook.survey.timeline.current.members.values()
-    has_new_endpoints = set(endpoints) != set(runbook.changes[-1].members.values())
-    has_new_ca = any(change.ca_round in ("2", "now", "renewal") for change in runbook.list_missed_changes(machine))
-    if hosts.needs_bundle(runbook, machine):
-        _install(runbook, machine)
-    if is_restore or (api_server and api_server.is_parked):
-        description = "Start the API server, and restart the components that cache its data."
-        runbook.add_host_step(machine, description, f"{_START}; {_RESTART_CACHES}", "No output.")
-    elif report is not None and not report.is_kubelet_active:
-        runbook.add_host_step(machine, "Start kubelet.", "systemctl start kubelet", "No output.")
-    elif has_new_ca and not has_new_endpoints:
+def _apply_files(runbook: Runbook, machine: Machine) -> None:
+    """Make an API server use the endpoints and the CA that are installed, and wait for it."""
+    api_server = machine.api_server
+    if api_server is None:
+        return
+    if api_server.endpoints != api_server.wanted_endpoints:
+        description = "Point the API server at the members' current addresses."
+        runbook.add_host_step(machine, description, SET_ENDPOINTS_COMMAND, "Exit status 0.")
+        api_server.endpoints, api_server.has_new_endpoints = api_server.wanted_endpoints, True
+    elif api_server.has_outdated_ca:
         description = "Restart the API server, because it reads the CA only when it starts."
         runbook.add_host_step(machine, description, "pkill -x kube-apiserver", "No output.", exit_codes=(0, 1))
-    if has_new_endpoints:
-        runbook.add_host_step(
-            machine,
-            "Point the API server at the members' current addresses.",
-            f"kubeadm init phase control-plane apiserver --config {layout.KUBEADM_CONFIG}",
-            "Exit status 0.",
-        )
-    return has_new_endpoints
+    elif not api_server.is_unverified:
+        return
+    runbook.add_host_step(machine, "Wait for the API server.", _WAIT, _describe_health(runbook))
+    api_server.has_outdated_ca = api_server.is_unverified = False
 
 
 def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
@@ -142,34 +145,16 @@ def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
     )
 
 
-def _update_unlisted_control_planes(runbook: Runbook, *, is_restore: bool) -> None:
-    """Add the steps for API servers that the specification does not list, and that therefore have no bundles."""
-    timeline = runbook.survey.timeline
-    built = runbook.changes[0 if timeline.needs_adoption else len(timeline.started) :]
-    tasks = []
-    if any(change.ca_round for change in built) or any(
-        certificates.has_expired(runbook, machine) for machine in runbook.machines
-    ):
-        tasks.append("replace the API server's etcd CA, client certificate and key")
-    if set(runbook.changes[-1].members.values()) != set(timeline.current.members.values()):
-        tasks.append("update --etcd-servers")
-    if tasks:
-        runbook.steps.append(
-            Step(
-                place="control-planes",
-                description=f"If Kubernetes uses this cluster, {' and '.join(tasks)}, and then restart the API "
-                "server. For the steps, run: bundlegen help control-plane/manual-setup",
-                command=None,
-                expected="The API server is ready.",
-            )
+def _update_unlisted_control_planes(runbook: Runbook) -> None:
+    """Add the step for API servers that the specification does not list, if their certificates no longer work."""
+    has_new_ca = any(plan.ca_round for plan in runbook.plans.values())
+    if has_new_ca or any(certificates.has_expired(runbook, machine) for machine in runbook.machines):
+        renewals = (change for change in reversed(runbook.changes) if change.operation in ("renew", "rotate-ca"))
+        change = next(renewals, runbook.changes[-1])
+        description = (
+            "If Kubernetes uses this cluster, give each API server the new etcd certificates. The commands are in "
+            f"{runbook.site.output / change.name / layout.RECORD_MARKDOWN}."
         )
-    if is_restore:
-        description = "Start the API server, and restart the components that cache its data."
         runbook.steps.append(
-            Step(
-                place="control-planes",
-                description=description,
-                command=f"{_START}; {_RESTART_CACHES}",
-                expected="No output.",
-            )
+            Step(place="control-planes", description=description, command=None, expected="The API server is ready.")
         )

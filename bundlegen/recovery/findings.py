@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
-from bundlegen.recovery import hosts
-from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Finding
-from bundlegen.recovery.runbook import Machine, Runbook
-from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Condition, Survey
+from bundlegen.recovery import evidence, remedies
+from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.members import Condition
+from bundlegen.recovery.report import Check, Report
+from bundlegen.recovery.result import Finding, GivenUpData
+from bundlegen.recovery.runbook import Runbook
+from bundlegen.recovery.survey import Survey
 from bundlegen.recovery.timeline import has_expired_certificates
 from bundlegen.system.invocation import Command
-from bundlegen.system.text import format_timestamp, truncate_list
+from bundlegen.system.text import format_size, format_timestamp, truncate_list
 
-_MAX_REPORT_AGE_HOURS = 24
+_MAX_REPORT_AGE_HOURS: Final = 24
 
 
 def list_findings(runbook: Runbook) -> Iterator[Finding]:
@@ -30,7 +33,7 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
         if member.reason:
             kind = member.condition.name.lower().replace("_", "-")
             yield Finding(member.name, kind, f"{member.name} {member.reason}.")
-        if member.is_startable or member.condition is Condition.MOVED:
+        if member.is_startable or member.condition in (Condition.MOVED, Condition.SUSPECT):
             yield from _list_machine_findings(runbook, runbook.get_member_machine(member))
     for target in survey.former_members:
         yield Finding(target.name, "former-member", f"{target.name} was to be removed, but etcd still lists it.")
@@ -45,8 +48,10 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     name, report = machine.target.name, machine.report
     if report is None:
         return
-    if report.missing_mount and report.data is None:
-        yield Finding(name, "unmounted", f"{report.missing_mount} is not mounted on {name}.")
+    if report.unmounted and not report.etcd.has_leader:
+        # Whatever else the report shows may be the effect of that.
+        yield from (Finding(name, "unmounted", f"{path} is not mounted on {name}.") for path in report.unmounted)
+        return
     if has_expired_certificates(report, runbook.site.now):
         yield Finding(name, "expired", f"The certificates of {name} have expired.")
     if report.interrupted_change:
@@ -56,8 +61,10 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         yield Finding(name, "missed-change", f"{name} has not run {names}.")
     if report.installed and not report.has_payload:
         yield Finding(name, "payload", f"{name} lacks a binary or a container image.")
-    damage = [check for check in report.checks if check.verdict == "failed" and check.name in REPAIRABLE_CHECKS]
-    for check in (*damage, *hosts.list_local_problems(report)):
+    damage = [
+        check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
+    ]
+    for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
         yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".')
 
 
@@ -78,11 +85,62 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
 
 
 def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
-    """Yield every failed check. On a cluster without other findings, these are problems that no step covers."""
+    """Yield every failed check with the host's remedy, and every member that another one could not reach."""
     for name, report in survey.assignment.by_host.items():
-        for check in report.checks:
-            if check.verdict == "failed":
-                yield Finding(name, "check", f"The check {check.name} on {name} reports: {check.quotation}")
+        yield from (Finding(name, "check", _quote(name, check)) for check in report.checks if check.verdict == "failed")
+    for index, subject in enumerate(survey.reports):
+        observers = [
+            survey.name_machine(observer)
+            for observer in survey.reports[:index]
+            if (view := evidence.find_view(observer, subject)) and not view.is_reachable
+        ]
+        if observers and subject.etcd.has_leader:
+            name = survey.name_machine(subject)
+            message = (
+                f"{name} was serving when it wrote its report, but {', '.join(truncate_list(observers))} could not "
+                "reach it afterward. Either it has stopped since, so write new reports, or a firewall is in the way."
+            )
+            yield Finding(survey.find_target(subject).name, "unreachable", message)
+
+
+def list_failed_runs(survey: Survey) -> Iterator[Finding]:
+    """Yield the last run that has failed on each machine."""
+    for report in survey.reports:
+        for run in report.failed_runs[-1:]:
+            message = f"The last run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
+            yield Finding(survey.find_target(report).name, "failed-run", message)
+
+
+def list_side_notes(survey: Survey) -> Iterator[str]:
+    """Yield the remedies for the failed checks that the steps do not deal with."""
+    for name, report in survey.assignment.by_host.items():
+        for check in remedies.list_side_failures(report, survey.site.now):
+            if check.remedy and not check.remedy.startswith("Do not change anything"):
+                yield _quote(name, check)
+
+
+def _quote(name: str, check: Check) -> str:
+    return f"The check {check.name} on {name} reports: {check.quotation}"
+
+
+def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
+    """Yield the data that the steps move aside or leave behind, and where it stays."""
+    survey = runbook.survey
+    for machine in runbook.given_up:
+        report = machine.report
+        if report is None or not (stored := report.data or report.database):
+            continue
+        path = stored.path or f"{survey.site.cluster.etcd.data_dir}/member"
+        what = f"The database file {path}"
+        if report.data is not None:
+            position = f"up to Raft index {report.data.index:,}, " if report.data.index else ""
+            size = format_size(report.data.database_bytes)
+            what = f"The data in {path} (cluster {report.data.cluster_id}, {position}{size})"
+        place = "where it is" if stored.is_set_aside else "in a directory whose name ends in .bundlegen-TIME"
+        yield GivenUpData(machine.target, f"{what} on {survey.name_machine(report)} is kept on that machine, {place}.")
+    for member in survey.members:
+        if member.name in survey.lost and member.report is None:
+            yield GivenUpData(member.target, f"No step touches the disk of the lost {member.name}, if it still exists.")
 
 
 def list_notes(survey: Survey) -> Iterator[str]:
@@ -101,19 +159,29 @@ def list_notes(survey: Survey) -> Iterator[str]:
                 f"{member.report.label.capitalize()} is taken for {member.name}. If it is only a copy, start the "
                 f"original at {member.address}, and run diagnose again with its report."
             )
+        if member.name in survey.lost and member.report is not None and member.report.installed is not None:
+            yield f"The steps reuse the machine of {member.name}. If it is gone, delete {member.report.file} first."
     if "--seal" in survey.site.carried_options:
         command = Command("unlock-codes", survey.site.cluster.name)
         yield f"The bundles ask for their unlock codes. To list them, run: {command}"
     for change in survey.timeline.unstarted:
         yield f"{change.name} was built, but no report shows that a host has run it."
-    strays = {id(report) for report in survey.strays}
     for report in survey.reports:
-        if (survey.site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
-            yield f"The report from {report.label} is from {format_timestamp(report.created_at)}, and may be outdated."
+        yield from _list_report_notes(survey, report)
     for report in survey.assignment.others:
-        if id(report) not in strays and _is_blank(report):
+        if report.installed is None and report.data is None:
             yield f"No host has the address of {report.label}. To use it, set a host's address in {survey.site.spec}."
 
 
-def _is_blank(report: Report) -> bool:
-    return report.installed is None and report.data is None
+def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
+    site, name, created_at = survey.site, survey.name_machine(report), format_timestamp(report.created_at)
+    if evidence.has_wrong_clock(report, site.now):
+        yield f"The clock of {name} or that of the workstation is wrong: {report.file} is dated {created_at}."
+    elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
+        yield f"The report from {report.label} is from {created_at}, and may be outdated."
+    if evidence.has_misread_position(site, report):
+        yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
+    if report.etcd.has_leader and report.unmounted:
+        yield f"{name} is serving, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
+    if remedies.find_authentication_warning(report) and report is next(iter(survey.serving_reports), None):
+        yield "etcd authentication is enabled, so the reports could neither read the alarms nor compare the data."

@@ -2,86 +2,117 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
-from bundlegen.recovery import certificates
-from bundlegen.recovery.report import Check, Report
-from bundlegen.recovery.result import Target
-from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Machine, Runbook
-from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Condition, Member
+from bundlegen.recovery import certificates, remedies, rescue
+from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.result import NoPlanError
+from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Runbook
 from bundlegen.system.text import truncate_list
 
 _WAIT_SECONDS: Final = 180
-_BLOCKING_WARNINGS: Final = frozenset(
-    {
-        "cgroup-driver",
-        "cgroup-version",
-        "clock",
-        "drop-ins",
-        "kubelet-files",
-        "kubelet-host",
-        "leftovers",
-        "ports",
-        "swap",
-    }
-)
-"""The checks that bundlegen-health reports as warnings because they matter only when etcd has to start."""
-_LOCAL_FAILURES: Final = frozenset({"data-dir", "disk"})
 
 
-def list_local_problems(report: Report) -> list[Check]:
-    """Return the problems that no bundle repairs, and for which the host itself knows the remedy."""
-    return [
-        check
-        for check in report.checks
-        if (check.verdict == "failed" and check.name in _LOCAL_FAILURES)
-        or (check.verdict != "ok" and check.name in _BLOCKING_WARNINGS and not report.etcd.has_leader)
-    ]
-
-
-def fix_local_problems(runbook: Runbook, member: Member) -> None:
-    """Add the steps that remove what keeps a machine from running etcd, such as a full or unmounted disk."""
+def remove_obstacles(runbook: Runbook, member: Member) -> bool:
+    """Add a step for each remedy that the member's host knows, such as for a full disk. Return whether there is one."""
     report, machine = member.report, runbook.get_member_machine(member)
     if report is None:
-        return
-    if report.missing_mount and report.data is None:
-        runbook.add_host_step(
-            machine,
-            f"Mount the data disk. If that fails, the disk is lost: run diagnose again with --lost {member.name}.",
-            f"mount {shlex.quote(report.missing_mount)}",
-            "No output.",
+        return False
+    step_count = len(runbook.steps)
+    if member.name in runbook.survey.lost and report.unmounted:
+        description = f"Mount a new disk at {', '.join(report.unmounted)}, or remove that entry from /etc/fstab."
+        runbook.add_manual_step(machine, description, "mount --all succeeds.")
+    for check in remedies.list_obstacles(report, runbook.site.now):
+        # What the other checks say about the data does not matter for a member that gets new data.
+        if member.has_intact_data or check.name not in ("diagnosis", "data-dir"):
+            description = f"Fix what the check {check.name} reports: {check.quotation}"
+            if check.name == "diagnosis":
+                description += f" If that does not help, run diagnose again with --lost {member.name}."
+            runbook.add_manual_step(machine, description, f"bundlegen-health no longer reports {check.name}.")
+    return len(runbook.steps) > step_count
+
+
+def reconnect_members(runbook: Runbook, members: Sequence[Member]) -> None:
+    """Add a step for each member that has no leader although nothing is wrong with its files or with the majority.
+
+    Raises:
+        NoPlanError: No report shows why.
+    """
+    ports, step_count = runbook.site.cluster.ports, len(runbook.steps)
+    waiting = [(member, member.report) for member in members if member.condition is Condition.WAITING and member.report]
+    for member, report in waiting:
+        machine, others = runbook.get_member_machine(member), {other.address for other in members} - {member.address}
+        blocked = [peer.address for peer in report.peers if peer.address in others and not peer.is_reachable]
+        views = (peer for other in runbook.survey.reports for peer in other.peers if peer.address == member.address)
+        verdict = next(
+            (check for check in report.checks if check.name == "network" and check.verdict == "failed"), None
         )
-    for check in list_local_problems(report):
-        description = f"Fix what the check {check.name} reports: {check.quotation}"
-        runbook.add_host_step(machine, description, None, f"bundlegen-health no longer reports {check.name}.")
-
-
-def fix_network(runbook: Runbook, members: Sequence[Member]) -> None:
-    """Add a step for each member that has no leader although nothing is wrong with it or with the majority."""
-    ports = runbook.site.cluster.ports
-    for member in members:
-        if member.condition is Condition.WAITING and member.report is not None:
-            others = {other.address for other in members if other is not member}
-            blocked = [peer.address for peer in member.report.peers if peer.address in others and not peer.is_reachable]
-            problem = f"It cannot connect to {', '.join(truncate_list(blocked))}." if blocked else "Check the MTU too."
-            runbook.add_host_step(
-                runbook.get_member_machine(member),
+        if not report.etcd.members and not blocked:
+            rescue.stop_member(runbook, machine, "Stop the member, because its etcd runs but does not answer.")
+            start_kubelet(runbook, machine)
+        elif blocked or verdict or not all(view.is_reachable for view in views):
+            evidence = f"It cannot connect to {', '.join(truncate_list(blocked))}." if blocked else ""
+            if verdict and not blocked:
+                evidence = f"The check network reports: {verdict.quotation}"
+            description = (
                 f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both "
-                f"directions. {problem}",
-                None,
-                "The member finds the leader within a few seconds.",
+                f"directions. {evidence or 'Another member cannot connect to it.'}"
             )
+            runbook.add_manual_step(machine, description, "The member finds the leader within a few seconds.")
+    if waiting and len(runbook.steps) == step_count:
+        names = ", ".join(truncate_list([member.name for member, _ in waiting]))
+        raise NoPlanError(
+            f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
+            "a minute. Otherwise, look for a stalled disk, a wrong clock, or a network that loses large packets."
+        )
+
+
+def start_kubelet(runbook: Runbook, machine: Machine, *, restart: bool = False) -> None:
+    """Add the step that starts a member whose files are intact."""
+    command = f"systemctl {'restart' if restart else 'start'} kubelet"
+    runbook.add_host_step(machine, "Start the member.", command, "No output.")
+    runbook.mark_changed(machine)
+
+
+@contextmanager
+def suspend_authentication(runbook: Runbook) -> Iterator[None]:
+    """Surround the steps of the block with those that switch etcd authentication off and on, if it is enabled."""
+    reports = runbook.survey.serving_reports
+    found = ((report, check) for report in reports if (check := remedies.find_authentication_warning(report)))
+    report, check = next(found, (None, None))
+    if report is None or check is None:
+        yield
+        return
+    machine = runbook.get_reporting_machine(report)
+    description = (
+        "Switch off etcd authentication for the next steps. Clients still need a certificate. If etcdctl is refused, "
+        f"add --user root. The check requests reports: {check.quotation}"
+    )
+    runbook.add_manual_step(machine, description, "Authentication Disabled")
+    step_count = len(runbook.steps)
+    yield
+    if len(runbook.steps) == step_count:
+        runbook.steps.pop()
+    else:
+        command = f"{layout.ETCDCTL_COMMAND} auth enable"
+        runbook.add_host_step(machine, "Switch etcd authentication on again.", command, "Authentication Enabled")
 
 
 def clear_strays(runbook: Runbook) -> None:
     """Uninstall the machines that have a copy of a member's data, so that they never start with it."""
     for report in runbook.survey.strays:
-        machine = runbook.get_machine(Target("", next(iter(report.machine.addresses), "")), report)
-        runbook.clear(machine, "Uninstall this copy of a member. The cluster is not affected.")
+        if report.etcd.has_leader:
+            raise NoPlanError(
+                f"{report.label.capitalize()} is serving, but is no member according to the store. If the store or the "
+                "specification is outdated, restore the latest one. If the report is outdated, delete it."
+            )
+        description = "Uninstall this copy of a member. If the machine no longer exists, skip this step."
+        rescue.clear_machine(runbook, runbook.get_reporting_machine(report), description)
 
 
 def needs_clearing(member: Member) -> bool:
@@ -90,7 +121,10 @@ def needs_clearing(member: Member) -> bool:
     if report is None:
         return False
     is_unmanaged = report.data is not None and (report.installed is None or report.data.is_set_aside)
+    is_unmanaged |= report.installed is None and report.database is not None and not report.database.is_set_aside
     is_foreign = report.installed is not None and report.installed.host != member.name
+    # At a new address, the bundle would move the member together with its bad data.
+    is_foreign |= member.target.address != member.address and member.condition is Condition.BAD_DATA
     return member.condition is Condition.FOREIGN_DATA or is_unmanaged or is_foreign or bool(report.interrupted_change)
 
 
@@ -101,11 +135,10 @@ def provide_machine(runbook: Runbook, machine: Machine) -> None:
         is_control_plane = any(host.name == machine.target.name for host in cluster.control_planes)
         role: Role = ROLE_CONTROL_PLANE if is_control_plane else ROLE_MEMBER
         packages = "" if cluster.has_binaries(role) else " Install kubelet, kubeadm and the container runtime."
-        runbook.add_host_step(
+        runbook.add_manual_step(
             machine,
             f"Provide a new machine with the address {machine.target.address}.{packages} Make sure that the lost "
             "machine never comes back with its old data.",
-            None,
             "You can log in as root.",
         )
 
@@ -121,10 +154,11 @@ def prepare_for_new_member(runbook: Runbook, member: Member, *, can_move: bool) 
     machine, report = runbook.get_member_machine(member), member.report
     if report is None:
         return
-    if needs_clearing(member) or (not can_move and (report.installed or report.data)):
-        runbook.clear(machine, "Uninstall what is on this machine, so that it can become a new member.")
-    elif member.condition is Condition.BAD_DATA:
-        runbook.stop_etcd(machine, "Stop the member. Its bundle will move its data aside.")
+    is_cleared = needs_clearing(member) or (not can_move and bool(report.installed or report.data or report.database))
+    if report.etcd.has_leader or (report.data and not is_cleared and member.condition is not Condition.MOVED):
+        rescue.stop_member(runbook, machine, "Stop the member, if the others can do without it.")
+    if is_cleared:
+        rescue.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can become a new member.")
 
 
 def wait_for_quorum(runbook: Runbook, machine: Machine) -> None:
@@ -162,6 +196,7 @@ def reclaim_space(runbook: Runbook, machines: Sequence[Machine], *, is_complete:
         is_complete: Whether these are all members. Otherwise, maintenance leaves the alarm active.
     """
     for machine in machines:
+        runbook.mark_changed(machine)
         runbook.add_host_step(
             machine,
             "Compact and defragment the database.",
@@ -179,8 +214,8 @@ def reclaim_space(runbook: Runbook, machines: Sequence[Machine], *, is_complete:
 def needs_bundle(runbook: Runbook, machine: Machine) -> bool:
     """Return whether a control plane has to run its newest bundle."""
     report = machine.report
-    is_damaged = report is not None and (not report.has_payload or report.has_failed(*REPAIRABLE_CHECKS))
-    return is_damaged or bool(runbook.list_missed_changes(machine)) or certificates.has_expired(runbook, machine)
+    is_damaged = report is not None and (remedies.needs_bundle(report) or certificates.has_expired(runbook, machine))
+    return (is_damaged and not machine.has_new_install) or bool(runbook.list_missed_changes(machine))
 
 
 def list_control_planes_without_bundle(runbook: Runbook) -> list[Machine]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from bundlegen.recovery.evidence import is_from_earlier_round
 from bundlegen.recovery.report import Report
-from bundlegen.spec.model import Cluster
+from bundlegen.recovery.site import Site
 
 
 class Assignment(NamedTuple):
@@ -17,18 +18,22 @@ class Assignment(NamedTuple):
 
 
 def assign_reports(
-    cluster: Cluster, members: Mapping[str, str], reports: Sequence[Report], lost: Collection[str]
+    site: Site, members: Mapping[str, str], reports: Sequence[Report], lost: Collection[str]
 ) -> Assignment:
     """Decide which machine is which host.
 
     Args:
-        cluster: The specification, which may have new addresses and new hosts.
+        site: The workstation, whose specification may have new addresses and new hosts.
         members: The addresses that etcd knows the members by.
         reports: One report for each machine.
         lost: The hosts whose machines the operator has given up.
     """
-    specified = {host.name: host.address for host in cluster.all_hosts}
+    specified = {host.name: host.address for host in site.cluster.all_hosts}
+    # Of several machines with one address, the one that was taken for its host wins.
     by_address = {address: report for report in reports for address in report.machine.addresses}
+    by_address |= {
+        specified[report.host]: report for report in reports if specified.get(report.host) in report.machine.addresses
+    }
     by_host: dict[str, Report] = {}
     assigned: set[int] = set()
     for name in {**members, **specified}:
@@ -39,25 +44,14 @@ def assign_reports(
             by_host[name] = report
             assigned.add(id(report))
 
-    # A machine with a member's data is that member at a new address, unless the member still answers at the old one.
-    answering = {peer.address for report in reports for peer in report.peers if peer.is_reachable}
-    candidates = [report for report in reports if id(report) not in assigned and report.data is not None]
-    for report in sorted(candidates, key=get_log_position, reverse=True):
+    # A machine with a member's data or installation is that member at a new address, unless the member still answers
+    # at the old one.
+    candidates = [report for report in reports if id(report) not in assigned and (report.data or report.installed)]
+    for report in sorted(candidates, key=lambda report: report.position, reverse=True):
         name = report.host if report.installed is None else report.installed.host
+        observers = (other for other in reports if not is_from_earlier_round(other, report, site.now))
+        answering = {peer.address for other in observers for peer in other.peers if peer.is_reachable}
         if name in members and name not in by_host and name not in lost and members[name] not in answering:
             by_host[name] = report
             assigned.add(id(report))
     return Assignment(by_host, tuple(report for report in reports if id(report) not in assigned))
-
-
-def select_newest_reports(reports: Sequence[Report]) -> list[Report]:
-    """Keep only the newest report for each address, so that reports from an earlier visit do no harm."""
-    newest: dict[object, Report] = {}
-    for report in sorted(reports, key=lambda report: report.created_at):
-        newest[frozenset(report.machine.addresses) or report.machine.id] = report
-    return list(newest.values())
-
-
-def get_log_position(report: Report) -> tuple[int, int]:
-    """Return the key by which Raft decides which of two logs is more complete (Raft paper, section 5.4.1)."""
-    return (0, 0) if report.data is None else (report.data.term, report.data.index)

@@ -6,12 +6,17 @@ from collections.abc import Sequence
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery import certificates, hosts
+from bundlegen.record import procedure
+from bundlegen.recovery import certificates, claims, hosts, remedies, rescue
+from bundlegen.recovery.following import Follower
+from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Target
-from bundlegen.recovery.runbook import Machine, Runbook
+from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import Change
-from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Condition, Member
+from bundlegen.recovery.survey import Survey
+from bundlegen.store.entries import Request
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
 _HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED)
@@ -26,40 +31,76 @@ def repair_cluster(runbook: Runbook) -> None:
     survey = runbook.survey
     startable = [member for member in survey.members if member.is_startable]
     broken = list_members_to_recreate(survey.members)
-    for member in startable:
-        hosts.fix_local_problems(runbook, member)
+    can_rejoin = _can_rejoin(survey, broken)
+    attended = [member for member in survey.members if hosts.remove_obstacles(runbook, member)]
     certificates.provide_certificates(
-        runbook, _list_hosts_without_bundle(runbook, startable, broken), issues_later=bool(broken)
+        runbook, _list_hosts_without_bundle(runbook, startable), issues_later=bool(broken) and not can_rejoin
     )
     hosts.clear_strays(runbook)
 
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
     for member in sorted(startable, key=lambda member: not _can_install_in_place(runbook, member)):
-        _start_member(runbook, member)
-    if len(runbook.steps) == step_count:
-        hosts.fix_network(runbook, startable)
+        _start_member(runbook, member, has_remedy=member in attended)
+    if len(runbook.steps) == step_count and not attended:
+        hosts.reconnect_members(runbook, startable)
 
     first = runbook.get_member_machine(startable[0])
     needs_quorum = len(startable) < len(survey.members) or survey.former_members or survey.is_database_full
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         hosts.wait_for_quorum(runbook, first)
-    if survey.is_database_full:
-        hosts.reclaim_space(runbook, [*map(runbook.get_member_machine, startable)], is_complete=not broken)
-    _repair_membership(runbook, broken, first)
-    for member in survey.members:
-        _catch_up(runbook, member, is_recreated=not member.is_startable)
+    with hosts.suspend_authentication(runbook):
+        if survey.is_database_full:
+            hosts.reclaim_space(runbook, [*map(runbook.get_member_machine, startable)], is_complete=not broken)
+        # New certificates from another CA reach a member only with a bundle.
+        if can_rejoin and not any(change.ca_round for change in runbook.changes if change.name in runbook.plans):
+            _rejoin_members(runbook, broken)
+            newcomers = []
+        else:
+            _repair_membership(runbook, broken, first)
+            newcomers = broken
+        follower = Follower(runbook)
+        follower.follow_member_steps(lambda machine, step: _run_member_bundle(runbook, machine, step, newcomers))
+        for member in survey.members:
+            _catch_up(runbook, member)
+    follower.follow_remaining_steps()
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
-    """Return the members that need a new bundle to join. etcd admits none while any other member is missing."""
+    """Return the members that need new data. etcd admits none while any other member is missing."""
     absent = [member for member in members if not member.is_startable]
     return [] if all(member.condition is Condition.JOINING for member in absent) else absent
 
 
-def _list_hosts_without_bundle(
-    runbook: Runbook, startable: Sequence[Member], broken: Sequence[Member]
-) -> list[Machine]:
+def _can_rejoin(survey: Survey, broken: Sequence[Member]) -> bool:
+    """Return whether only the data of the broken members is wrong, so that none of them needs a bundle."""
+
+    def is_eligible(member: Member) -> bool:
+        # After a failed attempt, --lost asks for the next rung.
+        is_given_up = member.name in survey.lost and bool(member.report and member.report.list_failed_runs("rejoin"))
+        return survey.has_current_installation(member) and not is_given_up
+
+    return bool(broken) and not survey.former_members and all(map(is_eligible, broken))
+
+
+def _rejoin_members(runbook: Runbook, broken: Sequence[Member]) -> None:
+    """Re-create the members. All but the last only leave at first, because etcd admits none while one is missing."""
+    survey = runbook.survey
+    kept = [member.report for member in survey.members if member.is_startable and member.report]
+    has_newer_data = claims.find_gap(survey, kept) is not None
+    machines = [*map(runbook.get_member_machine, broken)]
+    for machine in machines:
+        if len(machines) > 1 and machine.report is not None and machine.report.etcd.is_running:
+            rescue.stop_member(runbook, machine, "Stop the member, so that no other member copies its data.")
+    listed = [machine for machine in machines if machine.target.address in survey.listed or not survey.listed]
+    for machine in listed[:-1]:
+        rescue.rejoin_member(runbook, machine, has_newer_data=has_newer_data, must_wait=True)
+        machine.expected_data = "none"
+    for machine in dict.fromkeys([*listed[-1:], *machines]):
+        rescue.rejoin_member(runbook, machine, has_newer_data=has_newer_data)
+
+
+def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) -> list[Machine]:
     """Return the machines that have to run a bundle, but have none that works."""
     machines = []
     for member in startable:
@@ -69,28 +110,26 @@ def _list_hosts_without_bundle(
             member.condition is Condition.SERVING and _can_run(runbook, member, missed) and missed
         ):
             continue
-        needs_bundle = missed or _needs_repair(member) or certificates.has_expired(runbook, machine)
+        needs_bundle = missed or _needs_repair(runbook, member) or certificates.has_expired(runbook, machine)
         if needs_bundle and certificates.needs_new_bundle(runbook, machine):
             machines.append(machine)
-    needs_clearing = runbook.survey.strays or runbook.survey.former_members or any(map(hosts.needs_clearing, broken))
-    if needs_clearing and not machines and not any(runbook.find_recovery_bundle(member.name) for member in startable):
-        machines.append(runbook.get_member_machine(startable[0]))
     return machines + hosts.list_control_planes_without_bundle(runbook)
 
 
-def _needs_repair(member: Member) -> bool:
+def _needs_repair(runbook: Runbook, member: Member) -> bool:
     """Return whether a member needs its bundle although it may have completed every change."""
     report = member.report
     if report is None or member.condition is Condition.STOPPED:
         return False
-    is_damaged = not report.has_payload or report.has_failed(*REPAIRABLE_CHECKS)
-    return member.condition in (Condition.DOWN, Condition.NEW) or is_damaged
+    if runbook.survey.has_current_installation(member) and remedies.list_obstacles(report, runbook.site.now):
+        return False
+    return member.condition in (Condition.DOWN, Condition.NEW) or remedies.needs_bundle(report)
 
 
 def _can_run(runbook: Runbook, member: Member, changes: Sequence[Change]) -> bool:
     """Return whether a running member can complete ``changes`` one by one."""
     machine = runbook.get_member_machine(member)
-    if _needs_repair(member) or (machine.has_foreign_history and _has_missed_restart(runbook, member.report)):
+    if _needs_repair(runbook, member) or (machine.has_foreign_history and _has_missed_restart(runbook, member.report)):
         return False
     # A member without a report is known to work, so it has its keys.
     return member.report is None or all(
@@ -119,29 +158,50 @@ def _can_install_in_place(runbook: Runbook, member: Member) -> bool:
     return member.condition in _RUNNING and is_independent and _can_run(runbook, member, missed)
 
 
-def _start_member(runbook: Runbook, member: Member) -> None:
+def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None:
     """Add the steps after which a member can take part in the quorum, if it cannot yet."""
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
     if member.condition is Condition.STOPPED and not missed:
-        runbook.add_host_step(machine, "Start the member.", "systemctl start kubelet", "No output.")
+        hosts.start_kubelet(runbook, machine)
+    elif member.condition is Condition.DOWN and has_remedy and not missed and not _needs_repair(runbook, member):
+        hosts.start_kubelet(runbook, machine, restart=True)
     elif member.condition not in _RUNNING and machine.open_change in ("", runbook.get_newest_change(machine).name):
         _install_newest_bundle(runbook, machine, "Bring the member back with its own data.")
-    elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(member))):
+    elif machine.open_change and machine.report and machine.report.has_payload and not (is_rejected or missed):
+        # It may be needed for the quorum from here on, so its files are repaired when all members serve.
+        if member.condition not in _RUNNING:
+            runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
+    elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
         if _can_install_in_place(runbook, member):
             _install_missed_changes(runbook, machine)
         else:
             _reinstall(runbook, machine)
 
 
-def _catch_up(runbook: Runbook, member: Member, *, is_recreated: bool) -> None:
+def _run_member_bundle(runbook: Runbook, machine: Machine, step: procedure.Step, newcomers: Sequence[Member]) -> None:
+    """Add the steps after which a member has the last change that the recovery builds."""
+    member = next((member for member in runbook.survey.members if member.target == machine.target), None)
+    if member in newcomers and member is not None:
+        runbook.install(machine, runbook.changes[-1], step.description, *step.bundle_options, *machine.guard)
+        if member.condition is not Condition.MOVED or len(newcomers) > 1:
+            runbook.give_up_data(machine)
+    elif member is not None:
+        _catch_up(runbook, member)
+
+
+def _catch_up(runbook: Runbook, member: Member) -> None:
     """Add the steps that complete a serving member's missed changes and repair its files."""
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
-    if is_recreated or machine.has_new_install or _can_run(runbook, member, missed):
+    if member.is_startable and machine.open_change and not missed and not _needs_repair(runbook, member):
+        # A rollback may restart etcd.
+        hosts.wait_for_all_members(runbook, machine)
+        runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
+    elif not member.is_startable or machine.has_new_install or _can_run(runbook, member, missed):
         _install_missed_changes(runbook, machine)
-    elif missed or _needs_repair(member):
+    elif missed or _needs_repair(runbook, member):
         hosts.wait_for_all_members(runbook, machine)
         _reinstall(runbook, machine)
 
@@ -155,7 +215,12 @@ def _install_missed_changes(runbook: Runbook, machine: Machine) -> None:
 def _reinstall(runbook: Runbook, machine: Machine) -> None:
     # A rollback starts etcd again, so it has to come before the stop.
     runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
-    runbook.stop_etcd(machine, "Stop the member, so that its newest bundle installs everything.")
+    has_new_ca = any(change.ca_round in ("now", "renewal") for change in runbook.list_missed_changes(machine))
+    is_indispensable = len(runbook.survey.voters) < 3 or has_new_ca or certificates.has_expired(runbook, machine)
+    description = "Stop the member, so that its newest bundle installs everything."
+    # An earlier step may have started the member, so only the identity of its data is still known.
+    machine.expected_data = ":".join(machine.expected_data.split(":")[:2])
+    rescue.stop_member(runbook, machine, description, accepts_downtime=is_indispensable)
     _install_newest_bundle(runbook, machine, "Install everything that the member lacks, and start it.")
 
 
@@ -169,7 +234,7 @@ def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str)
 
 
 def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Machine) -> None:
-    """Add the steps after which etcd lists exactly the members of the current change, and all of them run."""
+    """Add the steps that lead up to the change that re-creates the broken members."""
     survey = runbook.survey
     former = [runbook.get_machine(target, survey.find_report(target.address)) for target in survey.former_members]
     if not broken:
@@ -181,45 +246,27 @@ def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Mach
         hosts.prepare_for_new_member(runbook, member, can_move=len(broken) == 1 and not former)
     for machine in former:
         if machine.report is not None and machine.report.data is not None:
-            runbook.clear(machine, "Uninstall the member, which is no longer part of the cluster.")
+            rescue.clear_machine(runbook, machine, "Uninstall the member, which is no longer part of the cluster.")
     if len(broken) == 1 and not former:
-        _replace_member(runbook, machines[0])
+        name = broken[0].name
+        runbook.prepare_spec({**runbook.changes[-1].members, name: broken[0].target.address}, machines)
+        runbook.enroll(machines)
+        runbook.build_change(f"Build the replacement of {name}.", Request(operation="replace", hosts=(name,)))
     elif broken or former:
         _remove_and_add(runbook, machines, healthy)
 
 
-def _replace_member(runbook: Runbook, machine: Machine) -> None:
-    name, before = machine.target.name, runbook.changes[-1].members
-    members = {**before, name: machine.target.address}
-    runbook.prepare_spec(members, [machine])
-    runbook.enroll([machine])
-    # Every host has the list of the members' addresses.
-    others = [] if members == before else [other.target.name for other in runbook.machines]
-    change = runbook.build_change(
-        f"Build the replacement of {name}.",
-        ["replace", name],
-        operation="replace",
-        hosts=[name, *others],
-        members=members,
-    )
-    runbook.install(machine, change, "Replace the member. It copies any data that it lacks from the others.")
-
-
 def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Machine) -> None:
-    """Remove all missing members at once, and then add those that belong to the cluster again."""
+    """Remove all missing members at once, and build the change that adds those that belong to the cluster again."""
     targets: list[Target] = [machine.target for machine in machines]
     before = runbook.changes[-1].members
     remaining = {name: address for name, address in before.items() if name not in dict(targets)}
-    control_planes = [machine.target.name for machine in runbook.control_planes]
     # The bundle that removes them cannot include an earlier change that restarts etcd, unless the member is stopped.
     has_missed_changes = bool(runbook.list_missed_changes(healthy))
     runbook.prepare_spec(remaining)
     removal = runbook.build_change(
         "Build the removal of the members that cannot run. etcd admits no new member while another one is missing.",
-        ["build", "--by", healthy.target.name],
-        operation="remove",
-        hosts=[healthy.target.name] if not machines else [*remaining, *control_planes],
-        members=remaining,
+        Request(by=healthy.target.name),
     )
     options = ["--ignore", "history", "--ignore", "configuration"] if has_missed_changes else []
     runbook.install(healthy, removal, "Remove these members from the cluster.", *options)
@@ -229,12 +276,4 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
     members = {name: dict(targets).get(name, address) for name, address in before.items()}
     runbook.prepare_spec(members, machines)
     runbook.enroll(machines)
-    addition = runbook.build_change(
-        "Build the change that adds them again.",
-        ["build"],
-        operation="add",
-        hosts=[*members, *control_planes],
-        members=members,
-    )
-    for machine in machines:
-        runbook.install(machine, addition, "Add the member. It copies the data from the others.")
+    runbook.build_change("Build the change that adds them again.", Request())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import ip_address
 from typing import Annotated, Final, Literal, TypeAlias
 
@@ -12,11 +13,17 @@ from bundlegen.system.text import sanitize_line
 
 REPORT_FORMAT: Final = 1
 _MAX_ITEMS: Final = 2000
+_EXIT_REFUSED: Final = 11
+_DIAGNOSE_POINTER: Final = re.compile(
+    r"(To find out what to do|Otherwise|If [^,.]*), write a report for `bundlegen diagnose`: .*?\breport\b"
+)
 
 _Name: TypeAlias = Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Address: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+$"), AfterValidator(lambda a: str(ip_address(a)))]
 _Hex: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{0,64}$")]
 _Count: TypeAlias = Annotated[int, Field(ge=0, lt=2**64)]
+_Seconds: TypeAlias = Annotated[int, Field(ge=0, lt=2**34)]
+_Version: TypeAlias = Annotated[str, Field(pattern=r"^([0-9]{1,4}\.[0-9]{1,4}[0-9A-Za-z.+-]{0,40})?$")]
 _Path: TypeAlias = Annotated[str, Field(pattern=r"^(/[A-Za-z0-9._@+/-]{0,1000})?$")]
 _Text: TypeAlias = Annotated[str, AfterValidator(lambda text: sanitize_line(text[:1000]))]
 
@@ -39,6 +46,7 @@ class Installation(JsonModel):
         not_before: The start of the validity of the bundle's certificates, in seconds since the epoch.
         not_after: The earliest expiry of an installed certificate, in seconds since the epoch.
         has_verifier: Whether the host has bundlegen-apply, which verifies signatures.
+        version: The version of bundlegen that built the bundle. Empty in the reports of 0.5.
     """
 
     host: _Name
@@ -50,6 +58,7 @@ class Installation(JsonModel):
     not_after: _Count = 0
     has_ca_key: bool = False
     has_verifier: bool = False
+    version: _Version = ""
 
 
 class MemberData(JsonModel):
@@ -58,6 +67,8 @@ class MemberData(JsonModel):
     Attributes:
         term: The Raft term of the last entry in the WAL, or 0 if it could not be read.
         index: The Raft index of that entry, or 0.
+        commit: The highest index that the member knew to be on a majority, or 0 if it is unknown.
+        path: The ``member`` directory. Empty in the reports of 0.5.
         is_set_aside: Whether the data is not in the data directory, because an uninstall has moved it aside.
     """
 
@@ -65,9 +76,27 @@ class MemberData(JsonModel):
     cluster_id: _Hex
     term: _Count = 0
     index: _Count = 0
+    commit: _Count = 0
+    path: _Text = ""
+    is_wal_damaged: bool = False
     is_set_aside: bool = False
     database_bytes: _Count = 0
     quota_bytes: _Count = 0
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """The key by which Raft decides which of two logs is more complete (Raft paper, section 5.4.1)."""
+        return self.term, self.index
+
+
+class DatabaseFile(JsonModel):
+    """The file ``member/snap/db``, which may outlast the WAL. ``modified_at`` is in seconds since the epoch."""
+
+    path: _Text
+    revision: _Count = 0
+    bytes: _Count = 0
+    modified_at: _Seconds = 0
+    is_set_aside: bool = False
 
 
 class ListedMember(JsonModel):
@@ -117,10 +146,18 @@ class Peer(JsonModel):
 
 
 class Snapshot(JsonModel):
-    """A snapshot on the machine, and the time at which it was written, in seconds since the epoch."""
+    """A snapshot on the machine.
+
+    Attributes:
+        taken_at: When it was written, in seconds since the epoch.
+        is_intact: Whether its checksum is correct, or None if the host has not checked it.
+        revision: The revision that it holds, or 0 if that is unknown.
+    """
 
     path: _Path
-    taken_at: Annotated[int, Field(ge=0, lt=2**34)]
+    taken_at: _Seconds
+    is_intact: bool | None = None
+    revision: _Count = 0
 
 
 class ApiServer(JsonModel):
@@ -135,6 +172,12 @@ class ApiServer(JsonModel):
     etcd_addresses: tuple[_Address, ...] = Field(default=(), max_length=_MAX_ITEMS)
 
 
+class Move(JsonModel):
+    """How far a control plane has come in the move from its old etcd to this cluster."""
+
+    phase: Literal["pending", "stopped", "switched"]
+
+
 class Check(JsonModel):
     """A verdict of bundlegen-health."""
 
@@ -144,29 +187,74 @@ class Check(JsonModel):
     hint: _Text = ""
 
     @property
+    def remedy(self) -> str:
+        """The host's own remedy, if it knows one."""
+        return _extract_remedy(self.hint)
+
+    @property
     def quotation(self) -> str:
-        """The text and the host's own remedy. A hint that leads to a diagnosis is left out, because this is one."""
-        has_remedy = self.hint and "bundlegen diagnose" not in self.hint
-        return f'"{self.text}". The host advises: "{self.hint}"' if has_remedy else f'"{self.text}".'
+        """The text and the remedy, as one or two sentences."""
+        return _quote(self.text, self.remedy)
+
+
+class FailedRun(JsonModel):
+    """A run of the installer that has failed since the last one that succeeded."""
+
+    verb: _Name
+    change: _Name = ""
+    exit_code: Annotated[int, Field(ge=0, le=255)] = 0
+    error: _Text = ""
+    hint: _Text = ""
+
+    @property
+    def is_refusal(self) -> bool:
+        """Whether a check stopped the run before it tried anything."""
+        return self.exit_code == _EXIT_REFUSED
+
+    @property
+    def remedy(self) -> str:
+        """The host's own remedy, if it knows one."""
+        return _extract_remedy(self.hint)
+
+    @property
+    def quotation(self) -> str:
+        """The error and the remedy, as one or two sentences."""
+        return _quote(self.error or f"exit status {self.exit_code}", self.remedy)
+
+
+def _extract_remedy(hint: str) -> str:
+    """Return a hint without the sentence that leads to a diagnosis, because this is one."""
+    return " ".join(_DIAGNOSE_POINTER.sub("", hint).split())
+
+
+def _quote(text: str, remedy: str) -> str:
+    return f'"{text}". The host advises: "{remedy}"' if remedy else f'"{text}".'
 
 
 class Report(JsonModel):
     """The machine-readable part of a report.
 
     Attributes:
+        file: The name of the file on the workstation. It is not part of the report.
+        created_at: When the report was written, by the machine's clock.
+        requested_at: When report.run was built, by the workstation's clock. None if the report has another source.
         host: The host that the machine was taken for, by its address, its installation or ``--host``. May be empty.
         interrupted_change: The change whose run has not finished, if any.
         uninstalled_change: The change that was installed last, if the machine has been uninstalled since.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         has_payload: Whether the machine has the binaries and the images that it needs.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
+        missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
         recorded_data: The member that has run on the machine, according to bundlegen-guard's record.
     """
 
     format: Annotated[int, Field(ge=1)]
+    bundlegen_version: _Version = ""
+    file: str = ""
     cluster: _Name
     host: _Name = ""
     created_at: AwareDatetime
+    requested_at: AwareDatetime | None = None
     machine: MachineIdentity
     installed: Installation | None = None
     interrupted_change: _Name = ""
@@ -175,19 +263,49 @@ class Report(JsonModel):
     has_payload: bool = False
     is_kubelet_active: bool = False
     missing_mount: _Path = ""
+    missing_mounts: tuple[_Path, ...] = Field(default=(), max_length=_MAX_ITEMS)
     data: MemberData | None = None
+    database: DatabaseFile | None = None
     recorded_data: MemberData | None = None
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
     api_server: ApiServer | None = None
+    move: Move | None = None
     checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    failed_runs: tuple[FailedRun, ...] = Field(default=(), max_length=_MAX_ITEMS)
 
     @property
     def label(self) -> str:
         """A description of the machine for messages."""
         return f"the machine at {self.machine.addresses[0]}" if self.machine.addresses else "a machine without address"
 
+    @property
+    def position(self) -> tuple[int, int]:
+        """The Raft term and index of the data, or zeros if they are unknown."""
+        return (0, 0) if self.data is None else self.data.position
+
+    @property
+    def unmounted(self) -> list[str]:
+        """The mount points that are missing, with each one before those below it."""
+        data_mount = [self.missing_mount] if self.data is None else []
+        return sorted({*self.missing_mounts, *data_mount} - {""})
+
+    def list_failed_runs(self, verb: str, operation: str = "") -> list[FailedRun]:
+        """Return the failed runs of ``verb``, with any bundle or only with those of one operation."""
+        runs = (run for run in self.failed_runs if run.verb == verb)
+        return [run for run in runs if operation in ("", run.change.lstrip("0123456789-"))]
+
+    def has_tried(self, verb: str, operation: str = "") -> bool:
+        """Return whether such a run has failed although the checks let it start."""
+        return any(not run.is_refusal for run in self.list_failed_runs(verb, operation))
+
     def has_failed(self, *names: str) -> bool:
         """Return whether any of the named checks has failed."""
         return any(check.name in names and check.verdict == "failed" for check in self.checks)
+
+
+def has_release(version: str, major: int, minor: int) -> bool:
+    """Return whether a version in a report is at least the given release. A missing version is not."""
+    numbers = re.match(r"(\d+)\.(\d+)", version)
+    return numbers is not None and (int(numbers[1]), int(numbers[2])) >= (major, minor)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
 
@@ -57,14 +58,59 @@ class Finding(NamedTuple):
     message: str
 
 
+@dataclass(frozen=True)
+class NoLoss:
+    """The claim that the steps keep every acknowledged write. ``basis`` is its evidence and its assumptions."""
+
+    basis: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class KnownLoss:
+    """The claim that the steps give up the writes that ``description`` names."""
+
+    description: str
+    basis: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class UnknownLoss:
+    """The admission that the evidence does not show what is lost. ``description`` says what would settle it."""
+
+    description: str
+    basis: tuple[str, ...] = ()
+
+
+Loss: TypeAlias = NoLoss | KnownLoss | UnknownLoss
+
+
+class GivenUpData(NamedTuple):
+    """Data that the cluster no longer uses after the steps. ``description`` says what it is and where it is kept."""
+
+    target: Target
+    description: str
+
+
+class UnusedFile(NamedTuple):
+    """A file that the diagnosis does not rely on. ``reason`` is a clause that starts with "it"."""
+
+    name: str
+    reason: str
+
+
+class NoPlanError(Exception):
+    """No step is known to be both safe and useful. The message is complete sentences that say why."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Recovery:
     """The findings about a cluster, and the steps that make it healthy.
 
     Attributes:
-        outcome: With ``needs-input``, the steps only lead to the next diagnosis.
+        outcome: With ``needs-input``, the steps only lead to the next diagnosis or save data, and give nothing up.
         strategy: The most destructive kind of step.
-        loss: The data that may be missing afterward, or None if no acknowledged write is lost.
+        loss: What is missing afterward. The outcomes ``recoverable`` and ``no-data`` require it.
+        as_of: When the oldest report in use was written, or None if that is unknown.
         missing_reports: The hosts whose reports are needed.
         notes: Observations that need no step.
     """
@@ -73,6 +119,13 @@ class Recovery:
     strategy: Strategy = "none"
     findings: tuple[Finding, ...] = ()
     steps: tuple[Step, ...] = ()
-    loss: str | None = None
+    loss: Loss | None = None
+    given_up: tuple[GivenUpData, ...] = ()
+    as_of: datetime | None = None
+    unused_files: tuple[UnusedFile, ...] = ()
     missing_reports: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if self.outcome in ("recoverable", "no-data") and self.loss is None:
+            raise ValueError(f"the outcome {self.outcome} needs a claim about the loss")

@@ -8,54 +8,27 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
+from bundlegen.plan.model import Plan
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
+from bundlegen.recovery.forecast import Forecast
+from bundlegen.recovery.machine_state import Machine, describe_machine
+from bundlegen.recovery.members import Member
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Fetch, Step, Target
+from bundlegen.recovery.result import Fetch, NoPlanError, Step, Target
 from bundlegen.recovery.site import BundleFacts, CaState, Change
 from bundlegen.recovery.spec_edits import SpecEditor
-from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Member, Survey
+from bundlegen.recovery.survey import Survey
+from bundlegen.store.entries import Request
 from bundlegen.system.invocation import SPEC, Command
 
 HOST_DIR: Final = "/root"
-_STOP_ETCD: Final = "systemctl stop kubelet; pkill -x etcd; while pgrep -x etcd > /dev/null; do sleep 1; done"
 EXIT_UNHEALTHY: Final = 14
-
-
-@dataclass(eq=False)
-class Machine:
-    """A machine, as the steps so far have left it.
-
-    Attributes:
-        change_number: The number of the installed change, or 0 if the store does not have it.
-        open_change: The name of the change whose run was interrupted, if any.
-        has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
-        has_new_install: Whether a step has run a bundle on it.
-        files: The source of each file that has been copied to it, by name.
-    """
-
-    target: Target
-    report: Report | None
-    change_number: int = 0
-    open_change: str = ""
-    has_foreign_history: bool = False
-    has_verifier: bool = False
-    has_signers: bool = False
-    has_payload: bool = False
-    has_used_enrollment: bool = False
-    has_new_install: bool = False
-    files: dict[str, Path] = field(default_factory=dict)
-
-    @property
-    def has_edited_files(self) -> bool:
-        """Whether its report shows installed files that differ from those of its bundle."""
-        checks = () if self.report is None else self.report.checks
-        return any(check.name == "files" and check.verdict != "ok" for check in checks)
+_MAX_ATTEMPTS: Final = 3
 
 
 class Runbook:
@@ -63,26 +36,37 @@ class Runbook:
 
     Attributes:
         changes: The started changes, followed by those that the steps build.
-        has_built_change: Whether a step builds a change, and therefore needs the CA.
+        forecast: The specification and the history after the steps.
+        plans: The plan of each change that a step builds, by name.
+        given_up: The machines whose data a step moves aside.
     """
 
-    def __init__(self, survey: Survey) -> None:
+    def __init__(self, survey: Survey, *, is_restore: bool = False) -> None:
         self.survey = survey
         self.site = survey.site
         self.steps: list[Step] = []
         self.changes = [] if survey.timeline.needs_adoption else list(survey.timeline.started)
-        self.has_built_change = False
-        self._next_number = 1 if survey.timeline.needs_adoption else self.site.next_number
+        self.forecast = Forecast(self.site.cluster, self.site.history, self.site.now)
+        self.plans: dict[str, Plan] = {}
+        self.given_up: list[Machine] = []
+        self.is_restore = is_restore
         self._editor = SpecEditor(self.site)
         self._machines: dict[Target, Machine] = {}
+        self._changed: set[Target] = set()
+        self._attended: set[Target] = set()
         self._is_history_ready = False
-        self._has_payload_file = False
+        self._has_report_script = False
+        self._payload_id: str | None = None
 
     def get_machine(self, target: Target, report: Report | None) -> Machine:
-        """Return the machine at ``target``. One without a report is assumed to be up to date, unless it is lost."""
+        """Return the machine at ``target``."""
         if target not in self._machines:
-            self._machines[target] = self._describe_machine(target, report)
+            self._machines[target] = describe_machine(self.survey, target, report, is_restore=self.is_restore)
         return self._machines[target]
+
+    def get_reporting_machine(self, report: Report) -> Machine:
+        """Return the machine that wrote a report."""
+        return self.get_machine(self.survey.find_target(report), report)
 
     def get_member_machine(self, member: Member) -> Machine:
         """Return the machine of a member."""
@@ -125,10 +109,14 @@ class Runbook:
         """Return the newest change that has a bundle for ``host``."""
         return next((change for change in reversed(self.changes) if host in change.bundles), None)
 
-    def add_workstation_step(self, description: str, command: Command | str | None, expected: str) -> None:
+    def add_workstation_step(
+        self, description: str, command: Command | str | None, expected: str, *, exit_codes: tuple[int, ...] = (0,)
+    ) -> None:
         """Add a step on the workstation."""
         text = None if command is None else str(command)
-        self.steps.append(Step(place="workstation", description=description, command=text, expected=expected))
+        self.steps.append(
+            Step(place="workstation", description=description, command=text, expected=expected, exit_codes=exit_codes)
+        )
 
     def add_host_step(
         self,
@@ -157,56 +145,104 @@ class Runbook:
             )
         )
 
+    def add_manual_step(self, machine: Machine, description: str, expected: str) -> None:
+        """Add a step on a machine that only a person can do."""
+        self.add_host_step(machine, description, None, expected)
+        self._attended.add(machine.target)
+        self.mark_changed(machine)
+
+    def mark_changed(self, machine: Machine) -> None:
+        """Note that a step has changed a machine, so that a step that has failed on another one may work now."""
+        self._changed.add(machine.target)
+
+    def give_up_data(self, machine: Machine) -> None:
+        """Note that a step has checked the machine's data and moved it aside."""
+        if machine not in self.given_up:
+            self.given_up.append(machine)
+        machine.expected_data = ""
+        self._attended.add(machine.target)
+        self.mark_changed(machine)
+
+    def require_untried(self, machine: Machine, verb: str, operation: str = "") -> None:
+        """Allow a step that has failed on this machine only after another step has changed the circumstances.
+
+        Raises:
+            NoPlanError: The step would be a mere repetition.
+        """
+        failures = [] if machine.report is None else machine.report.list_failed_runs(verb, operation)
+        if not failures:
+            return
+        failure = failures[-1]
+        has_other_circumstances = machine.target in self._attended or bool(self._changed - {machine.target})
+        if has_other_circumstances and len(failures) < _MAX_ATTEMPTS:
+            return
+        is_harmless = failure.is_refusal or verb == "snapshot"
+        if is_harmless and failure.remedy and len(failures) == 1:
+            description = f"Remove the cause for which the next step has failed before: {failure.quotation}"
+            self.add_manual_step(machine, description, "The cause is gone.")
+            return
+        run = f"the bundle of {failure.change}" if verb == "install" else verb.replace("-without", " --without")
+        raise NoPlanError(
+            f"The next step would be to run {run} on {machine.target.name or machine.target.address}, but that has "
+            f"failed there: {failure.quotation} If you have removed the cause since, run it again yourself."
+        )
+
     def prepare_spec(self, members: Mapping[str, str], new_machines: Iterable[Machine] = ()) -> None:
         """Make the history end with the current change, and make the specification differ only in its members."""
         if not self._is_history_ready:
             self._is_history_ready = True
             self._withdraw_unstarted_changes()
+        machine_ids = {
+            machine.target.name: machine.report.machine.id
+            for machine in new_machines
+            if machine.report is not None and machine.report.machine.id
+        }
         self.steps += self._editor.set_members(members)
-        for machine in new_machines:
-            if machine.report is not None and machine.report.machine.id:
-                self.steps += self._editor.set_value(machine.target.name, "machineID", machine.report.machine.id)
+        for name, machine_id in machine_ids.items():
+            self.steps += self._editor.set_value(name, "machineID", machine_id)
+        self.forecast.set_members(members, machine_ids)
 
-    def build_change(
-        self,
-        description: str,
-        words: Sequence[str | Path],
-        *,
-        operation: str,
-        hosts: Iterable[str],
-        members: Mapping[str, str],
-        ca_round: str = "",
-    ) -> Change:
-        """Add the command that builds a change. Call :meth:`prepare_spec` first.
+    def build_change(self, description: str, request: Request, *options: str | Path) -> Change:
+        """Add the command that builds a change, as the real planner plans it. Call :meth:`prepare_spec` first.
 
         Args:
             description: The purpose of the change.
-            words: The name of the command, and its words after the specification.
-            operation: The operation of the resulting change.
-            hosts: The hosts that get a bundle.
-            members: The members after the change.
-            ca_round: The round, if the change replaces the CA.
+            request: The operation, its hosts, ``--by``, ``--now`` and ``--new``.
+            options: The other options of the command.
+
+        Raises:
+            NoPlanError: The command would refuse.
         """
-        command, *arguments = words
-        # Without --new, a repeated command would rebuild the latest change.
-        if command == operation and self.changes and self.changes[-1].operation == operation:
-            arguments.append("--new")
-        if self.site.has_payload and operation not in ("renew", "rotate-ca"):
-            arguments.append("--thin")
-        bundles = dict.fromkeys(hosts, BundleFacts())
+        latest = self.forecast.history.latest
+        if latest is not None and latest.operation == request.operation:
+            # Otherwise, the command would rebuild the latest change.
+            request = request.model_copy(update={"new": True})
+        renews_ca = request.operation == "rotate-ca" and not request.now and self.ca_state is CaState.RENEWED
+        plan = self.forecast.build(request, renews_ca=renews_ca)
+        flags = {
+            "--now": request.now,
+            "--new": request.new,
+            "--thin": self.site.has_payload and plan.operation.installs_payload,
+        }
+        words = [*request.hosts, *(["--by", request.by] if request.by else []), *options]
+        words += [*(flag for flag, is_set in flags.items() if is_set), *self.site.carried_options]
         change = Change(
-            number=self._next_number, operation=operation, bundles=bundles, members=members, ca_round=ca_round
+            number=plan.number,
+            operation=plan.operation.name,
+            bundles=dict.fromkeys(plan.hosts, BundleFacts()),
+            members={member.name: member.address for member in plan.members},
+            ca_round=plan.ca_round,
+            payload_id=self.changes[-1].payload_id if self.changes else "",
         )
-        self._next_number += 1
         for machine in self._machines.values():
             # The change takes an enrollment that the operator has imported already.
-            if machine.target.name in bundles and machine.target.name in self.site.enrolled_key_ids:
+            if machine.target.name in plan.hosts and machine.target.name in self.site.enrolled_key_ids:
                 machine.has_used_enrollment = True
         self.changes.append(change)
-        self.has_built_change = True
+        self.plans[change.name] = plan
         self.add_workstation_step(
             description,
-            Command(str(command), SPEC, *arguments, *self.site.carried_options),
+            Command(request.operation or "build", SPEC, *words),
             f"The change is in {self.site.output / change.name}/. Continue here, not with the steps that it prints.",
         )
         return change
@@ -216,8 +252,6 @@ class Runbook:
         if not self.site.cluster.pki.has_host_keys or not machines:
             return
         files = {machine: self._find_enrollment_file(machine) for machine in machines}
-        if None in files.values():
-            self.write_report_script()
         for machine, file in files.items():
             if file is None:
                 # Unlike enroll.run, report.run does not need the machine to have the specified address.
@@ -226,20 +260,21 @@ class Runbook:
                     machine, description, "Key fingerprint: …", [layout.ENROLLMENT_SUFFIX]
                 )[0]
             machine.has_used_enrollment = True
+        self.forecast.enroll(machine.target.name for machine in machines)
         self.add_workstation_step(
             "Import the new public keys.",
             Command("enroll", SPEC, *filter(None, files.values()), without=("--sign-key",)),
             "Each fingerprint is the one that its host printed. If one differs, stop, and enroll that host again.",
         )
 
-    def write_report_script(self) -> None:
-        """Add the step that writes report.run."""
+    def provide_report_script(self) -> Path:
+        """Return the path of report.run, and add the step that writes it unless there is one."""
         script = self.site.output / layout.REPORT_DIR / layout.REPORT_SCRIPT
-        self.add_workstation_step(
-            "Write the script that reports and enrolls.", Command("report", SPEC), f"Wrote {script}."
-        )
-        for machine in self._machines.values():
-            machine.files.clear()
+        if not self._has_report_script:
+            self._has_report_script = True
+            description = "Write the script that examines and repairs any machine."
+            self._prepare_on_workstation(description, Command("report", SPEC), f"Wrote {script}.")
+        return script
 
     def run_report_script(
         self, machine: Machine, description: str, expected: str, suffixes: Sequence[str]
@@ -247,7 +282,7 @@ class Runbook:
         """Run report.run on a machine, fetch its files with these suffixes, and return their paths."""
         directory, name = self.site.output / layout.REPORT_DIR, machine.target.name
         fetch = [Fetch(f"{HOST_DIR}/{name}{suffix}", directory / f"{name}{suffix}") for suffix in suffixes]
-        script = directory / layout.REPORT_SCRIPT
+        script = self.provide_report_script()
         self.run_file(machine, script, f"--host {name}", description=description, expected=expected, fetch=fetch)
         return [item.destination for item in fetch]
 
@@ -255,6 +290,7 @@ class Runbook:
         self, machine: Machine, change: Change, description: str, *options: str, copy: Sequence[Path] = ()
     ) -> None:
         """Run the machine's bundle of ``change``, after rolling back an interrupted run of any other bundle."""
+        self.require_untried(machine, "install", change.operation)
         self.roll_back_other_run(machine, change)
         if any(missed.operation == "upgrade" for missed in self.list_missed_changes(machine)):
             machine.has_payload = False
@@ -264,10 +300,11 @@ class Runbook:
             shlex.join([*options, *self.list_history_options(machine)]),
             description=description,
             expected="Exit status 0.",
-            copy=[*copy, *self.list_payload_files(machine)],
+            copy=[*copy, *self.list_payload_files(machine, change)],
         )
         machine.change_number, machine.open_change, machine.has_foreign_history = change.number, "", False
         machine.has_new_install = True
+        self.mark_changed(machine)
         machine.has_payload, machine.has_verifier = True, self.site.cluster.trust is not None
 
     def roll_back_other_run(self, machine: Machine, change: Change) -> None:
@@ -290,12 +327,11 @@ class Runbook:
         *,
         description: str,
         expected: str,
-        host: str = "",
         copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
     ) -> None:
-        """Run a bundle of ``change`` with a verb or options. It is the machine's own, unless ``host`` names another."""
-        host = host or machine.target.name
+        """Run the machine's bundle of ``change`` with a verb or options."""
+        host = machine.target.name
         file = self.site.output / change.name / layout.bundle_name(host)
         # bundlegen-apply takes a lower change number for a replay. Before 0.5, it also always required the address.
         is_accepted = not machine.has_foreign_history and change.members.get(host) in (None, machine.target.address)
@@ -321,6 +357,7 @@ class Runbook:
         copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
         has_verifier: bool = False,
+        exit_codes: tuple[int, ...] = (0,),
     ) -> None:
         """Copy a self-extracting file to a machine and run it, verifying its signature if the site has a signer."""
         trust, files = self.site.cluster.trust, [file, *copy]
@@ -333,7 +370,7 @@ class Runbook:
                 )
         signer = "" if trust is None else trust.signer
         command = format_bundle_command(file.name, arguments, signer=signer, has_verifier=has_verifier and bool(signer))
-        self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch)
+        self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch, exit_codes=exit_codes)
 
     def import_receipt(self, machine: Machine, change: Change) -> None:
         """Record that the machine has run ``change``. Without that, no later change may revert it."""
@@ -342,80 +379,54 @@ class Runbook:
         receipts = f"{layout.state_dir(self.site.cluster.name)}/receipts"
         command = f'cp "$(ls -t {receipts}/*-install.json | head -n 1)" {name}'
         fetch = [Fetch(f"{HOST_DIR}/{name}", file)]
+        self.forecast.import_receipt(machine.target.name, change.number)
         self.add_host_step(machine, "Take the receipt to the workstation.", command, "No output.", fetch=fetch)
-        self.steps.append(
-            Step(
-                place="workstation",
-                description="Import the receipt.",
-                command=str(
-                    Command("reconcile", self.site.output / change.name, file, "--pki", self.site.store.parent)
-                ),
-                expected=f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not.",
-                exit_codes=(0, VerificationError.exit_code),
-            )
+        self.add_workstation_step(
+            "Import the receipt.",
+            Command("reconcile", self.site.output / change.name, file, "--pki", self.site.store.parent),
+            f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not.",
+            exit_codes=(0, VerificationError.exit_code),
         )
-
-    def stop_etcd(self, machine: Machine, description: str) -> None:
-        """Stop kubelet and etcd on a machine."""
-        self.add_host_step(machine, description, _STOP_ETCD, "No output.")
-
-    def clear(self, machine: Machine, description: str) -> None:
-        """Stop etcd on a machine, uninstall it and move its data aside, without any request to the cluster."""
-        change, host = self.find_recovery_bundle(machine.target.name) or self.find_any_recovery_bundle()
-        self.run_bundle(
-            machine,
-            change,
-            "uninstall --local",
-            host=host,
-            description=description,
-            expected="Exit status 0. The data is moved aside, not deleted.",
-        )
-        machine.change_number, machine.open_change = 0, ""
-        machine.has_payload = machine.has_verifier = False
-
-    def find_recovery_bundle(self, host: str) -> tuple[Change, str] | None:
-        """Return the newest bundle of ``host`` if it can start a member that is down, uninstall it or save its data."""
-        change = self.find_newest_change(host)
-        if change is None or host not in change.members:
-            return None
-        return (change, host) if change.bundles[host].exists and change.bundles[host].can_recover else None
-
-    def find_any_recovery_bundle(self) -> tuple[Change, str]:
-        """Return a bundle for a machine that has none of its own. The caller must have made sure that one exists."""
-        return next(filter(None, map(self.find_recovery_bundle, self.changes[-1].members)))
 
     def list_history_options(self, machine: Machine) -> list[str]:
         """Return the options that let a bundle run on a machine whose change the store does not have."""
         return ["--ignore", "history"] if machine.has_foreign_history else []
 
-    def list_payload_files(self, machine: Machine) -> list[Path]:
-        """Return the payload file if the machine needs it, and add the steps that write it."""
+    def list_payload_files(self, machine: Machine, change: Change) -> list[Path]:
+        """Return the file with the payload of ``change`` if the machine needs it, and add the steps that write it."""
         if not self.site.has_payload or machine.has_payload:
             return []
         file = self.site.output / layout.PAYLOAD_FILE
-        if not self._has_payload_file:
-            self._has_payload_file = True
-            # The file is written during the last stay at the workstation, before the operator goes to the hosts.
-            host_steps = []
-            while self.steps and self.steps[-1].place != "workstation":
-                host_steps.append(self.steps.pop())
+        if self._payload_id != change.payload_id:
             self.require_downloads()
-            self.add_workstation_step(
-                "Write the binaries and images to one file.", Command("payload", SPEC), f"{file} exists."
-            )
-            self.steps += reversed(host_steps)
+            step = "Write the binaries and images to one file.", Command("payload", SPEC, "--change", change.name)
+            if self._payload_id is None:
+                self._prepare_on_workstation(*step, f"{file} exists.")
+            else:
+                self.add_workstation_step(*step, f"{file} exists.")
+            self._payload_id = change.payload_id
+            for other in self._machines.values():
+                other.files.pop(file.name, None)
         return [file]
 
     def require_downloads(self) -> None:
         """Add the step that downloads the binaries and images again, if the workstation has lost them."""
         command = f"{Command('downloads', SPEC)} > download.sh && sh download.sh"
         if not self.site.can_write_payload and not any(step.command == command for step in self.steps):
-            self.add_workstation_step(
+            self._prepare_on_workstation(
                 "Download the binaries and images again, because no copy is left. The script needs internet access. "
                 "If the workstation has none, run it elsewhere and copy the directory that it writes.",
                 command,
                 "The files that the specification names exist again.",
             )
+
+    def _prepare_on_workstation(self, description: str, command: Command | str, expected: str) -> None:
+        """Add a step to the last stay at the workstation, before the operator goes to the hosts."""
+        host_steps = []
+        while self.steps and self.steps[-1].place != "workstation":
+            host_steps.append(self.steps.pop())
+        self.add_workstation_step(description, command, expected)
+        self.steps += reversed(host_steps)
 
     def _find_enrollment_file(self, machine: Machine) -> Path | None:
         """Return an enrollment file that came with the reports, is for keys of this machine, and is still unused."""
@@ -428,6 +439,7 @@ class Runbook:
     def _withdraw_unstarted_changes(self) -> None:
         unstarted = self.survey.timeline.unstarted
         for change in reversed(unstarted):
+            self.forecast.withdraw(change.number)
             self.add_workstation_step(
                 f"Withdraw {change.name}, which would block the next change. No report shows that a host has run it.",
                 Command("withdraw", SPEC, "--change", change.name),
@@ -435,31 +447,10 @@ class Runbook:
             )
         fields = [*(name for change in unstarted for name in change.edited_fields), *self.site.unbuilt_edits]
         if fields and not self.survey.timeline.needs_adoption:
+            self.forecast.undo_edits()
             self.add_workstation_step(
                 f"In {self.site.spec}, undo the edits since {self.survey.timeline.current.name}: "
                 f"{', '.join(dict.fromkeys(fields))}. Make them again after the recovery.",
                 None,
                 "These fields have their previous values.",
             )
-
-    def _describe_machine(self, target: Target, report: Report | None) -> Machine:
-        is_adopted = self.survey.timeline.needs_adoption
-        if report is None:
-            if target.name in self.survey.lost or self.survey.timeline.find_newest_change(target.name) is None:
-                return Machine(target, None)
-            number = 0 if is_adopted else self.survey.timeline.current.number
-            return Machine(target, None, number, has_foreign_history=is_adopted, has_payload=True)
-        number = 0
-        if report.installed is not None and report.installed.host == target.name and not is_adopted:
-            number = layout.parse_change_number(report.installed.change) or 0
-        if report.interrupted_change:
-            number = min(number, (layout.parse_change_number(report.interrupted_change) or 1) - 1)
-        return Machine(
-            target,
-            report,
-            change_number=number,
-            open_change=report.interrupted_change,
-            has_foreign_history=is_adopted and (report.installed is not None or report.data is not None),
-            has_verifier=report.installed is not None and report.installed.has_verifier,
-            has_payload=report.has_payload and not report.has_failed(*REPAIRABLE_CHECKS),
-        )

@@ -7,11 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum, auto
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
+from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.spec.model import Cluster
+from bundlegen.store.history import History
 
 
 class BundleFacts(NamedTuple):
@@ -21,8 +24,7 @@ class BundleFacts(NamedTuple):
         expiry: When its first certificate expires, or None for a bundle that has yet to be built.
         key_ids: The IDs of the private keys that the host must hold. Empty if the bundle carries its keys.
         exists: Whether the file is in the output directory.
-        can_recover: Whether its installer can start a member that is down, uninstall it with ``--local`` and save its
-            data, as of bundlegen 0.5.
+        can_recover: Whether its installer can start a member that is down, as of bundlegen 0.5.
     """
 
     expiry: datetime | None = None
@@ -54,7 +56,11 @@ class Change:
         ca_round: For a CA rotation, ``1``, ``2``, ``now`` or ``renewal``.
         ca_state: The state of its CA, compared with ``pki.ca``.
         joining: The members that the change adds or replaces.
-        has_receipt: Whether an imported receipt shows that a host has run it.
+        confirmed_hosts: The hosts whose imported receipts show that they have run it.
+        built_at: When it was built, or None if it has yet to be.
+        moves_in: Whether it starts the cluster from the snapshot of another one.
+        etcd_version: The major and minor version of its etcd, or zeros if the image tag does not show them.
+        payload_id: A value that is the same for changes with the same binaries and images.
         edited_fields: The fields of the specification that it changes, apart from the identity of a member.
     """
 
@@ -66,7 +72,11 @@ class Change:
     ca_round: str = ""
     ca_state: CaState = CaState.VALID
     joining: frozenset[str] = frozenset()
-    has_receipt: bool = False
+    confirmed_hosts: frozenset[str] = frozenset()
+    built_at: datetime | None = None
+    moves_in: bool = False
+    etcd_version: tuple[int, int] = (0, 0)
+    payload_id: str = ""
     edited_fields: tuple[str, ...] = ()
 
     @property
@@ -96,12 +106,12 @@ class Site:
     """The specification, the store and the output directory of a cluster.
 
     Attributes:
-        cluster: The specification as it is written now.
+        cluster: The specification as it is written now, with the defaults and the binaries that a build would use.
         spec: The path of the specification file.
         store: The path of the store, which may not exist.
         output: The directory that contains the change directories.
         changes: The active changes, oldest first. Empty if the store is lost.
-        next_number: The number that the next change gets.
+        history: The history that ``changes`` summarizes.
         withdrawn: The names of the withdrawn changes.
         has_store: Whether anything exists at the path of the store.
         ca_state: The state of the CA that a new store would start with.
@@ -127,7 +137,7 @@ class Site:
     output: Path
     now: datetime
     changes: tuple[Change, ...] = ()
-    next_number: int = 1
+    history: History = field(default_factory=History)
     withdrawn: frozenset[str] = frozenset()
     has_store: bool = True
     ca_state: CaState = CaState.VALID
@@ -150,6 +160,27 @@ class Site:
     def has_payload(self) -> bool:
         """Whether bundlegen provides the hosts' binaries or images."""
         return self.cluster.binaries is not None or bool(self.cluster.images)
+
+    @property
+    def etcd_version(self) -> tuple[int, int]:
+        """The major and minor version of etcd in the specification."""
+        return get_etcd_version(self.cluster)
+
+    @cached_property
+    def host_by_address(self) -> Mapping[str, str]:
+        """The name that belongs to each address in the history or the specification."""
+        earlier = {address: name for change in self.changes for name, address in change.members.items()}
+        return earlier | {host.address: host.name for host in self.cluster.all_hosts}
+
+    @cached_property
+    def cluster_generations(self) -> Mapping[str, int]:
+        """The number of the last change of each cluster ID in the history. A restore starts a new cluster."""
+        return {change.cluster_id: change.number for change in self.changes if change.cluster_id}
+
+
+def get_etcd_version(cluster: Cluster) -> tuple[int, int]:
+    """Return the major and minor version of a specification's etcd, or zeros if the image tag does not show them."""
+    return (parse_etcd_version(cluster.etcd_tag) or (0, 0, 0))[:2]
 
 
 def compute_cluster_id(initial_cluster: str, token: str) -> str:

@@ -1,103 +1,56 @@
-"""The condition of each member, judged from all reports together."""
+"""The condition of each member, judged from all current reports together."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from enum import Enum, auto
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import Final
 
-from bundlegen.recovery.machines import Assignment, assign_reports, select_newest_reports
+from bundlegen.recovery import remedies
+from bundlegen.recovery.evidence import Doubt, SetAside, is_from_earlier_round, weigh_reports
+from bundlegen.recovery.machines import Assignment, assign_reports
+from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.report import ListedMember, MemberData, Report
 from bundlegen.recovery.result import Target
 from bundlegen.recovery.site import Change, Site
-from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list
+from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
 
-REPAIRABLE_CHECKS: Final = ("files", "containers", "runtime")
-"""The health checks whose failures a bundle repairs."""
 _FULL_FRACTION: Final = 0.95
-
-
-class Condition(Enum):
-    """The state of a member."""
-
-    SERVING = auto()
-    UNREPORTED = auto()
-    """It has no report, but another member sees it healthy."""
-    WAITING = auto()
-    """It runs with its data, but has no leader."""
-    STOPPED = auto()
-    """It has its data, and only kubelet is not running."""
-    DOWN = auto()
-    """It has its data, but needs its bundle to run."""
-    NEW = auto()
-    """It belongs to a new cluster, and has yet to run its first bundle."""
-    JOINING = auto()
-    """It has yet to complete the bundle that adds it to the cluster."""
-    MOVED = auto()
-    """It has its data, but not the address that etcd knows it by."""
-    NO_DATA = auto()
-    BAD_DATA = auto()
-    """Its data is damaged, outdated or different from that of the majority."""
-    FOREIGN_DATA = auto()
-    """Its data belongs to another member or another cluster."""
-    UNKNOWN = auto()
-
-
-_STARTABLE: Final = frozenset(
-    {Condition.SERVING, Condition.UNREPORTED, Condition.WAITING, Condition.STOPPED, Condition.DOWN, Condition.NEW}
-)
-
-
-class Member(NamedTuple):
-    """A member and its machine.
-
-    Attributes:
-        address: The address that etcd knows it by.
-        target: Its name and the address of its machine. That is empty if the machine has several and none is specified.
-        reason: Why it is in its condition, as a predicate for its name. Empty if it is healthy.
-    """
-
-    name: str
-    address: str
-    target: Target
-    report: Report | None
-    condition: Condition
-    reason: str = ""
-
-    @property
-    def is_startable(self) -> bool:
-        """Whether it can take part in a quorum without any change to the membership."""
-        return self.condition in _STARTABLE
-
-    @property
-    def has_intact_data(self) -> bool:
-        """Whether its report shows data of the cluster that can be trusted."""
-        is_trusted = self.is_startable or self.condition is Condition.MOVED
-        return is_trusted and self.report is not None and get_data(self.report) is not None
-
-
-def get_data(report: Report) -> MemberData | None:
-    """Return the data on a machine, including data on a disk that only has to be mounted."""
-    return report.recorded_data if report.data is None and report.missing_mount else report.data
 
 
 @dataclass(frozen=True)
 class Survey:
-    """Everything that follows from the reports, before any decision is made."""
+    """Everything that follows from the reports, before any decision is made.
+
+    Attributes:
+        reports: The current reports, newest first.
+        set_aside: The other reports. They decide nothing, but still show that data has existed.
+    """
 
     site: Site
     reports: Sequence[Report]
+    set_aside: Sequence[SetAside]
     lost: Collection[str]
     timeline: Timeline
     assignment: Assignment
 
     @cached_property
     def members(self) -> tuple[Member, ...]:
-        """The members of the current change."""
-        return tuple(self._assess(name, address) for name, address in self.timeline.current.members.items())
+        """The members of the current change.
+
+        One that does not start is suspect if its bundle has failed to start it. One that crashes with intact files is
+        suspect at once if the others have a quorum, because new data then costs nothing.
+        """
+        members = self._assessed_members
+        suspects = {member.name for member in members if self._has_failed_to_start(member)}
+        crashing = suspects | {member.name for member in members if self._crashes_without_cause(member)}
+        if self.has_quorum([member for member in members if member.is_startable and member.name not in crashing]):
+            suspects = crashing
+        return tuple(
+            member._replace(condition=Condition.SUSPECT) if member.name in suspects else member for member in members
+        )
 
     @cached_property
     def control_planes(self) -> tuple[Target, ...]:
@@ -106,31 +59,57 @@ class Survey:
         return tuple(Target(host.name, host.address) for host in hosts if self.timeline.find_newest_change(host.name))
 
     @cached_property
-    def listed(self) -> Mapping[str, ListedMember]:
-        """The entries of etcd's member list by address. Empty if no member of the cluster runs."""
-        own = [report for report in self.reports if report.data and report.data.cluster_id == self.cluster_id]
-        return {member.address: member for member in find_member_list(own)}
+    def cluster_ids(self) -> Sequence[str]:
+        """The ID of the cluster to recover, or several if the evidence favors none. Empty if no machine shows one.
+
+        It is the one that has a leader, or else the newest in the history, or else the most common one.
+        """
+        given_up = [self.assignment.by_host.get(name) for name in self.lost]
+        reports = [report for report in self.reports if not any(report is other for other in given_up)]
+        counts = Counter(data.cluster_id for report in reports for data in (report.data, report.recorded_data) if data)
+        counts = counts or Counter(report.data.cluster_id for report in self.reports if report.data)
+        serving = {report.data.cluster_id for report in reports if report.data and report.etcd.has_leader}
+        ranks = {key: (key in serving, self.site.cluster_generations.get(key, 0), counts[key]) for key in counts}
+        return sorted(key for key, rank in ranks.items() if rank == max(ranks.values()))
+
+    @property
+    def cluster_id(self) -> str:
+        """The ID of the cluster to recover."""
+        return next(iter(self.cluster_ids), "")
+
+    @property
+    def is_earlier_cluster(self) -> bool:
+        """Whether a restore that has started was meant to replace that cluster."""
+        earlier_ids = {change.cluster_id for change in self.timeline.started} - {self.timeline.current.cluster_id, ""}
+        return self.cluster_id in earlier_ids
 
     @cached_property
-    def cluster_id(self) -> str:
-        """The ID of the cluster to recover: the one that has a leader, or else the newest or the most common one."""
-        numbers = {change.cluster_id: change.number for change in self.timeline.started}
-        found = [(data.cluster_id, report) for report in self.reports if (data := get_data(report)) is not None]
-        counts = Counter(cluster_id for cluster_id, _ in found)
-        serving = {cluster_id for cluster_id, report in found if report.etcd.has_leader}
-        return max(counts, key=lambda key: (key in serving, numbers.get(key, 0), counts[key]), default="")
+    def serving_reports(self) -> Sequence[Report]:
+        """The reports of the machines that have a leader of the cluster."""
+        return [report for report in self.reports if report.etcd.has_leader and self.has_own_data(report)]
+
+    @cached_property
+    def listed(self) -> Mapping[str, ListedMember]:
+        """The entries of etcd's member list by address. Empty if no member of the cluster runs."""
+        own = [report for report in self.reports if self.has_own_data(report)]
+        return {member.address: member for member in find_member_list(own)}
 
     @cached_property
     def voters(self) -> frozenset[str]:
         """The addresses of the voting members."""
         if self.listed:
             return frozenset(address for address, member in self.listed.items() if not member.is_learner)
-        return frozenset(member.address for member in self.members if member.condition is not Condition.JOINING)
+        members = self._assessed_members
+        return frozenset(member.address for member in members if member.condition is not Condition.JOINING)
 
     @property
     def quorum(self) -> int:
         """The number of voting members that etcd needs."""
         return len(self.voters) // 2 + 1
+
+    def has_quorum(self, members: Collection[Member]) -> bool:
+        """Return whether these members are a majority of the voters."""
+        return sum(member.address in self.voters for member in members) >= self.quorum
 
     @cached_property
     def former_members(self) -> tuple[Target, ...]:
@@ -142,7 +121,7 @@ class Survey:
 
     @cached_property
     def strays(self) -> tuple[Report, ...]:
-        """The machines that are no host of the cluster but could start etcd on its data, such as clones."""
+        """The machines that are no member of the cluster but could start etcd on its data, such as clones."""
         unbuilt = self.assignment.by_host.keys() - self.timeline.current.members.keys()
         candidates = (*self.assignment.others, *(self.assignment.by_host[name] for name in sorted(unbuilt)))
         former = {member.address for member in self.former_members}
@@ -157,10 +136,10 @@ class Survey:
         """The addresses of the members, grouped by the hash of their data, with the largest group first."""
         given_up = {self.timeline.current.members.get(name) for name in self.lost}
         best: list[frozenset[str]] = []
-        for report in self.reports:
+        for report in self._observers:
             groups: dict[str, set[str]] = {}
             for peer in report.peers:
-                if peer.hash and peer.address not in given_up:
+                if peer.hash and peer.address not in given_up and not self._has_other_cluster(peer.address):
                     groups.setdefault(peer.hash, set()).add(peer.address)
             if len(groups) > len(best):
                 best = sorted(map(frozenset, groups.values()), key=len, reverse=True)
@@ -174,8 +153,8 @@ class Survey:
     @cached_property
     def is_database_full(self) -> bool:
         """Whether etcd has raised the alarm NOSPACE or, if it cannot be asked, a database has reached its quota."""
-        if self._has_leader:
-            return any(alarm.type == "NOSPACE" for report in self.reports for alarm in report.etcd.alarms)
+        if self.serving_reports:
+            return any(alarm.type == "NOSPACE" for report in self._observers for alarm in report.etcd.alarms)
         data = (member.report.data for member in self.members if member.report and member.has_intact_data)
         return any(item and 0 < item.quota_bytes * _FULL_FRACTION <= item.database_bytes for item in data)
 
@@ -183,36 +162,93 @@ class Survey:
         """Return the report of the machine that has ``address``."""
         return next((report for report in self.reports if address in report.machine.addresses), None)
 
+    def find_target(self, report: Report) -> Target:
+        """Return the machine that wrote a report, with the name of the member that it is or was."""
+        member = next((member for member in self.members if member.report is report), None)
+        if member is not None:
+            return member.target
+        known = (address for address in report.machine.addresses if address in self.site.host_by_address)
+        address = next(known, next(iter(report.machine.addresses), ""))
+        name = self.site.host_by_address.get(address, "")
+        # A copy that has taken the former address of a member is not that member.
+        is_taken = any(member.name == name and member.report is not None for member in self.members)
+        return Target("" if is_taken else name, address)
+
+    def name_machine(self, report: Report) -> str:
+        """Return the name of the machine that wrote a report, for messages."""
+        return self.find_target(report).name or report.label
+
+    def has_own_data(self, report: Report) -> bool:
+        """Return whether a machine has data of the cluster to recover."""
+        return report.data is not None and report.data.cluster_id == self.cluster_id
+
+    def has_diverged(self, address: str, data: MemberData) -> bool:
+        """Return whether a member's data differs from that of the largest group, or has raised the alarm CORRUPT."""
+        if self.data_groups:
+            return any(address in group for group in self.data_groups[1:])
+        alarms = (alarm for report in self._observers for alarm in report.etcd.alarms)
+        return any(alarm.type == "CORRUPT" and alarm.member_id == data.member_id for alarm in alarms)
+
     def has_usable_bundle(self, change: Change, host: str, report: Report | None) -> bool:
         """Return whether the host's bundle of ``change`` exists, is valid, and is for keys that the machine holds."""
         bundle = change.bundles[host]
         has_keys = not bundle.key_ids or (report is not None and bundle.key_ids <= report.key_ids)
         return bundle.exists and has_keys and (bundle.expiry is None or bundle.expiry > self.site.now)
 
-    @cached_property
-    def _healthy_addresses(self) -> frozenset[str]:
-        return frozenset(peer.address for report in self.reports for peer in report.peers if peer.is_healthy)
+    def has_current_installation(self, member: Member) -> bool:
+        """Return whether a member's machine has its address, valid certificates and all files of its newest change."""
+        report, change = member.report, self.timeline.find_newest_change(member.name)
+        if report is None or report.installed is None or change is None or self.timeline.needs_adoption:
+            return False
+        is_current = (report.installed.host, report.installed.change) == (member.name, change.name)
+        is_intact = not (
+            remedies.needs_bundle(report) or remedies.has_edited_files(report) or report.interrupted_change
+        )
+        has_address = member.address in report.machine.addresses
+        return is_current and is_intact and has_address and not has_expired_certificates(report, self.site.now)
+
+    def find_owner(self, data: MemberData) -> str:
+        """Return the name of the member that etcd's list or a host's record has with the ID in ``data``, if any."""
+        for name, address in self.timeline.current.members.items():
+            entry, report = self.listed.get(address), self.assignment.by_host.get(name)
+            record = report.recorded_data if report else None
+            if data.member_id in (entry and entry.id, record and record.member_id):
+                return name
+        return ""
 
     @cached_property
-    def _corrupt_member_ids(self) -> frozenset[str]:
-        alarms = (alarm for report in self.reports for alarm in report.etcd.alarms)
-        return frozenset(alarm.member_id for alarm in alarms if alarm.type == "CORRUPT")
+    def _observers(self) -> Sequence[Report]:
+        """The reports whose view of the other members counts: the latest ones, preferably with a leader."""
+        reports = self.serving_reports or self.reports
+        return [report for report in reports if not is_from_earlier_round(report, reports[0], self.site.now)]
 
     @cached_property
-    def _specified_addresses(self) -> Mapping[str, str]:
-        return {host.name: host.address for host in self.site.cluster.hosts}
+    def _assessed_members(self) -> tuple[Member, ...]:
+        members = []
+        for name, address in self.timeline.current.members.items():
+            report = self.assignment.by_host.get(name)
+            target = Target(name, self._find_machine_address(name, address, report))
+            members.append(Member(name, address, target, report, *self._judge(name, address, report)))
+        return tuple(members)
 
-    @cached_property
-    def _has_leader(self) -> bool:
-        return any(report.etcd.has_leader for report in self.reports)
+    def _has_other_cluster(self, address: str) -> bool:
+        report = self.find_report(address)
+        return report is not None and report.data is not None and not self.has_own_data(report)
 
-    def _assess(self, name: str, address: str) -> Member:
-        report = self.assignment.by_host.get(name)
-        target = Target(name, self._find_machine_address(name, address, report))
-        return Member(name, address, target, report, *self._judge(name, address, report))
+    def _has_failed_to_start(self, member: Member) -> bool:
+        change, report = self.timeline.find_newest_change(member.name), member.report
+        if member.condition is not Condition.DOWN or report is None or change is None:
+            return False
+        return report.has_tried("install", change.operation) and not remedies.list_obstacles(report, self.site.now)
+
+    def _crashes_without_cause(self, member: Member) -> bool:
+        report = member.report
+        if member.condition is not Condition.DOWN or report is None or not report.etcd.fatal_error:
+            return False
+        return self.has_current_installation(member) and not remedies.list_obstacles(report, self.site.now)
 
     def _find_machine_address(self, name: str, address: str, report: Report | None) -> str:
-        specified = self._specified_addresses.get(name, address)
+        specified = next((host.address for host in self.site.cluster.hosts if host.name == name), address)
         if report is None:
             return specified if name in self.lost else address
         for known in (address, specified):
@@ -223,28 +259,39 @@ class Survey:
 
     def _judge(self, name: str, address: str, report: Report | None) -> tuple[Condition, str]:
         """Return a member's condition and the reason for it."""
-        if report is None and name in self.lost:
-            return Condition.NO_DATA, "is lost"
         if report is None:
-            is_healthy = address in self._healthy_addresses and not self._has_different_data(address)
-            return (Condition.UNREPORTED, "") if is_healthy else (Condition.UNKNOWN, "has not reported")
+            return (Condition.NO_DATA, "is lost") if name in self.lost else self._judge_unreported(address)
         if first_start := self._judge_first_start(name, address, report):
             return first_start
-        data = get_data(report)
-        if data is None:
-            return Condition.NO_DATA, "has no etcd data"
-        if problem := self._judge_data(name, address, report, data):
+        if report.data is None:
+            if report.unmounted and name not in self.lost:
+                return Condition.DOWN, "cannot reach its data"
+            has_database = report.database is not None and not report.database.is_set_aside
+            return Condition.NO_DATA, "has a database, but no readable WAL" if has_database else "has no etcd data"
+        if problem := self._judge_data(name, address, report, report.data):
             return problem
         if address not in report.machine.addresses:
             return Condition.MOVED, f"no longer has the address {address}"
-        return _judge_process(report, data)
+        return _judge_process(report, report.data)
+
+    def _judge_unreported(self, address: str) -> tuple[Condition, str]:
+        doubts = (item.doubt for item in self.set_aside if address in item.report.machine.addresses)
+        if any(doubt in (Doubt.CONTRADICTED, Doubt.FOREIGN) for doubt in doubts):
+            return Condition.UNKNOWN, "has no report that can be used"
+        views = [peer for report in self._observers for peer in report.peers if peer.address == address]
+        is_healthy = any(view.is_healthy for view in views) and all(view.is_reachable for view in views)
+        if is_healthy and not any(address in group for group in self.data_groups[1:]):
+            return Condition.UNREPORTED, ""
+        return Condition.UNKNOWN, "has not reported"
 
     def _judge_first_start(self, name: str, address: str, report: Report) -> tuple[Condition, str] | None:
         """Return the condition of a member whose first bundle can still run, or None for any other member."""
         change = self.timeline.find_newest_change(name)
         if change is None or name not in change.joining or not self.has_usable_bundle(change, name, report):
             return None
-        entry, is_blank = self.listed.get(address), get_data(report) is None and address in report.machine.addresses
+        if report.installed and report.installed.change == change.name and not report.interrupted_change:
+            return None
+        entry, is_blank = self.listed.get(address), report.data is None and address in report.machine.addresses
         reason = f"has not completed {change.name}"
         if change.operation == "create":
             return (Condition.NEW, reason) if is_blank and entry is not None and not entry.has_started else None
@@ -254,25 +301,31 @@ class Survey:
 
     def _judge_data(self, name: str, address: str, report: Report, data: MemberData) -> tuple[Condition, str] | None:
         """Return why a member's data must not be used, or None if it can be."""
-        entry = self.listed.get(address)
+        entry, record = self.listed.get(address), report.recorded_data
+        if name in self.lost:
+            return Condition.BAD_DATA, "has data that you have given up with --lost"
         if data.cluster_id != self.cluster_id:
             return Condition.FOREIGN_DATA, "has the data of another cluster, such as the one before a restore"
         if report.installed is not None and report.installed.host != name:
             return Condition.FOREIGN_DATA, f"is a copy of {report.installed.host}"
-        if self._has_leader and self.listed and (entry is None or entry.id != data.member_id):
-            return Condition.FOREIGN_DATA, "has the data of a member that etcd does not list at its address"
-        if name in self.lost:
-            return Condition.BAD_DATA, "has data that you have given up with --lost"
+        is_unlisted = bool(self.serving_reports and self.listed) and (entry is None or entry.id != data.member_id)
+        is_unrecorded = record is not None and record.cluster_id == data.cluster_id
+        is_unrecorded &= record is not None and record.member_id != data.member_id
+        if (is_unlisted or is_unrecorded) and not report.etcd.has_leader:
+            owner = self.find_owner(data)
+            whose = owner if owner not in ("", name) else "a member that the cluster does not have at its address"
+            return Condition.FOREIGN_DATA, f"has the data of {whose}"
         if report.etcd.is_data_damaged:
             return Condition.BAD_DATA, f"has unusable data; etcd exited with: {report.etcd.fatal_error}"
+        if data.is_wal_damaged and not report.etcd.is_running:
+            return Condition.BAD_DATA, "has a damaged WAL"
         if report.has_failed("past"):
             return Condition.BAD_DATA, "runs on an older copy of its data"
-        if self._has_different_data(address) or (data.member_id in self._corrupt_member_ids and not self.data_groups):
+        if self.has_diverged(address, data):
             return Condition.BAD_DATA, "holds different data than the other members"
+        if entry is not None and entry.is_learner:
+            return Condition.BAD_DATA, "is still a learner, because its attempt to join has not finished"
         return None
-
-    def _has_different_data(self, address: str) -> bool:
-        return any(address in group for group in self.data_groups[1:])
 
 
 def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
@@ -283,7 +336,7 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:
         return Condition.WAITING, "runs, but has no leader"
-    is_complete = report.has_payload and not report.has_failed(*REPAIRABLE_CHECKS) and not report.interrupted_change
+    is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
     if is_complete and not report.is_kubelet_active and not report.etcd.fatal_error:
         return Condition.STOPPED, "is stopped, because kubelet is not running"
     cause = f"; etcd exited with: {report.etcd.fatal_error}" if report.etcd.fatal_error else ""
@@ -292,6 +345,7 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
 
 def survey_cluster(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Survey:
     """Match the reports with the hosts and the history."""
-    reports = select_newest_reports(reports)
-    timeline = build_timeline(site, reports, lost)
-    return Survey(site, reports, lost, timeline, assign_reports(site.cluster, timeline.current.members, reports, lost))
+    current, set_aside = weigh_reports(site, reports, lost)
+    timeline = build_timeline(site, current, lost)
+    assignment = assign_reports(site, timeline.current.members, current, lost)
+    return Survey(site, current, set_aside, lost, timeline, assignment)

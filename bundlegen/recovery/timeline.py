@@ -48,7 +48,7 @@ def build_timeline(site: Site, reports: Sequence[Report], lost: Collection[str])
 
 
 def find_member_list(reports: Sequence[Report]) -> tuple[ListedMember, ...]:
-    """Return etcd's member list, preferably from a member that has a leader. It is empty if no member runs."""
+    """Return etcd's member list, preferably from the first member that has a leader. It is empty if none runs."""
     best = max(reports, key=lambda report: (bool(report.etcd.members), report.etcd.has_leader), default=None)
     return () if best is None else best.etcd.members
 
@@ -82,7 +82,7 @@ def _plan_adoption(site: Site, reports: Sequence[Report]) -> Change:
 
 def _has_started(change: Change, previous: Change, reports: Sequence[Report]) -> bool:
     """Return whether a receipt, a report or etcd's member list shows that a host has begun to run ``change``."""
-    if change.has_receipt:
+    if change.confirmed_hosts:
         return True
     if change.operation == "restore":
         # Stopping a member for a restore changes no data, so it does not count.

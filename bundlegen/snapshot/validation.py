@@ -32,7 +32,7 @@ def resolve_snapshot_digest(argument: str, spec: Path) -> str:
         UsageError: The checksum is malformed, or the file is not an intact snapshot that the etcd of ``spec`` can read.
     """
     if not argument.startswith(DIGEST_PREFIX):
-        return _check_snapshot_file(Path(argument), spec)
+        return check_snapshot_file(Path(argument), spec)
     digest = argument.removeprefix(DIGEST_PREFIX).lower()
     if not _DIGEST_PATTERN.fullmatch(digest):
         raise UsageError(
@@ -42,7 +42,7 @@ def resolve_snapshot_digest(argument: str, spec: Path) -> str:
     return digest
 
 
-def _check_snapshot_file(path: Path, spec: Path) -> str:
+def check_snapshot_file(path: Path, spec: Path) -> str:
     """Check that ``path`` is a usable snapshot, and return the hexadecimal SHA-256 of the file.
 
     A snapshot consists of etcd's database pages, followed by their SHA-256 (etcd, etcdutl/snapshot/v3_snapshot.go).

@@ -2,39 +2,32 @@
 
 from __future__ import annotations
 
-import base64
-import hashlib
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import Final, NoReturn
+from typing import NoReturn
 
 from bundlegen import layout
 from bundlegen.errors import StoreError
 from bundlegen.payload.payload_file import can_export_payload_file
 from bundlegen.pki.authority import Authority
-from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.validation import parse_certificate
-from bundlegen.plan.decision import decide_rebuild
 from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
-from bundlegen.plan.operations.operation import is_member_identity
 from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
-from bundlegen.recovery.site import BundleFacts, CaState, Change, Site, SourceText, compute_cluster_id
-from bundlegen.spec.differences import SpecDifference
+from bundlegen.recovery.changes import compute_key_ids, list_edited_fields, summarize_changes
+from bundlegen.recovery.site import CaState, Change, Site, SourceText
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status.cluster_status import find_first_expiry
 from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
-
-_RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 
 
 def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Site:
@@ -65,7 +58,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     )
     info, latest = store_json.load_store_info(store / STORE_JSON, cluster.name), history.latest
     if latest is None:
-        return site
+        return replace(site, history=history)
     if info is None:
         raise StoreError(f"{store / STORE_JSON} is missing", hint="restore it from a backup")
 
@@ -76,13 +69,14 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     return replace(
         site,
         changes=tuple(_describe_changes(site, info, history, external)),
-        next_number=history.next_number,
+        cluster=_with_recorded_binaries(cluster, recorded),
+        history=history,
         can_write_payload=can_export_payload_file(loaded.path, pki, latest, site.output),
         withdrawn=frozenset(change.name for change in withdrawn if change and change not in history.changes),
         ca_state=site.ca_state if external else _judge_ca(cluster, _read_ca(cas[latest.cas[-1]]), None, now),
         ca_problem=ca_problem or _find_passphrase_problem(cas[latest.cas[-1]]),
         ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},
-        unbuilt_edits=_list_edited_fields(edits),
+        unbuilt_edits=list_edited_fields(edits),
         enrolled_key_ids=_list_enrolled_key_ids(cluster, history),
         exposed_hosts=frozenset(
             name
@@ -93,55 +87,20 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     )
 
 
-def compute_key_ids(keys: KeySet) -> frozenset[str]:
-    """Return the IDs by which hosts name their keys: the checksums of the public keys."""
-    return frozenset(hashlib.sha256(base64.b64decode(key)).hexdigest() for key in keys.values())
-
-
 def _describe_changes(site: Site, info: StoreInfo, history: History, external: Authority | None) -> Iterator[Change]:
-    cluster_id = ""
-    for entry in history.changes:
-        operation, transition = decide_rebuild(history, entry, site.cluster)
-        # In a first restore, the hosts derive the ID from the snapshot. It stays unknown, as after an adoption.
-        if entry.operation in ("create", "restore") and not entry.moves_in:
-            cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or info.token)
-        cluster, hosts = transition.cluster, {host.name: host for host in transition.cluster.all_hosts}
+    summaries = summarize_changes(history, site.cluster, info.token)
+    for entry, (change, cluster) in zip(history.changes, summaries, strict=True):
+        hosts = {host.name: host for host in cluster.all_hosts}
+        bundles = {
+            name: bundle._replace(
+                expiry=find_first_expiry(site.store, info, entry, cluster, hosts[name])[0] if name in hosts else None,
+                exists=(site.output / entry.name / layout.bundle_name(name)).is_file(),
+            )
+            for name, bundle in change.bundles.items()
+        }
         signer = _read_ca(authorities.ca_certificate_path(site.store, info, entry.cas[-1]))
-        yield Change(
-            number=entry.number,
-            operation=entry.operation,
-            bundles={
-                name: BundleFacts(
-                    expiry=find_first_expiry(site.store, info, entry, cluster, hosts[name])[0]
-                    if name in hosts
-                    else None,
-                    key_ids=compute_key_ids(entry.public_keys.get(name, {})),
-                    exists=(site.output / entry.name / layout.bundle_name(name)).is_file(),
-                    can_recover=not entry.bundlegen.startswith(_RELEASES_WITHOUT_RECOVERY),
-                )
-                for name in entry.hosts
-            },
-            members={member.name: member.address for member in entry.members},
-            cluster_id=cluster_id,
-            ca_round=operation.get_ca_round(transition),
-            ca_state=_judge_ca(site.cluster, signer, external, site.now, is_rotating=len(entry.cas) > 1),
-            joining=_list_joining_members(entry),
-            has_receipt=bool(history.hosts_that_ran(entry)),
-            edited_fields=_list_edited_fields(transition.differences),
-        )
-
-
-def _list_joining_members(entry: HistoryEntry) -> frozenset[str]:
-    if entry.operation == "replace":
-        return frozenset(entry.request.hosts)
-    return entry.new_members if entry.operation in ("create", "add") else frozenset()
-
-
-def _list_edited_fields(differences: tuple[SpecDifference, ...]) -> tuple[str, ...]:
-    """Return the fields of the edits that the planner cannot undo by itself."""
-    return tuple(
-        edit.field for edit in differences if not is_member_identity(edit) and edit.path != ("pki", "caKeyHost")
-    )
+        ca_state = _judge_ca(site.cluster, signer, external, site.now, is_rotating=len(entry.cas) > 1)
+        yield replace(change, bundles=bundles, ca_state=ca_state)
 
 
 def _with_recorded_binaries(cluster: Cluster, recorded: Cluster) -> Cluster:

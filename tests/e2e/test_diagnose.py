@@ -20,7 +20,7 @@ from tests.support.e2e.diagnosed_site import ETCDCTL, MEMBERS, STATE_DIR, STOP_E
 from tests.support.e2e.fault_recovery import kill_installer
 from tests.support.e2e.running_cluster import HEALTH, wait_until
 
-long = pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan, and two situations run daily")
+long = pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan, and a restore runs daily")
 SECONDS_TO_EXPIRY = 150  # Must cover a build and its installation on all hosts, on a busy machine.
 
 
@@ -73,6 +73,15 @@ def expiring(site: DiagnosedSite, command: str, *arguments: str) -> Iterator[Non
     yield
 
 
+def test_majority_lost_on_a_site_without_a_control_plane(intact_sites, session, binaries, tmp_path):
+    intact_sites.clear()
+    session.discard(session.hosts)
+    site = DiagnosedSite.create(tmp_path, session, binaries, has_control_plane=False)
+    with site.recovering("restore"):
+        at_once([partial(site.wipe, name) for name in ("db2", "db3")])
+
+
+@long
 def test_reinstalled_member_returns_with_its_data_although_the_downloads_are_lost(site):
     downloads = site.directory / "downloads"
     with site.recovering("repair"):
@@ -81,6 +90,7 @@ def test_reinstalled_member_returns_with_its_data_although_the_downloads_are_los
     (site.directory / "lost").rename(downloads)
 
 
+@long
 def test_majority_lost(site):
     with site.recovering("restore"):
         at_once([partial(site.wipe, name) for name in ("db2", "db3")])

@@ -1,13 +1,17 @@
 """The diagnose command: its input, its output, and its workstation steps, which run here as they are printed."""
 
 import hashlib
+import json
 import shutil
+from pathlib import Path
 
 import pytest
+import yaml
 
 from bundlegen.store.history_file import load_history
 from tests.support import company_pki
 from tests.support.builds import run_cli_in_process
+from tests.support.etcd_database import make_snapshot
 from tests.support.recovery.workstation import (
     create_site,
     describe_member,
@@ -16,7 +20,7 @@ from tests.support.recovery.workstation import (
     run_workstation_steps,
     write_reports,
 )
-from tests.support.site_choices import FULL_SITE, PLAIN_SITE
+from tests.support.site_choices import FULL_SITE, PLAIN_SITE, list_pairwise_sites
 from tests.support.sites import OUTPUT, PKI, SPEC_FILE
 
 
@@ -34,7 +38,9 @@ def test_healthy_cluster_gets_no_steps_and_nothing_is_written(site):
     write_reports(site, *(describe_member(site, name) for name in site.host_names))
     before = {path: path.stat().st_mtime_ns for path in site.directory.rglob("*")}
     result = run_cli_in_process(site.directory, *site.complete("diagnose", "reports"))
-    assert (result.returncode, result.stdout) == (0, "The cluster prod is healthy. There is nothing to do.\n")
+    first_line, second_line = result.stdout.splitlines()
+    assert (result.returncode, first_line) == (0, "The cluster prod is healthy. There is nothing to do.")
+    assert f"as of {diagnose(site, 'reports')['asOf']}" in second_line
     assert {path: path.stat().st_mtime_ns for path in site.directory.rglob("*")} == before
 
 
@@ -53,6 +59,54 @@ def test_no_surviving_data_is_admitted_until_a_snapshot_is_offered(site):
     diagnosis = diagnose(site, *lost, "--snapshot", "old.bak")
     assert "old.bak" in diagnosis["loss"]
     assert run_workstation_steps(site, diagnosis) == ["create", "2-restore"]
+
+
+@pytest.mark.parametrize(
+    ("content", "problem"),
+    [(make_snapshot("3.5.0")[:10000], "not an intact snapshot"), (make_snapshot("3.9.0"), "is from etcd 3.9")],
+    ids=["truncated", "newer"],
+)
+def test_snapshot_that_restore_would_refuse_is_refused(site, content, problem):
+    (site.directory / "old.db").write_bytes(content)
+    lost = [word for name in site.host_names for word in ("--lost", name)]
+    result = run_cli_in_process(site.directory, *site.complete("diagnose", *lost, "--snapshot", "old.db"))
+    assert (result.returncode, result.stdout) == (2, "")
+    assert problem in result.stderr
+
+
+def test_reports_are_found_where_report_asks_for_them_and_outdated_ones_are_named(site):
+    write_reports(site, *(describe_member(site, name) for name in site.host_names))
+    directory = (site.directory / "reports").rename(site.directory / OUTPUT / "prod/report")
+    earlier = describe_member(site, "infra0", has_leader=False) | {"createdAt": "2020-01-01T00:00:00Z"}
+    (directory / "earlier.txt").write_text(format_report(earlier))
+    diagnosis = diagnose(site)
+    assert diagnosis["outcome"] == "healthy"
+    assert [Path(item["file"]).name for item in diagnosis["unusedFiles"]] == ["earlier.txt"]
+
+
+def test_text_states_the_claim_and_the_data_that_is_given_up_before_the_steps(site):
+    reports = [describe_member(site, name) for name in site.host_names]
+    reports[2]["etcd"] = {"fatalError": "walpb: crc mismatch", "isDataDamaged": True}
+    write_reports(site, *reports)
+    text = " ".join(run_cli_in_process(site.directory, *site.complete("diagnose", "reports")).stdout.split())
+    parts = ["No acknowledged write.", "infra0, infra1 (2 of 3", "/var/lib/etcd/member", ".bundlegen-TIME", "-- rejoin"]
+    assert sorted(parts, key=text.index) == parts
+    diagnosis = diagnose(site, "reports")
+    assert (diagnosis["loss"], diagnosis["claim"]["loss"]) == (None, "none")
+
+
+def test_payload_is_that_of_the_change_that_the_host_runs(tmp_path):
+    site = create_site(tmp_path, PLAIN_SITE._replace(software="thin"))
+    site.set_version("v1.35.1")
+    site.run("build")
+    reports = [describe_member(site, name) for name in site.host_names]
+    reports[2] |= {"hasPayload": False, "etcd": {}}
+    write_reports(site, *reports)
+    diagnosis = diagnose(site, "reports")
+    run_workstation_steps(site, diagnosis)
+    record = json.loads((tmp_path / OUTPUT / "prod/create/change.json").read_text())
+    payload = (tmp_path / OUTPUT / "prod/payload.tar.gz").read_bytes()
+    assert hashlib.sha256(payload).hexdigest() == record["payload"]["sha256"]
 
 
 def test_text_has_every_command_of_the_json_on_a_line_of_its_own(site):
@@ -81,6 +135,49 @@ def test_all_hosts_at_new_addresses_are_restored_there(tmp_path, choices):
         "10.0.1.2",
         "10.0.1.3",
     ]
+
+
+def break_by_losing_a_member(site, reports):
+    site.spec["hosts"][-1]["address"] = "10.0.1.9"
+    (site.directory / SPEC_FILE).write_text(yaml.safe_dump(site.spec))
+    return "--lost", reports.pop()["host"]
+
+
+def break_by_moving_all_members(_, reports):
+    for number, facts in enumerate(reports):
+        facts |= {"machine": {"addresses": [f"10.0.1.{number + 1}"]}, "etcd": {}}
+    return ()
+
+
+def break_by_expiry(site, reports):
+    shutil.rmtree(site.directory / OUTPUT)
+    for facts in reports:
+        facts["installed"]["notAfter"], facts["etcd"] = 1, {"isRunning": True}
+    return ()
+
+
+def break_by_losing_the_ca_key(site, reports):
+    if site.choices.ca == "intermediate":
+        company_pki.write_pkcs12(site.directory / "ca.p12", company_pki.make_ca("another CA", company_pki.ROOT_CA))
+        site.spec["pki"]["ca"] = {"certificate": "ca.p12"}
+        (site.directory / SPEC_FILE).write_text(yaml.safe_dump(site.spec))
+        return break_by_expiry(site, reports)
+    site.options["--ca-passphrase-file"] = "new-passphrase"
+    company_pki.write_private_file(site.directory / "new-passphrase", "another passphrase\n")
+    return ("--lost-passphrase",)
+
+
+@pytest.mark.long("the other tests of this file compare the steps with the record, on the plain and the full site")
+@pytest.mark.parametrize("choices", list_pairwise_sites(), ids=str)
+def test_steps_are_those_of_the_change_record_on_every_pair_of_choices(tmp_path, choices):
+    original = create_site(tmp_path / "original", choices)
+    breaks = {"restore": break_by_moving_all_members, "renew": break_by_expiry, "rotate-ca": break_by_losing_the_ca_key}
+    for operation, apply in (breaks | ({"replace": break_by_losing_a_member} if choices.members > 1 else {})).items():
+        site = original.copy(tmp_path / operation)
+        reports = [describe_member(site, host["name"]) for host in site.spec["hosts"]]
+        words = apply(site, reports)
+        write_reports(site, *reports)
+        assert run_workstation_steps(site, diagnose(site, "reports", *words))[-1] == f"2-{operation}"
 
 
 def test_two_of_five_members_are_removed_and_added_again(tmp_path):

@@ -58,7 +58,9 @@ class DiagnosedSite:
     has_recovered: bool = False
 
     @classmethod
-    def create(cls, directory: Path, session: Session, binaries: Binaries) -> DiagnosedSite:
+    def create(
+        cls, directory: Path, session: Session, binaries: Binaries, *, has_control_plane: bool = True
+    ) -> DiagnosedSite:
         ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA)
         company_pki.write_private_file(directory / "passphrase", f"{company_pki.PASSPHRASE}\n")
         run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"])
@@ -75,18 +77,21 @@ class DiagnosedSite:
             "pki": {**pki, "ca": company_pki.write_pkcs12(directory / "ca.p12", ca)},
             "trust": {"signer": SIGNER, "allowedSigners": "signers"},
             "profile": "cis",
-            **_write_downloads(directory / "downloads", binaries),
+            **_write_downloads(directory / "downloads", binaries, has_control_plane=has_control_plane),
         }
+        if not has_control_plane:
+            del spec["controlPlane"]
         (directory / "cluster.yaml").write_text(yaml.safe_dump(spec, sort_keys=False))
-        site = cls(directory, session, boot_bare_hosts(session, [*MEMBERS.items(), *CONTROL_PLANE.items()]), ca)
+        addresses = [*MEMBERS.items(), *(CONTROL_PLANE.items() if has_control_plane else ())]
+        site = cls(directory, session, boot_bare_hosts(session, addresses), ca)
         site.collect_reports()
         site.type("bundlegen enroll cluster.yaml reports")
         site.type(f"bundlegen build cluster.yaml --thin {SECRETS}")
         at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
-        site.on("cp1", "sysctl -w net.ipv4.ip_forward=1")
-        site.run_bundle("cp1", "create")
-        init = f"kubeadm init --config /etc/kubernetes/kubeadmcfg.yaml {control_planes.SKIP_ADDONS}"
-        site.on("cp1", init)
+        if has_control_plane:
+            site.on("cp1", "sysctl -w net.ipv4.ip_forward=1")
+            site.run_bundle("cp1", "create")
+            site.on("cp1", f"kubeadm init --config /etc/kubernetes/kubeadmcfg.yaml {control_planes.SKIP_ADDONS}")
         return site
 
     @property
@@ -157,26 +162,27 @@ class DiagnosedSite:
         machine.spec = replace(machine.spec, machine=f"{machine.spec.machine}+")
         machine.reset()
 
-    def collect_reports(self) -> None:
-        """Run report.run on every machine, and put what it writes into ``reports/``."""
+    def collect_reports(self, *, keeps_earlier: bool = False) -> None:
+        """Run report.run on every machine, and put what it writes into a new directory in ``reports/``."""
         self.type("bundlegen report cluster.yaml --sign-key key")
-        shutil.rmtree(self.directory / "reports", ignore_errors=True)
+        if not keeps_earlier:
+            shutil.rmtree(self.directory / "reports", ignore_errors=True)
+        directory = self.directory / "reports" / str(time.time_ns())
 
         def visit(name: str) -> None:
             self.machines[name].put(self.directory / "out/shop/report/report.run")
             self.on(name, "rm -rf /root/report; mkdir /root/report && sh report.run -- --output /root/report")
-            shutil.copytree(self.machines[name].path("/root/report"), self.directory / "reports" / name)
+            shutil.copytree(self.machines[name].path("/root/report"), directory / name)
 
         at_once([partial(visit, name) for name in self.machines])
 
-    def diagnose(self, options: str = "") -> dict[str, Any]:
-        self.collect_reports()
+    def diagnose(self, options: str = "", *, keeps_earlier: bool = False) -> dict[str, Any]:
+        self.collect_reports(keeps_earlier=keeps_earlier)
         return json.loads(self.type(f"bundlegen diagnose cluster.yaml reports {options} {SECRETS} --json", (0, 6)))
 
     def follow(self, diagnosis: Mapping[str, Any], by_hand: Callable[[Mapping[str, Any]], None] | None = None) -> None:
         """Execute every step. ``by_hand`` does those that have no command."""
-        assert diagnosis["outcome"] == "recoverable", diagnosis
-        steps = [step for step in diagnosis["steps"] if step["place"] != "nodes"]
+        steps = [step for step in diagnosis["steps"] if step["place"] in ("workstation", "host")]
         places = [step["address"] for step in steps]
         visits = sum(
             place is not None and place != previous for previous, place in zip([None, *places], places, strict=False)
@@ -215,7 +221,7 @@ class DiagnosedSite:
             time.sleep(WRITING_SECONDS)
             yield
             diagnosis = self.diagnose(options)
-            assert diagnosis["strategy"] == strategy, diagnosis
+            assert (diagnosis["outcome"], diagnosis["strategy"]) == ("recoverable", strategy), diagnosis
             self.follow(diagnosis, by_hand)
             keys_of(self.machines["db1"], credentials)
             writer.endpoints(self.endpoints)
@@ -224,7 +230,8 @@ class DiagnosedSite:
         assert writer.report.lost == [] or diagnosis["loss"] is not None
         for name in (host["name"] for host in self.spec["hosts"]):
             assert self.on(name, f"{ETCDCTL} get marker --print-value-only").strip() == marker
-        self.on("cp1", f"{HEALTH} --wait 300")
+        if "cp1" in self.machines:
+            self.on("cp1", f"{HEALTH} --wait 300")
         final = self.diagnose()
         assert (final["outcome"], final["steps"]) == ("healthy", []), final
         self.has_recovered = True
@@ -241,17 +248,16 @@ class DiagnosedSite:
         return unpack
 
 
-def _write_downloads(directory: Path, binaries: Binaries) -> dict[str, Any]:
+def _write_downloads(directory: Path, binaries: Binaries, *, has_control_plane: bool) -> dict[str, Any]:
     """Link all binaries and images into ``directory``, and return the fields that name them."""
     directory.mkdir()
-    kubectl, servers = control_planes.require_control_plane_binaries(binaries)
-    names = run([binaries.kubeadm, "config", "images", "list", "--kubernetes-version", binaries.version]).stdout.split()
-    pod_images = [name for name in names if name not in (binaries.etcd_image, binaries.pause_image)]
-    fields = release_spec_fields(binaries, directory, etcd_suite=control_planes.ETCD_SUITE)
-    (directory / "control-plane.tar").symlink_to(images.control_plane_archive(pod_images, servers))
-    for name, path in {**fields["binaries"], "kubectl": kubectl / "kubectl"}.items():
+    paths = release_spec_fields(binaries, directory, etcd_suite=control_planes.ETCD_SUITE)["binaries"]
+    if has_control_plane:
+        kubectl, servers = control_planes.require_control_plane_binaries(binaries)
+        listing = run([binaries.kubeadm, "config", "images", "list", "--kubernetes-version", binaries.version])
+        names = [name for name in listing.stdout.split() if name not in (binaries.etcd_image, binaries.pause_image)]
+        (directory / "control-plane.tar").symlink_to(images.control_plane_archive(names, servers))
+        paths = {**paths, "kubectl": kubectl / "kubectl"}
+    for name, path in paths.items():
         (directory / name).symlink_to(path)
-    return {
-        "binaries": {name: f"downloads/{name}" for name in (*fields["binaries"], "kubectl")},
-        "images": ["downloads/*.tar"],
-    }
+    return {"binaries": {name: f"downloads/{name}" for name in paths}, "images": ["downloads/*.tar"]}

@@ -1,48 +1,84 @@
-"""A model of a site: its workstation, its machines and etcd. It shares no decision with the planner."""
+"""A model of a site: its machines and etcd. It shares no decision with the recovery planner.
+
+``faults.py`` breaks it, ``observations.py`` reports on it, and ``operator.py`` carries out steps on it. Its changes
+come from the real planner.
+"""
 
 from __future__ import annotations
 
 import itertools
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
-from bundlegen.recovery.report import Report
-from bundlegen.recovery.site import BundleFacts, CaState, Change, EnrollmentFile, Site, SourceText
+from bundlegen.recovery.changes import compute_key_ids, summarize_changes
+from bundlegen.recovery.forecast import Forecast
+from bundlegen.recovery.site import CaState, Change
 from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import Request
+from bundlegen.store.history import History
 from tests.support.site_choices import SiteChoices
 
-NOW = datetime(2030, 1, 1, tzinfo=UTC)
-PAST, FUTURE = NOW - timedelta(days=1), NOW + timedelta(days=300)
-ACKNOWLEDGED = 100
-"""The index of the last acknowledged write."""
-FIRST_HOST_LINE = 10
-_SPEC = Cluster.model_validate(
-    {"name": "prod", "hosts": [{"name": "h", "address": "10.0.0.1"}], "kubernetesVersion": "v1.34.3"}
-)
+START = datetime(2030, 1, 1, tzinfo=UTC)
+PAST, FUTURE = START - timedelta(days=1), START + timedelta(days=300)
+
+
+class Entry(NamedTuple):
+    """An entry of the Raft log. ``write`` is 0 for one without data, such as the first of a new leader."""
+
+    term: int
+    write: int = 0
 
 
 @dataclass
 class Data:
+    """A data directory.
+
+    Attributes:
+        restored: The writes that came from a snapshot, and so are not in the log.
+        damage: ``wal`` or ``database`` if etcd names that part when it exits, ``no-wal`` if the WAL is gone, and
+            ``unknown`` if etcd exits with a message that names nothing.
+    """
+
     cluster_id: str
     member_id: str
-    index: int
+    log: tuple[Entry, ...] = ()
+    commit: int = 0
+    restored: frozenset[int] = frozenset()
+    written_at: datetime = START
+    damage: str = ""
     is_set_aside: bool = False
     is_diverged: bool = False
     is_full: bool = False
 
+    @property
+    def position(self) -> tuple[int, int]:
+        return (self.log[-1].term if self.log else 0), len(self.log)
+
+    @property
+    def writes(self) -> frozenset[int]:
+        return self.restored | {entry.write for entry in self.log} - {0}
+
+
+@dataclass(eq=False)
+class Snapshot:
+    data: Data
+    taken_at: datetime
+    is_intact: bool = True
+
 
 @dataclass(eq=False)
 class Built:
-    """A change, with the details that the planner does not see."""
+    """A change, with the details that the recovery planner does not see."""
 
     change: Change
     ca: str
     keys: dict[str, str]
     expiry: dict[str, datetime]
-    store: int
     settings: int
-    snapshot: int = 0
+    snapshot: Snapshot | None = None
     by: str = ""
 
     @property
@@ -52,18 +88,35 @@ class Built:
 
 @dataclass(eq=False)
 class Machine:
+    """A machine.
+
+    Attributes:
+        record: The cluster and member ID that bundlegen-guard expects.
+        unmounted: ``data`` or ``certificates`` if that disk is not mounted.
+        obstacle: ``known`` if the health check has a remedy for what keeps etcd from starting, or ``unknown``.
+        is_rejoining: Whether ``rejoin`` has taken it out of the cluster, and has yet to add it again.
+    """
+
     address: str
     host: str = ""
     installed: Built | None = None
     settings: int = 0
     data: Data | None = None
+    record: tuple[str, str] | None = None
     is_started: bool = False
     is_damaged: bool = False
+    is_cut_off: bool = False
+    is_rejoining: bool = False
+    has_old_installer: bool = False
+    unmounted: str = ""
+    obstacle: str = ""
+    clock_error: timedelta = timedelta()
     has_payload: bool = False
     has_signers: bool = False
-    is_starting: bool = False
     open_change: str = ""
     uninstalled_change: str = ""
+    snapshots: dict[str, Snapshot] = field(default_factory=dict)
+    failed_runs: list[dict[str, object]] = field(default_factory=list)
     keys: set[str] = field(default_factory=set)
     files: dict[str, object] = field(default_factory=dict)
     api_endpoints: frozenset[str] | None = None
@@ -72,40 +125,53 @@ class Machine:
 
 
 class Model:
-    """A healthy site. ``situations.py`` breaks it, and ``operator.py`` carries out steps on it."""
+    """A healthy site that has acknowledged some writes.
+
+    Attributes:
+        absent: The machines that are switched off, and that the operator cannot reach.
+        moved_aside: The addresses of the machines whose data a step has moved aside.
+        has_reverted_disk: Whether the assumption of every claim that nothing is lost has been broken.
+    """
 
     def __init__(self, choices: SiteChoices) -> None:
-        self.choices = choices
+        self.choices, self.now = choices, START
         self._ids = itertools.count(0x100)
         self.spec = {f"db{number}": f"10.0.0.{number}" for number in range(1, choices.members + 1)}
-        self.spec_lines = list(self.spec)
         self.commented_out: set[str] = set()
+        self.settings = 0
         self.control_planes = {f"cp{number}": f"10.0.1.{number}" for number in range(1, choices.control_planes + 1)}
         self.machines = [Machine(address) for address in {**self.spec, **self.control_planes}.values()]
+        self.absent: list[Machine] = []
+        self.workstation = Forecast(self.describe_cluster(), History(), START)
         self.history: list[Built] = []
         self.withdrawn: set[str] = set()
-        self.next_number, self.store, self.has_store, self.is_store_outdated = 1, 1, True, False
+        self.has_store, self.is_store_outdated = True, False
         self.ca, self.ca_state = self.new_id(), CaState.VALID
         self.known_cas = {self.ca}
         self.enrolled: dict[str, str] = {}
+        self._keys_by_id: dict[frozenset[str], str] = {}
         self.files: dict[Path, object] = {}
-        self.has_downloads, self.has_passphrase = True, True
+        self.has_downloads, self.has_passphrase, self.has_authentication = True, True, False
         self.lost: set[str] = set()
+        self.acknowledged: set[int] = set()
+        self.moved_aside: set[str] = set()
+        self.has_reverted_disk = False
+        self._leader: Machine | None = None
 
         for name, machine in zip(self.host_names, self.machines, strict=True):
-            self.enrolled[name] = self.generate_keys(machine)
-        created = self.build("create", self.host_names, rekeyed=self.host_names)
+            self.enroll(name, self.generate_keys(machine))
+        created = self.build(Request())
         self.cluster_id = created.change.cluster_id
         self.listed = {address: self.new_id() for address in self.spec.values()}
         for name, machine in zip(self.host_names, self.machines, strict=True):
-            self.mark_installed(machine, name, created)
-            machine.api_ca = self.ca
             if name in self.spec:
-                # The first member of a larger cluster lags behind, so that the choice of the data matters.
-                index = ACKNOWLEDGED - (name == "db1" and choices.members > 1)
-                machine.data = Data(self.cluster_id, self.listed[machine.address], index)
+                self.give_data(machine, Data(self.cluster_id, self.listed[machine.address], (Entry(1),)))
             else:
-                machine.api_endpoints = frozenset(self.spec.values())
+                machine.api_endpoints, machine.api_ca = frozenset(self.spec.values()), self.ca
+            self.mark_installed(machine, name, created)
+        self.write(5)
+        self.earlier_disks = {machine.address: replace(machine.data) for machine in self.machines if machine.data}
+        self.write(5)
 
     @property
     def members(self) -> dict[str, str]:
@@ -128,82 +194,122 @@ class Model:
         machine.keys.add(key)
         return key
 
+    def enroll(self, host: str, key: str) -> None:
+        if self.choices.keys == "host":
+            self.workstation.enroll([host])
+            self.enrolled[host] = key
+            self._keys_by_id[compute_key_ids(self.workstation.history.key_offers[-1].public_keys)] = key
+
     def find_machine(self, address: str) -> Machine | None:
         return next((machine for machine in self.machines if machine.address == address), None)
 
-    def build(self, operation: str, hosts, *, rekeyed=(), ca_round: str = "", joining=(), **details) -> Built:
-        """Add a change to the history, and write its files."""
-        previous = self.history[-1] if self.history else None
-        keys, expiry = (dict(previous.keys), dict(previous.expiry)) if previous else ({}, {})
-        for name in hosts:
-            if name in self.enrolled and (name in rekeyed or operation == "restore"):
-                keys[name] = self.enrolled.pop(name)
-        expiry |= dict.fromkeys(rekeyed, FUTURE)
-        cluster_id = (
-            self.new_id() if operation in ("create", "restore") else previous.change.cluster_id if previous else ""
-        )
-        change = Change(
-            number=self.next_number,
-            operation=operation,
-            bundles=dict.fromkeys(hosts, BundleFacts()),
-            members=self.members,
-            cluster_id=cluster_id,
-            ca_round=ca_round,
-            joining=frozenset(self.members if operation == "create" else joining),
-        )
-        settings = (previous.settings if previous else max(m.settings for m in self.machines)) + (
-            operation == "configure"
-        )
-        built = Built(change, self.ca, keys, expiry, self.store, settings, **details)
-        self.next_number += 1
+    def describe_cluster(self) -> Cluster:
+        """Return the specification as it is written now."""
+        return _parse_spec(self.choices, tuple(self.members.items()), self.settings)
+
+    def build(self, request: Request, *, renews_ca: bool = False, snapshot: Snapshot | None = None) -> Built:
+        """Let the real planner add a change to the history, and write its files."""
+        self.workstation.spec = self.describe_cluster()
+        plan = self.workstation.build(request, renews_ca=renews_ca)
+        history, previous = self.workstation.history, self.history[-1] if self.history else None
+        *_, (change, _) = summarize_changes(history, self.workstation.spec, "")
+        cluster_id = self.new_id() if change.operation in ("create", "restore") else ""
+        change = replace(change, cluster_id=cluster_id or (previous.change.cluster_id if previous else ""))
+        change = replace(change, built_at=self.now)
+        keys = {host: self._keys_by_id[compute_key_ids(keys)] for host, keys in history.latest.public_keys.items()}
+        self.enrolled = {host: key for host, key in self.enrolled.items() if keys.get(host) != key}
+        earlier = plan.prior_history.latest.issues if plan.prior_history.latest else {}
+        expiry = {
+            host: previous.expiry[host] if earlier.get(host) == generation else FUTURE
+            for host, generation in plan.cert_generations.items()
+        }
+        built = Built(change, self.ca, keys, expiry, self.settings, snapshot, request.by)
         self.history.append(built)
         self.known_cas.add(self.ca)
-        for name in (*(f"{host}.run" for host in hosts), "SHA256SUMS", "SHA256SUMS.sig"):
+        for name in (*(f"{host}.run" for host in plan.hosts), "SHA256SUMS", "SHA256SUMS.sig"):
             self.files[Path("out/prod", change.name, name)] = built
         return built
 
+    def give_data(self, machine: Machine, data: Data) -> None:
+        """Let the installer give a machine new data, and move the previous data aside."""
+        if machine.data is not None:
+            self.moved_aside.add(machine.address)
+        machine.data, machine.record = data, (data.cluster_id, data.member_id)
+
     def mark_installed(self, machine: Machine, host: str, built: Built, *, is_complete: bool = True) -> None:
-        machine.host, machine.installed, machine.open_change = host, built, ""
+        machine.host, machine.installed, machine.open_change, machine.failed_runs = host, built, "", []
         if is_complete:
-            machine.settings, machine.is_started, machine.is_damaged, machine.has_payload = (
-                built.settings,
-                True,
-                False,
-                True,
-            )
+            machine.settings, machine.is_started = built.settings, True
+            machine.is_damaged, machine.has_payload, machine.is_rejoining = False, True, False
+
+    def knows(self, built: Built) -> bool:
+        """Return whether the store has a change of that name. A host cannot tell two stores apart in any other way."""
+        return any((built.name, built.ca) == (other.name, other.ca) for other in self.history)
 
     def has_member_data(self, machine: Machine) -> bool:
         """Return whether a machine has the data of the member that etcd lists at its address."""
         data = machine.data
         return bool(data) and (data.cluster_id, data.member_id) == (self.cluster_id, self.listed.get(machine.address))
 
-    def is_running(self, machine: Machine) -> bool:
+    def is_blocked(self, machine: Machine) -> bool:
+        """Return whether bundlegen-guard keeps kubelet from starting."""
+        data = None if machine.unmounted == "data" else machine.data
+        identity = (data.cluster_id, data.member_id) if data and data.damage != "no-wal" else None
+        return machine.record is not None and machine.record != identity
+
+    def tries_to_run(self, machine: Machine) -> bool:
         if not (machine.installed and machine.data and machine.is_started) or machine.is_damaged:
             return False
-        return not machine.data.is_set_aside and machine.installed.change.members.get(machine.host) == machine.address
+        return not machine.data.is_set_aside and not self.is_blocked(machine)
+
+    def is_running(self, machine: Machine) -> bool:
+        if not self.tries_to_run(machine) or machine.data.damage or machine.obstacle or machine.unmounted:
+            return False
+        return machine.installed.change.members.get(machine.host) == machine.address
 
     def has_expired(self, machine: Machine) -> bool:
-        return bool(machine.installed) and machine.installed.expiry[machine.host] < NOW
+        return bool(machine.installed) and machine.installed.expiry[machine.host] < self.now
 
     def list_serving(self) -> list[Machine]:
         """Return the members that form a quorum. They must run, have valid certificates, and trust each other."""
-        ready = [m for m in self.machines if self.is_running(m) and self.has_member_data(m) and not self.has_expired(m)]
-        groups = (
-            [machine for machine in ready if machine.installed.ca == ca] for ca in {m.installed.ca for m in ready}
-        )
+        ready = [
+            machine
+            for machine in self.machines
+            if self.is_running(machine) and self.has_member_data(machine)
+            if not self.has_expired(machine) and not machine.is_cut_off
+        ]
+        groups = ([machine for machine in ready if machine.installed.ca == other.installed.ca] for other in ready)
         return next((group for group in groups if len(group) >= self.quorum), [])
 
-    def replicate(self) -> None:
-        """Let the members of a quorum catch up with each other."""
+    def replicate(self, write: int = 0) -> None:
+        """Let a quorum elect a leader if it has none, append a write if there is one, and copy the leader's log."""
         serving = self.list_serving()
-        for machine in serving:
-            machine.data.index = max(other.data.index for other in serving)
+        if not serving:
+            self._leader = None
+            return
+        best = max(serving, key=lambda machine: machine.data.position)
+        if self._leader not in serving or self._leader.data.position < best.data.position:
+            self._leader = best
+            best.data.log += (Entry(best.data.position[0] + 1),)
+        leader = self._leader.data
+        log = leader.log + ((Entry(leader.position[0], write),) if write else ())
+        for data in (machine.data for machine in serving):
+            # Raft never takes back what a member has applied.
+            data.is_diverged |= data.log[: data.commit] != log[: data.commit]
+            if data.log != log:
+                data.written_at = self.now
+            data.log, data.commit, data.restored = log, len(log), leader.restored
 
-    def can_start_majority(self) -> bool:
-        intact = [
-            machine for machine in self.machines if self.has_member_data(machine) and not machine.data.is_diverged
-        ]
-        return len(intact) >= self.quorum
+    def depose_leader(self) -> None:
+        self._leader = None
+
+    def write(self, count: int) -> None:
+        """Let a client send writes, which etcd acknowledges if it has a quorum."""
+        for _ in range(count):
+            if self.list_serving():
+                write = next(self._ids)
+                self.replicate(write)
+                self.acknowledged.add(write)
 
     def list_faults(self) -> list[str]:
         """Return everything that keeps the site from being healthy."""
@@ -213,147 +319,42 @@ class Model:
         started = [built for built in self.history if any(machine.installed is built for machine in self.machines)]
         serving, latest = self.list_serving(), (started or self.history)[-1]
         faults = [] if set(self.listed) == set(latest.change.members.values()) else ["etcd lists other members"]
-        faults += ["the specification differs"] * (self.members != latest.change.members)
         for name, address in latest.change.members.items():
             machine = self.find_machine(address)
             if machine not in serving or machine.data.is_diverged or machine.data.is_full:
                 faults.append(f"{name} does not serve correct data")
-            elif machine.settings != latest.settings or machine.open_change or machine.installed.store != self.store:
+            elif machine.settings != latest.settings or machine.open_change or not self.knows(machine.installed):
                 faults.append(f"{name} is not up to date")
         for name, address in self.control_planes.items():
             machine = self.find_machine(address)
-            if (
-                not machine.installed
-                or self.has_expired(machine)
-                or machine.is_api_parked
-                or machine.api_ca != latest.ca
-            ):
+            if not machine.installed or self.has_expired(machine) or machine.is_api_parked:
                 faults.append(f"{name} cannot reach etcd")
-            elif machine.api_endpoints != set(self.listed):
-                faults.append(f"{name} has other endpoints")
+            elif (machine.api_ca, machine.api_endpoints) != (latest.ca, set(self.listed)):
+                faults.append(f"{name} has another CA or other endpoints")
         copies = [m for m in self.machines if m not in serving and m.data and not m.data.is_set_aside]
-        return faults + [f"{machine.address} has data that it could start" for machine in copies]
-
-    def write_report(self, machine: Machine) -> Report:
-        """Return what report.run would find out, and let it enroll the machine."""
-        serving, installed, data = self.list_serving(), machine.installed, machine.data
-        addresses = {address: name for name, address in {**self.spec, **self.control_planes}.items()}
-        host = addresses.get(machine.address, machine.host)
-        if self.choices.keys == "host" and host:
-            self.files[Path(f"reports/{machine.address}/{host}.enroll.json")] = (host, self.generate_keys(machine))
-        facts = {
-            "format": 1,
-            "cluster": "prod",
-            "host": host,
-            "created_at": NOW,
-            "machine": {"addresses": [machine.address]},
-            "interrupted_change": machine.open_change,
-            "uninstalled_change": "" if installed else machine.uninstalled_change,
-            "key_ids": machine.keys,
-            "has_payload": bool(installed) and machine.has_payload,
-            "is_kubelet_active": machine.is_started,
-            "checks": [{"name": "files", "verdict": "failed"}] if machine.is_damaged else [],
-        }
-        if installed:
-            facts["installed"] = {
-                "host": machine.host,
-                "address": {**installed.change.members, **self.control_planes}[machine.host],
-                "change": installed.name,
-                "ca_fingerprint": installed.ca,
-                "ca_not_after": int((NOW + timedelta(days=3000 if self.ca_state is CaState.VALID else 1)).timestamp()),
-                "not_after": int(installed.expiry[machine.host].timestamp()),
-                "has_ca_key": machine.host == "db1" and self.choices.ca == "generated" and self.choices.keys != "host",
-                "has_verifier": self.choices.signatures == "signed",
-            }
-        if data:
-            sizes = {"database_bytes": 1000 if data.is_full else 1, "quota_bytes": 1000}
-            facts["data"] = {**vars(data), "term": 2, **sizes}
-        if machine.api_endpoints is not None:
-            facts["api_server"] = {"is_parked": machine.is_api_parked, "etcd_addresses": machine.api_endpoints}
-        if self.is_running(machine):
-            facts["etcd"] = {"is_running": True, "has_leader": machine in serving}
-            if self.has_member_data(machine) and not self.has_expired(machine):
-                facts["etcd"]["members"] = [{"id": key, "address": address} for address, key in self.listed.items()]
-            if machine in serving and data.is_full:
-                facts["etcd"]["alarms"] = [{"type": "NOSPACE"}]
-        if host not in self.control_planes:
-            facts["peers"] = [self._describe_peer(machine, address, serving) for address in self.listed]
-        return Report.model_validate(facts)
-
-    def _describe_peer(self, machine: Machine, address: str, serving: list[Machine]) -> dict[str, object]:
-        peer = self.find_machine(address)
-        is_reachable = peer is not None and self.is_running(peer)
-        is_trusted = is_reachable and machine.installed and not self.has_expired(machine) and not self.has_expired(peer)
-        is_trusted = bool(is_trusted) and peer.installed.ca == machine.installed.ca
-        return {
-            "address": address,
-            "is_reachable": is_reachable,
-            "is_healthy": is_trusted and peer in serving and not peer.data.is_full,
-            "hash": ("bad" if peer.data.is_diverged else "a") if is_trusted and self.has_member_data(peer) else "",
-        }
-
-    def describe_site(self) -> Site:
-        """Return what the workstation would find out."""
-        choices, has_host_keys = self.choices, self.choices.keys == "host"
-        changes = tuple(
-            replace(
-                built.change,
-                ca_state=self.ca_state,
-                bundles={
-                    name: BundleFacts(built.expiry[name], frozenset([built.keys[name]] if has_host_keys else []))
-                    for name in built.change.bundles
-                },
-            )
-            for built in self.history
-        )
-        sources = {}
-        for line, name in enumerate(self.spec_lines, start=FIRST_HOST_LINE):
-            sources |= {(name, ""): SourceText(line, line), (name, "address"): SourceText(line, line, self.spec[name])}
-        offers = ((path, offer) for path, offer in self.files.items() if path.parts[0] == "reports")
-        return Site(
-            cluster=self._describe_cluster(),
-            spec=Path("cluster.yaml"),
-            store=Path("pki/prod"),
-            output=Path("out/prod"),
-            now=NOW,
-            changes=changes,
-            next_number=self.next_number,
-            withdrawn=frozenset(self.withdrawn),
-            has_store=self.has_store,
-            ca_state=self.ca_state if self.has_store or choices.ca == "intermediate" else CaState.VALID,
-            ca_dirs={ca: None if choices.ca == "intermediate" else Path("pki/prod/ca") for ca in self.known_cas},
-            enrolled_key_ids={name: frozenset([key]) for name, key in self.enrolled.items() if has_host_keys},
-            sources=sources,
-            can_write_payload=self.has_downloads,
-            enrollment_files=tuple(EnrollmentFile(path, host, frozenset([key])) for path, (host, key) in offers),
-            is_passphrase_lost=not self.has_passphrase,
-        )
-
-    def _describe_cluster(self) -> Cluster:
-        choices, template = self.choices, _SPEC.hosts[0]
-        data = {
-            "name": "prod",
-            "kubernetesVersion": "v1.34.3",
-            "hosts": [{"name": "h", "address": "10.0.0.1"}],
-            "pki": {},
-        }
-        if choices not in _CLUSTERS:
-            if choices.keys == "host":
-                data["pki"]["keys"] = "host"
-            if choices.ca == "intermediate":
-                data["pki"]["ca"] = {"certificate": "ca.p12"}
-            if choices.signatures == "signed":
-                data["trust"] = {"signer": "ops", "allowedSigners": "signers"}
-            if choices.software != "packages":
-                data["images"] = ["downloads/*.tar"]
-            if self.control_planes:
-                hosts = [{"name": name, "address": address} for name, address in self.control_planes.items()]
-                data["controlPlane"] = {"endpoint": "k8s.example.com", "hosts": hosts}
-            _CLUSTERS[choices] = Cluster.model_validate(data)
-        hosts = (
-            template.model_copy(update={"name": name, "address": address}) for name, address in self.members.items()
-        )
-        return _CLUSTERS[choices].model_copy(update={"hosts": tuple(hosts)})
+        return faults + [f"{m.address} has data that it could start" for m in copies if m.data.damage != "no-wal"]
 
 
-_CLUSTERS: dict[SiteChoices, Cluster] = {}
+@cache
+def _parse_spec(choices: SiteChoices, members: tuple[tuple[str, str], ...], settings: int) -> Cluster:
+    data = {
+        "name": "prod",
+        "kubernetesVersion": "v1.34.3",
+        "hosts": [{"name": name, "address": address} for name, address in members],
+        "etcd": {"extraArgs": {"snapshot-count": str(1000 + settings)}},
+        "pki": {"encryptionAlgorithm": "ECDSA-P256"},
+    }
+    if choices.keys == "host":
+        data["pki"]["keys"] = "host"
+    if choices.ca != "generated":
+        data["pki"]["caKeyHost"] = "none"
+    if choices.ca == "intermediate":
+        data["pki"]["ca"] = {"certificate": "ca.p12"}
+    if choices.signatures == "signed":
+        data["trust"] = {"signer": "ops", "allowedSigners": "signers"}
+    if choices.software != "packages":
+        data["images"] = ["downloads/*.tar"]
+    if choices.control_planes:
+        hosts = [{"name": f"cp{n}", "address": f"10.0.1.{n}"} for n in range(1, choices.control_planes + 1)]
+        data["controlPlane"] = {"endpoint": "k8s.example.com", "hosts": hosts}
+    return Cluster.model_validate(data)

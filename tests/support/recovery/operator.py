@@ -1,4 +1,7 @@
-"""An operator who carries out steps on the model. Each command has the preconditions of the real one."""
+"""Execution of steps on the model. Each command has the preconditions of the real one.
+
+A command that the real one would refuse, or in which it would fail, raises StepError. Harm fails an assertion.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,41 @@ from pathlib import Path
 from bundlegen.layout import parse_change_number
 from bundlegen.recovery.result import Step
 from bundlegen.recovery.site import CaState
-from tests.support.recovery.model import FIRST_HOST_LINE, NOW, Built, Data, Machine, Model
+from bundlegen.store.entries import Request
+from tests.support.recovery.model import Built, Data, Entry, Machine, Model, Snapshot
+from tests.support.recovery.observations import FIRST_HOST_LINE, MOUNT_POINTS
+
+INSTALLED_COPY = "bash /var/lib/bundlegen/prod/bundle/install.sh "
+
+
+class StepError(Exception):
+    """A step was refused before it changed anything."""
+
+
+class HiddenFaultError(StepError):
+    """A step has failed because of a fault that no report could show."""
+
+
+def require(condition: object, reason: str) -> None:
+    if not condition:
+        raise StepError(reason)
+
+
+def fail(machine: Machine, verb: str, change: str = "") -> None:
+    hint = "To save the database alone, add --without-wal." if verb == "snapshot" else ""
+    machine.failed_runs.append({"verb": verb, "change": change, "exit_code": 13, "error": "no etcd", "hint": hint})
+    raise HiddenFaultError(verb)
 
 
 def carry_out(model: Model, step: Step) -> None:
-    """Carry out one step, and raise AssertionError if the real command would refuse it or do harm."""
-    if step.place == "workstation":
-        _on_workstation(model, step)
-    elif step.place == "host":
-        _on_host(model, step)
-    model.replicate()
+    """Carry out one step."""
+    try:
+        if step.place == "workstation":
+            _on_workstation(model, step)
+        elif step.place == "host":
+            _on_host(model, step)
+    finally:
+        model.replicate()
 
 
 def _on_workstation(model: Model, step: Step) -> None:
@@ -27,11 +55,13 @@ def _on_workstation(model: Model, step: Step) -> None:
     if not command:
         if "export its key again" in step.description:
             model.has_passphrase = True
+        elif "undo the edits" in step.description:
+            model.settings = model.history[-1].settings
         else:
             assert "certificate renewed" in step.description, "only a person could do this"
             model.ca_state = CaState.REPLACED
     elif edit := re.fullmatch(r"sed -i '(\d+)s/(.*)/(.*)/' cluster.yaml", command):
-        name = model.spec_lines[int(edit[1]) - FIRST_HOST_LINE]
+        name = list(model.spec)[int(edit[1]) - FIRST_HOST_LINE]
         if edit[2] in ("^", "^#"):
             assert (name in model.commented_out) == (edit[2] == "^#")
             model.commented_out ^= {name}
@@ -40,6 +70,7 @@ def _on_workstation(model: Model, step: Step) -> None:
             model.spec[name] = edit[3]
     elif " mv pki/prod " in command:
         model.history, model.enrolled, model.has_store = [], {}, False
+        model.workstation.start_new_store()
     elif "cp -p pki/prod.outdated" in command:
         assert model.has_passphrase
         model.files[Path("pki/prod/ca/ca.key")] = "key"
@@ -53,116 +84,122 @@ def _on_workstation(model: Model, step: Step) -> None:
 
 def _run_bundlegen(model: Model, command: str, *words: str) -> None:
     if command == "report":
-        model.files |= {
-            Path("out/prod/report", name): "report" for name in ("report.run", "SHA256SUMS", "SHA256SUMS.sig")
-        }
+        names = ("report.run", "SHA256SUMS", "SHA256SUMS.sig")
+        model.files |= {Path("out/prod/report", name): "report" for name in names}
     elif command == "enroll":
-        model.enrolled |= dict(model.files.pop(Path(word)) for word in words)
+        for word in words:
+            model.enroll(*model.files.pop(Path(word)))
     elif command == "reconcile":
         built = model.files[Path(words[1])]
-        built.change = replace(built.change, has_receipt=True)
+        model.workstation.import_receipt(built.by, built.change.number)
     elif command == "payload":
         assert model.has_downloads
+        assert words[1] in [built.name for built in model.history]
         model.files[Path("out/prod/payload.tar.gz")] = "payload"
     elif command == "withdraw":
         assert model.history[-1].name == words[1]
-        assert all(machine.installed is not model.history[-1] for machine in model.machines), "a host has run it"
+        model.workstation.withdraw(model.history[-1].change.number)
         model.withdrawn.add(model.history.pop().name)
-    elif not model.history:
-        _start_store(model, command)
+        model.ca = model.history[-1].ca
     else:
         _build_change(model, command, words)
+
+
+def _build_change(model: Model, command: str, words: tuple[str, ...]) -> None:
+    """Check what the real planner does not know of: the CA, the downloads and the snapshot."""
+    is_external, is_now = model.choices.ca == "intermediate", "--now" in words
+    assert model.choices.software == "packages" or command in ("renew", "rotate-ca") or "--thin" in words
+    renews_ca = command == "rotate-ca" and not is_now and model.ca_state is CaState.RENEWED
+    if not model.history:
+        _start_store(model, command)
+    elif command == "rotate-ca":
+        assert not is_external or model.ca_state is not CaState.VALID or "--new" in words, "this is the active CA"
+        assert model.has_passphrase or {"--now", "--encrypt-ca-key"} <= set(words)
+        assert is_now or renews_ca
+        assert not is_external or model.ca_state is not CaState.ENDING
+        model.ca, model.ca_state, model.has_passphrase = model.new_id(), CaState.VALID, True
+    else:
+        assert model.has_passphrase
+        assert model.ca_state is CaState.VALID
+    snapshot = model.files[Path(words[words.index("--snapshot") + 1])] if command == "restore" else None
+    require(snapshot is None or snapshot.is_intact, "the snapshot is damaged")
+    hosts = tuple(word for word in words if word in model.host_names)
+    request = Request(
+        operation="" if command == "build" else command,
+        hosts=() if "--by" in words else hosts,
+        by=hosts[0] if "--by" in words else "",
+        now=is_now,
+        new="--new" in words,
+        snapshot=model.new_id().zfill(64) if snapshot else "",
+    )
+    model.build(request, renews_ca=renews_ca, snapshot=snapshot)
 
 
 def _start_store(model: Model, command: str) -> None:
     is_external = model.choices.ca == "intermediate"
     assert model.has_downloads or model.choices.software == "packages"
-    assert model.choices.keys != "host" or model.enrolled.keys() >= set(model.host_names)
     assert not is_external or (model.has_passphrase and model.ca_state is not CaState.ENDING)
     if command == "adopt":
         assert is_external or Path("pki/prod/ca/ca.key") in model.files
         assert model.ca_state is CaState.VALID, "the hosts do not trust this CA"
     else:
         model.ca = model.new_id()
-    model.store, model.next_number, model.has_store, model.is_store_outdated = model.store + 1, 1, True, False
+    model.has_store, model.is_store_outdated, model.withdrawn = True, False, set()
     model.ca_state, model.has_passphrase = CaState.VALID, True
-    model.build("create" if command == "build" else command, model.host_names, rekeyed=model.host_names)
-
-
-def _build_change(model: Model, command: str, words: tuple[str, ...]) -> None:
-    latest, members = model.history[-1], model.members
-    before, hosts = latest.change.members, [word for word in words if word in model.host_names]
-    assert not model.is_store_outdated
-    keeps_external_ca = (
-        command == "rotate-ca" and model.choices.ca == "intermediate" and model.ca_state is CaState.VALID
-    )
-    assert not keeps_external_ca or len(model.history) == 1, "this is already the active CA"
-    assert ("--new" in words) == (command == latest.change.operation or keeps_external_ca)
-    assert model.choices.software == "packages" or command in ("renew", "rotate-ca") or "--thin" in words
-    if command == "rotate-ca":
-        assert members == before
-        assert model.has_passphrase or {"--now", "--encrypt-ca-key"} <= set(words)
-        assert "--now" in words or model.ca_state is CaState.RENEWED
-        assert model.choices.ca != "intermediate" or model.ca_state is not CaState.ENDING
-        model.ca, model.ca_state, model.has_passphrase = model.new_id(), CaState.VALID, True
-        model.build(
-            command, model.host_names, rekeyed=model.host_names, ca_round="now" if "--now" in words else "renewal"
-        )
-        return
-    assert model.has_passphrase
-    assert model.ca_state is CaState.VALID
-    added = [name for name in members if name not in before]
-    needs_enrollment = hosts if command == "replace" else added
-    assert model.choices.keys != "host" or model.enrolled.keys() >= set(needs_enrollment)
-    if command == "renew":
-        assert members == before
-        model.build(command, hosts or model.host_names, rekeyed=hosts or model.host_names)
-    elif command == "replace":
-        assert len(members) > 1
-        assert members == {**before, hosts[0]: members[hosts[0]]}
-        model.build(command, hosts if members == before else model.host_names, rekeyed=hosts, joining=hosts)
-    elif command == "restore":
-        snapshot = model.files[Path(words[words.index("--snapshot") + 1])]
-        model.build(command, model.members if members == before else model.host_names, snapshot=snapshot)
-    elif "--by" in words:
-        assert members.items() <= before.items()
-        model.build("remove", model.host_names, by=hosts[0])
-    else:
-        assert added
-        assert latest.change.has_receipt, "this reverts a change that may not have run"
-        assert before.items() <= members.items()
-        model.build("add", model.host_names, rekeyed=added, joining=added)
 
 
 def _on_host(model: Model, step: Step) -> None:
-    if step.description.startswith("Provide a new machine"):
-        assert model.find_machine(step.target.address) is None
-        model.machines.append(Machine(step.target.address))
-        return
     machine = model.find_machine(step.target.address)
-    assert machine is not None, "no machine has this address"
+    if step.description.startswith("Provide a new machine"):
+        if machine is None:
+            model.machines.append(Machine(step.target.address))
+        return
+    require(machine, "no machine has this address")
     machine.files |= {path.name: model.files[path] for path in step.copy}
     if step.command is None:
-        assert "Restore the Kubernetes CAs" in step.description, "only a person could do this"
+        _do_by_hand(model, machine, step.description)
     elif run := re.search(r"(?:^|&& )(sh|/usr/local/sbin/bundlegen-apply) (\S+)\.run(?: -- (.*))?$", step.command):
         _require_signature(model, machine, step.command, run[1], run[2])
         _run_file(model, machine, run[2], (run[3] or "").split())
+    elif step.command.startswith(INSTALLED_COPY):
+        require(machine.installed, "nothing is installed")
+        words = step.command.removeprefix(INSTALLED_COPY).split()
+        require(not machine.has_old_installer or "--expect-data" not in words, "unknown option")
+        _rescue(model, machine, words)
     else:
         _run_tool(model, machine, step.command)
     for source, destination in step.fetch:
         model.files[destination] = machine.files[Path(source).name]
 
 
+def _do_by_hand(model: Model, machine: Machine, description: str) -> None:
+    if "lsattr" in description:
+        machine.obstacle = "" if machine.obstacle == "known" else machine.obstacle
+    elif description.startswith("Allow TCP ports"):
+        machine.is_cut_off = False
+    elif description.startswith("Switch off etcd authentication"):
+        model.has_authentication = False
+    elif description.startswith("Mount a new disk"):
+        machine.data, machine.unmounted = None if machine.unmounted == "data" else machine.data, ""
+    elif owner := re.search(r"move the data disk of this machine back to (\w+)", description):
+        other = next((other for other in model.machines if other.host == owner[1] and model.is_blocked(other)), None)
+        if other and machine.data and other.record == (machine.data.cluster_id, machine.data.member_id):
+            machine.data, other.data = other.data, machine.data
+    else:
+        assert "Restore the Kubernetes CAs" in description, "only a person could do this"
+
+
 def _require_signature(model: Model, machine: Machine, command: str, runner: str, name: str) -> None:
     if model.choices.signatures == "signed":
+        require(f"{name}.run" in machine.files, "the machine is not the one that received the file")
         assert machine.files["SHA256SUMS"] is machine.files["SHA256SUMS.sig"] is machine.files[f"{name}.run"]
         if runner == "sh":
-            assert machine.has_signers
+            require(machine.has_signers, "the signers are missing")
             assert "ssh-keygen -Y verify" in command
         else:
             built = machine.files[f"{name}.run"]
-            assert machine.address == {**built.change.members, **model.control_planes}[name]
-            assert machine.installed.change.number <= built.change.number, "this looks like a replay"
+            require(machine.address == {**built.change.members, **model.control_planes}[name], "wrong host")
+            require(machine.installed and machine.installed.change.number <= built.change.number, "a replay")
 
 
 def _run_tool(model: Model, machine: Machine, command: str) -> None:
@@ -171,41 +208,55 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         machine.has_signers = True
     elif "ip_forward" in command:
         assert machine.address in model.control_planes.values()
-    elif command == "systemctl start kubelet":
+    elif re.fullmatch(r"(systemctl daemon-reload;.*; )?systemctl (re)?start kubelet", command):
         machine.is_started = True
-    elif command.startswith("systemctl stop kubelet"):
-        _stop(model, machine)
-    elif command.endswith("install.sh rollback"):
-        assert machine.installed
-        assert machine.open_change
-        machine.is_starting = not model.is_running(machine)
-        machine.open_change, machine.is_started = "", True
+    elif command.startswith("mount "):
+        require(command == f"mount {MOUNT_POINTS.get(machine.unmounted)}", "it is mounted already")
+        machine.unmounted = ""
     elif "/receipts/" in command:
         machine.files[command.rsplit(" ", 1)[1]] = machine.installed
     elif command.startswith("ls "):
         machine.files |= {"ca.crt": "certificate", "ca.key": "key"}
-    elif "get health" in command or command.endswith("alarm disarm"):
-        assert machine in serving
-    elif "endpoint health --cluster" in command:
-        assert len(serving) == len(model.listed)
+    elif command.startswith("cp /var/backups/"):
+        _, source, destination = command.split()
+        require(source in machine.snapshots, "no such file")
+        machine.files[Path(destination).name] = machine.snapshots[source]
+    elif "get health" in command or command.endswith(("alarm disarm", "auth enable")):
+        _wait_for(model, machine, machine in serving)
+        model.has_authentication |= command.endswith("auth enable")
+    elif "endpoint health --cluster" in command or "bundlegen-health --cluster" in command:
+        _wait_for(model, machine, machine in serving and len(serving) == len(model.listed))
     elif "bundlegen-maintain" in command:
-        assert machine in serving
-        assert len(serving) > model.quorum or len(model.listed) < 3 or "--accept-downtime" in command
+        require(machine in serving, "the member does not serve")
+        require(len(serving) > model.quorum or len(model.listed) < 3 or "--accept-downtime" in command, "no quorum")
         machine.data.is_full = False
-    elif "bundlegen-health --cluster" in command:
-        assert machine in serving
-        assert len(serving) == len(model.listed)
     else:
         _run_on_control_plane(model, machine, command)
 
 
+def _wait_for(model: Model, machine: Machine, condition: bool) -> None:
+    """Fail unless the condition holds. A member that was stopped could not show what else is wrong with it."""
+    if not condition and any(map(has_hidden_fault, model.machines)):
+        raise HiddenFaultError(f"{machine.address} waits in vain")
+    require(condition, "the wait timed out")
+
+
+def has_hidden_fault(machine: Machine) -> bool:
+    return bool(machine.obstacle or machine.is_cut_off or (machine.data and machine.data.damage))
+
+
 def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
-    assert machine.installed
-    endpoints = frozenset(machine.installed.change.members.values())
+    if command.endswith("&& /usr/local/sbin/bundlegen-health --wait 180") or "; /usr/local/sbin" in command:
+        for part in re.split(r" && |; ", command):
+            _run_on_control_plane(model, machine, part)
+        return
     if command.startswith("test ! -e "):
-        machine.is_api_parked = command.startswith("test ! -e /etc/kubernetes/manifests/")
-        machine.api_ca = machine.installed.ca
-    elif command == "pkill -x kube-apiserver":
+        machine.is_api_parked = command.startswith("test ! -e /etc/kubernetes/manifests/") and bool(machine.installed)
+        machine.api_ca = machine.installed.ca if machine.installed else ""
+        return
+    require(machine.installed, "nothing is installed")
+    endpoints = frozenset(machine.installed.change.members.values())
+    if command == "pkill -x kube-apiserver":
         machine.api_ca = machine.installed.ca
     elif "bundlegen-join" in command:
         machine.files[command.rsplit(" ", 1)[1].rstrip(")")] = "join"
@@ -213,67 +264,146 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
         machine.api_endpoints, machine.api_ca = endpoints, machine.installed.ca
     else:
         assert re.search(r"bundlegen-health --wait|upload-config", command), "unknown command"
-        assert (machine.api_endpoints, machine.api_ca) == (set(model.listed), model.list_serving()[0].installed.ca)
-        assert not machine.is_api_parked
+        serving = model.list_serving()
+        require(serving and not machine.is_api_parked, "the API server is down")
+        require((machine.api_endpoints, machine.api_ca) == (set(model.listed), serving[0].installed.ca), "no etcd")
 
 
-def _stop(model: Model, machine: Machine) -> None:
-    """Stop a member. That must not cost the quorum, unless downtime cannot be avoided."""
-    # A member that a rollback has only just started is no part of the quorum yet.
-    had_quorum = bool(model.list_serving()) and not machine.is_starting
-    machine.is_started = machine.is_starting = False
-    is_expected = len(model.listed) < 3 or model.history[-1].change.ca_round or not model.can_start_majority()
-    assert not had_quorum or model.list_serving() or is_expected, "the quorum was given away"
+def _check_expected_data(model: Model, machine: Machine, words: list[str]) -> None:
+    """Compare ``--expect-data``. If the data is gone from its directory, there is nothing to protect."""
+    if "--expect-data" not in words:
+        return
+    expected, data = words[words.index("--expect-data") + 1].split(":"), machine.data
+    if data is None or data.damage == "no-wal" or machine.unmounted == "data":
+        require(words[0] != "snapshot", "the data is gone")
+        return
+    actual = [data.cluster_id, data.member_id, *map(str, data.position)]
+    require(expected == actual[: len(expected)], "the data has changed since the report")
+    require(len(expected) == 2 or machine not in model.list_serving(), "the member is serving")
+
+
+def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
+    """Run a command that needs no bundle."""
+    _check_expected_data(model, machine, words)
+    serving = model.list_serving()
+    if words[0] == "rollback":
+        require(machine.open_change, "there is nothing to roll back")
+        machine.open_change, machine.is_started = "", True
+    elif words[:2] == ["stop", "--local"]:
+        can_be_spared = machine not in serving or len(serving) > model.quorum
+        require(can_be_spared or "--accept-downtime" in words, "the others cannot spare it")
+        is_expected = len(model.listed) < 3 or model.lost or len({m.installed.ca for m in serving} | {model.ca}) > 1
+        assert can_be_spared or is_expected or model.has_expired(machine), "the quorum was given away"
+        machine.is_started = False
+    elif words[:2] == ["uninstall", "--local"]:
+        assert machine not in serving, "a serving member was uninstalled"
+        model.moved_aside |= {machine.address} if machine.data else set()
+        machine.installed, machine.open_change, machine.has_payload = None, "", False
+        machine.data, machine.record, machine.is_started, machine.failed_runs = None, None, False, []
+    elif words[0] == "snapshot":
+        _save_data(model, machine, words)
+    else:
+        assert words[0] == "rejoin"
+        _rejoin(model, machine, words)
+
+
+def _save_data(model: Model, machine: Machine, words: list[str]) -> None:
+    require(machine.has_payload or "payload.tar.gz" in machine.files or model.choices.software == "packages", "image")
+    require(machine.data and machine.unmounted != "data", "there is no data")
+    data = replace(machine.data)
+    if "--without-wal" in words:
+        if data.damage == "database":
+            fail(machine, "snapshot-without-wal")
+        data.log, data.damage = data.log[:-1], data.damage if data.damage == "unknown" else ""
+    elif data.damage:
+        fail(machine, "snapshot")
+    elif model.is_running(machine):
+        # A running etcd leaves out the end of its WAL.
+        data.log = data.log[: data.commit]
+    machine.files[Path(words[words.index("--output") + 1]).name] = Snapshot(data, model.now)
+
+
+def _rejoin(model: Model, machine: Machine, words: list[str]) -> None:
+    require(machine.installed and not machine.is_damaged and not machine.unmounted, "the installation is incomplete")
+    require(not model.has_authentication, "authentication is enabled")
+    peers = [other for other in model.list_serving() if other is not machine]
+    others = model.listed.keys() - {machine.address}
+    _wait_for(model, machine, len(peers) >= model.quorum and not machine.is_cut_off)
+    is_ahead = machine.data and machine.data.cluster_id == model.cluster_id
+    is_ahead = is_ahead and machine.data.commit > len(peers[0].data.log)
+    require(not is_ahead or "--accept-loss" in words, "this member has newer data")
+    can_join = len(peers) == len(others)
+    require(can_join or machine not in model.list_serving(), "it could not join again")
+    require(not any(peer.data.is_full for peer in peers), "an alarm is active")
+    model.moved_aside |= {machine.address} if machine.data else set()
+    model.listed.pop(machine.address, None)
+    machine.data, machine.is_rejoining = None, True
+    if can_join:
+        if machine.obstacle:
+            fail(machine, "rejoin")
+        _admit(model, machine)
+        machine.is_started, machine.is_rejoining, machine.failed_runs = True, False, []
+
+
+def _admit(model: Model, machine: Machine) -> None:
+    """Add a machine to the cluster as a new member."""
+    model.listed[machine.address] = model.new_id()
+    model.give_data(machine, Data(model.cluster_id, model.listed[machine.address]))
 
 
 def _run_file(model: Model, machine: Machine, name: str, words: list[str]) -> None:
+    require(f"{name}.run" in machine.files, "the machine is not the one that received the file")
     built = machine.files[f"{name}.run"]
-    has_payload = machine.has_payload or "payload.tar.gz" in machine.files or model.choices.software == "packages"
     if name == "report":
-        machine.files[f"{words[1]}.enroll.json"] = (words[1], model.generate_keys(machine))
-    elif words[:1] == ["uninstall"]:
-        _stop(model, machine)
-        machine.installed, machine.open_change, machine.has_payload, machine.data = None, "", False, None
-    elif words[:1] == ["snapshot"]:
-        assert has_payload
-        assert not model.is_running(machine), "a running etcd leaves out the end of its WAL"
-        assert not model.list_serving(), "the cluster could accept writes that the snapshot lacks"
-        machine.files[Path(words[2]).name] = (machine.data.index, machine.data.is_full, machine.data.is_diverged)
-    else:
-        assert has_payload
-        assert machine.address == {**built.change.members, **model.control_planes}[name]
-        assert built.expiry[name] > NOW
-        assert model.choices.keys != "host" or built.keys[name] in machine.keys
-        assert machine.open_change in ("", built.name)
-        assert machine.installed is None or machine.host == name
-        if machine.installed and "history" not in words:
-            assert machine.installed.store == built.store
-            assert machine.installed.change.number <= built.change.number
-        if not machine.installed and machine.uninstalled_change and "history" not in words:
-            assert (parse_change_number(machine.uninstalled_change) or 0) <= built.change.number
-        if words[:1] == ["stop"]:
-            machine.is_started, machine.open_change = False, built.name
+        if words[0] == "--host":
+            machine.files[f"{words[1]}.enroll.json"] = (words[1], model.generate_keys(machine))
         else:
-            _install(model, machine, name, built, words)
+            _rescue(model, machine, words)
+        return
+    has_payload = machine.has_payload or "payload.tar.gz" in machine.files or model.choices.software == "packages"
+    require(has_payload, "the payload is missing")
+    require(machine.address == {**built.change.members, **model.control_planes}[name], "wrong host")
+    require(built.expiry[name] > model.now, "the bundle has expired")
+    require(model.choices.keys != "host" or built.keys[name] in machine.keys, "the keys are missing")
+    require(machine.open_change in ("", built.name), "another run was interrupted")
+    require(machine.installed is None or machine.host == name, "another host is installed")
+    require(not machine.unmounted, "a disk is not mounted")
+    if machine.installed and "history" not in words:
+        require(machine.installed.name in {*model.withdrawn, *(other.name for other in model.history)}, "another store")
+        require(machine.installed.change.number <= built.change.number, "an earlier change")
+    if not machine.installed and machine.uninstalled_change and "history" not in words:
+        require((parse_change_number(machine.uninstalled_change) or 0) <= built.change.number, "an earlier change")
+    _check_expected_data(model, machine, words)
+    if words[:1] == ["stop"]:
+        assert machine not in model.list_serving(), "a serving cluster was stopped"
+        machine.is_started, machine.open_change = False, built.name
+    else:
+        _install(model, machine, name, built, words)
 
 
 def _install(model: Model, machine: Machine, name: str, built: Built, words: list[str]) -> None:
-    change, is_complete = built.change, True
+    change, is_complete, serving = built.change, True, model.list_serving()
     if name in model.control_planes:
-        assert model.list_serving()[0].installed.ca == built.ca, "etcd rejects the new certificate"
+        require(serving and serving[0].installed.ca == built.ca, "etcd rejects the new certificate")
     elif change.operation == "restore" and not (machine.data and machine.data.cluster_id == change.cluster_id):
         _restore(model, machine, built)
     elif name in change.joining and change.operation != "create" and machine.installed is not built:
         _join(model, machine, name, built)
     else:
-        assert model.has_member_data(machine)
-        if machine in model.list_serving():
+        if not model.has_member_data(machine) or model.is_blocked(machine):
+            # Without a member list or the guard's record, no report can show that.
+            machine.failed_runs.append({"verb": "install", "change": built.name, "exit_code": 11, "error": "foreign"})
+            raise (StepError if machine.record else HiddenFaultError)("this is not the member's data")
+        if machine.data.damage or machine.obstacle:
+            machine.is_started = True
+            fail(machine, "install", built.name)
+        if machine in serving:
             is_complete = _update_serving_member(model, machine, built, words)
-        machine.data.is_set_aside = False
-    if built.by == name:
+        machine.data.is_set_aside, machine.record = False, (machine.data.cluster_id, machine.data.member_id)
+    if built.by == name and machine.installed is not built:
         gone = model.listed.keys() - change.members.values()
-        assert model.list_serving()
-        assert not any(machine.address in gone and model.is_running(machine) for machine in model.machines)
+        require(serving and not model.has_authentication, "no member can be removed")
+        require(not any(m.address in gone and model.is_running(m) for m in model.machines), "it still responds")
         model.listed = {address: key for address, key in model.listed.items() if address not in gone}
     model.mark_installed(machine, name, built, is_complete=is_complete)
 
@@ -281,12 +411,12 @@ def _install(model: Model, machine: Machine, name: str, built: Built, words: lis
 def _update_serving_member(model: Model, machine: Machine, built: Built, words: list[str]) -> bool:
     """Check the preconditions on a member that serves, and return whether the bundle installs all of its files."""
     if built.change.ca_round:
-        assert "--accept-downtime" in words
-    elif built.change.operation == "configure":
-        assert len(model.list_serving()) == len(model.listed), "etcd cannot restart while a member is missing"
+        require("--accept-downtime" in words, "the confirmation is missing")
+    elif built.change.operation in ("configure", "restore", "create"):
+        require(len(model.list_serving()) == len(model.listed), "etcd cannot restart while a member is missing")
     else:
-        assert machine.installed.ca == built.ca
-        assert machine.settings == built.settings or "configuration" in words
+        require(machine.installed.ca == built.ca, "another CA")
+        require(machine.settings == built.settings or "configuration" in words, "a change was missed")
         return False
     return True
 
@@ -294,28 +424,42 @@ def _update_serving_member(model: Model, machine: Machine, built: Built, words: 
 def _join(model: Model, machine: Machine, name: str, built: Built) -> None:
     serving = model.list_serving()
     others = {built.change.members[other] for other in built.change.members if other != name} & model.listed.keys()
-    assert {other.address for other in serving} >= others, "another member is unhealthy"
-    assert not any(other.data.is_full for other in serving), "an alarm is active"
-    assert serving[0].installed.ca == built.ca
-    assert not model.is_running(machine), "the old member still responds"
+    _wait_for(model, machine, {other.address for other in serving} >= others and not machine.is_cut_off)
+    require(not any(other.data.is_full for other in serving), "an alarm is active")
+    require(not model.has_authentication, "authentication is enabled")
+    require(serving[0].installed.ca == built.ca, "another CA")
     old = model.listed.keys() - others
-    assert len(old) <= (built.change.operation == "replace"), "etcd lists unexpected members"
-    assert machine.data is None or (machine.installed and built.change.operation == "replace"), "foreign data"
-    member_id = model.new_id()
-    model.listed = {**{address: model.listed[address] for address in others}, machine.address: member_id}
-    machine.data = Data(model.cluster_id, member_id, 0)
+    require(not any(m.address in old and model.is_running(m) for m in model.machines), "the old member responds")
+    require(len(old) <= (built.change.operation == "replace"), "etcd lists unexpected members")
+    require(machine.data is None or (machine.installed and built.change.operation == "replace"), "foreign data")
+    member_id = next((model.listed[address] for address in old), None)
+    has_moved = machine.address not in old and machine.data and machine.data.member_id == member_id
+    has_moved = has_moved and machine.data.damage != "no-wal"
+    if has_moved and has_hidden_fault(machine):
+        fail(machine, "install", built.name)
+    model.listed = {address: model.listed[address] for address in others}
+    if has_moved:
+        model.listed[machine.address] = member_id
+        return
+    if machine.obstacle:
+        model.moved_aside |= {machine.address} if machine.data else set()
+        machine.data = None
+        fail(machine, "install", built.name)
+    _admit(model, machine)
 
 
 def _restore(model: Model, machine: Machine, built: Built) -> None:
-    cluster_id = built.change.cluster_id
-    assert built.snapshot in machine.files.values()
-    assert not any(model.is_running(other) and other.data.cluster_id != cluster_id for other in model.machines)
-    assert machine.data is None or machine.installed, "foreign data"
+    cluster_id, source = built.change.cluster_id, built.snapshot.data
+    require(built.snapshot in machine.files.values(), "the snapshot is missing")
+    running = [other for other in model.machines if model.is_running(other) and other.data.cluster_id != cluster_id]
+    require(not running, "an old member is running")
+    require(machine.data is None or machine.installed, "foreign data")
     assert all(other.api_endpoints is None or other.is_api_parked for other in model.machines)
+    if source.damage or machine.obstacle:
+        machine.open_change, machine.is_started = "", True
+        fail(machine, "install", built.name)
     if model.cluster_id != cluster_id:
-        model.cluster_id, model.listed = (
-            cluster_id,
-            {address: model.new_id() for address in built.change.members.values()},
-        )
-    index, is_full, _ = built.snapshot
-    machine.data = Data(cluster_id, model.listed[machine.address], index, is_full=is_full)
+        model.cluster_id = cluster_id
+        model.listed = {address: model.new_id() for address in built.change.members.values()}
+    data = Data(cluster_id, model.listed[machine.address], (Entry(1),), restored=source.writes, written_at=model.now)
+    model.give_data(machine, replace(data, is_full=source.is_full))

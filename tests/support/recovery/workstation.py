@@ -12,12 +12,15 @@ import jsonschema
 import yaml
 
 from bundlegen.commands.schema import build_output_schema
+from bundlegen.record.procedure import Procedure
+from bundlegen.recovery.changes import compute_key_ids
 from bundlegen.recovery.site import compute_cluster_id
-from bundlegen.status.recovery_site import compute_key_ids
 from bundlegen.store.history_file import load_history
 from tests.support import enrollment
 from tests.support.builds import run_cli_in_process
-from tests.support.sites import PKI, SPEC_FILE, Site
+from tests.support.sites import OUTPUT, PKI, SPEC_FILE, Site
+
+UNLISTED_RESTART = ("restart-api-server", "control-planes")
 
 
 def describe_member(site, name, *, has_leader=True):
@@ -100,7 +103,39 @@ def run_workstation_steps(site, diagnosis):
                 enrollment.write_enrollment(destination.parent, step["host"], enrollment.generate_keys(step["host"]))
             else:
                 shutil.copy(site.directory / "backup/prod/ca" / destination.name, destination)
-    return [change.name for change in load_history(site.directory / PKI / "prod").changes]
+    names = [change.name for change in load_history(site.directory / PKI / "prod").changes]
+    if any(f"/{names[-1]}/. " in step["expected"] for step in diagnosis["steps"]):
+        require_steps_of_record(diagnosis, site.directory / OUTPUT / "prod" / names[-1])
+    return names
+
+
+def require_steps_of_record(diagnosis, change):
+    """Require that the diagnosis has the steps of the change that it has led to, in the order of its record."""
+    record = json.loads((change / "change.json").read_text())
+    new_machines = {finding["host"] for finding in diagnosis["findings"] if finding["kind"] == "no-data"}
+    # Control planes that are not listed get one step by hand, and an addition only restores what a removal changed.
+    skipped_kinds = ("set-endpoints", "upload-config") if record["operation"] == "add" else ()
+    remaining = iter(diagnosis["steps"])
+    for step in Procedure.model_validate(record["procedure"]).implementation:
+        if step.kind in (*skipped_kinds, "copy-credentials") or (step.kind, step.place) == UNLISTED_RESTART:
+            continue
+        for action in step.actions[:1] if step.kind == "wait-for-members" else step.actions:
+            if step.bundle_verb == "stop" and action.host in new_machines:
+                continue
+            assert any(_is_same_step(candidate, step, action) for candidate in remaining), (step, diagnosis["steps"])
+
+
+def _is_same_step(candidate, step, action):
+    command = candidate["command"] or ""
+    if step.kind == "wait-for-members":
+        return "bundlegen-health --cluster" in command
+    if (candidate["place"], candidate["host"] or "") != (step.place, action.host):
+        return False
+    if not step.bundle_verb:
+        return candidate["command"] == action.command
+    _, is_bundle, arguments = command.rpartition(f" {action.host}.run")
+    verb = "stop" if arguments.startswith(" -- stop") else "install"
+    return bool(is_bundle) and verb == step.bundle_verb and all(word in arguments for word in step.bundle_options)
 
 
 def create_site(directory, choices):

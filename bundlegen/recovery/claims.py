@@ -1,0 +1,235 @@
+"""What a recovery loses, and the evidence for that claim.
+
+etcd acknowledges a write once it is in the WAL of a majority. Any other majority therefore includes a member that has
+it, unless a disk was reverted. A report cannot rule that out, but it can prove it: if it shows an entry as committed
+that a majority lacks. Reports that were set aside count too, because a committed entry stays committed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from bundlegen.recovery import sources
+from bundlegen.recovery.evidence import find_view, is_from_earlier_round
+from bundlegen.recovery.members import Condition
+from bundlegen.recovery.report import Report
+from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, UnknownLoss
+from bundlegen.recovery.sources import Source, SourceKind
+from bundlegen.recovery.survey import Survey
+from bundlegen.system.text import format_timestamp, truncate_list
+
+_NO_REVERT: Final = (
+    "This assumes that no disk was reverted to an earlier state, as by a snapshot of a virtual machine. No report "
+    "shows that, but a report cannot rule it out."
+)
+
+
+class Gap(NamedTuple):
+    """Entries that the ``witness`` shows as committed, and that the data to keep lacks.
+
+    Attributes:
+        kept_index: The last Raft index of the data to keep.
+        committed_index: The last one that the witness has seen committed.
+    """
+
+    witness: Report
+    kept_index: int
+    committed_index: int
+
+
+def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
+    """Return the largest gap between the most complete of the ``kept`` machines and any report of the same cluster."""
+    best = max(kept, key=lambda report: report.position, default=None)
+    if best is None or best.data is None or best.position == (0, 0):
+        return None
+    gaps = []
+    for witness in (*survey.reports, *(item.report for item in survey.set_aside)):
+        data = witness.data
+        if data is None or data.cluster_id != best.data.cluster_id or any(witness is report for report in kept):
+            continue
+        # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
+        committed = data.commit or data.index
+        if committed > best.data.index and not any(_may_have_caught_up(survey, report, witness) for report in kept):
+            gaps.append(Gap(witness, best.data.index, committed))
+    return max(gaps, key=lambda gap: gap.committed_index, default=None)
+
+
+def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
+    """Return whether a serving member may have received the witness's entries after it wrote its report."""
+    if not report.etcd.has_leader or is_from_earlier_round(witness, report, survey.site.now):
+        return False
+    view = find_view(report, witness)
+    was_in_contact = witness.etcd.has_leader or (view is not None and view.is_healthy)
+    return was_in_contact or is_from_earlier_round(report, witness, survey.site.now)
+
+
+def find_reverted_majority(survey: Survey) -> tuple[list[str], Gap] | None:
+    """Return the voters that lack committed entries if they are a majority, which Raft alone never allows."""
+    holders = [
+        (member, member.report)
+        for member in survey.members
+        if member.report and member.has_intact_data and member.address in survey.voters
+    ]
+    holders.sort(key=lambda item: item[1].position[1])
+    behind = [(member, report) for member, report in holders if report.position > (0, 0)][: survey.quorum]
+    if len(behind) < survey.quorum or (gap := find_gap(survey, [report for _, report in behind])) is None:
+        return None
+    # Entries that were never committed, such as the last ones of a former leader, prove nothing.
+    if gap.witness.data is None or not gap.witness.data.commit:
+        return None
+    return sorted(member.name for member, _ in behind), gap
+
+
+def describe_gap(survey: Survey, gap: Gap) -> str:
+    """Return a sentence that names the entries in a gap, and the report that shows them."""
+    count = gap.committed_index - gap.kept_index
+    return (
+        f"{gap.witness.file} shows that {survey.name_machine(gap.witness)} had reached Raft index "
+        f"{gap.committed_index:,}, but the other data ends at {gap.kept_index:,}, so it lacks up to {count:,} writes."
+    )
+
+
+def assess_repair(survey: Survey) -> Loss:
+    """Return what is lost if the members that can start keep their data, and the others copy it."""
+    keepers = [member for member in survey.members if member.is_startable and member.condition is not Condition.NEW]
+    kept = [member.report for member in keepers if member.report]
+    has_all_reports = len(kept) == len(keepers)
+    gap = find_gap(survey, kept)
+    # A member without a report may have what the others lack, unless one of them is serving and so is up to date.
+    if gap is not None and (has_all_reports or any(report.etcd.has_leader for report in kept)):
+        return KnownLoss(f"The members that stay have lost data. {describe_gap(survey, gap)}")
+    if regression := _find_regression(survey):
+        return KnownLoss(f"The cluster has less data than before. {regression}")
+    if doubt := _doubt_identity(survey, survey.cluster_id):
+        return UnknownLoss(doubt)
+    voters = [member.name for member in keepers if member.address in survey.voters]
+    if len(voters) * 2 < len(survey.voters):
+        return UnknownLoss(
+            f"Only {len(voters)} of {len(survey.voters)} members have data. If the others have run before, writes that "
+            "only they had are lost."
+        )
+    evidence = f"{_describe_share(survey, voters)} keep their data, and every acknowledged write is on one of them."
+    return NoLoss((evidence, _NO_REVERT))
+
+
+def assess_restore(survey: Survey, source: Source) -> Loss:
+    """Return what is lost if every member is re-created from ``source``."""
+    report = source.report
+    if report is None:
+        text = f"Everything that was written after {survey.site.snapshot} was taken is lost."
+        return KnownLoss(text, tuple(_list_alternatives(survey, source)))
+    name, basis = survey.name_machine(report), tuple(_list_alternatives(survey, source))
+    if source.snapshot is not None:
+        taken_at = format_timestamp(sources.get_snapshot_time(source.snapshot))
+        text = (
+            f"The steps restore {source.snapshot.path} from {name}, because no newer data is usable. Everything that "
+            f"was written after it was taken, at {taken_at} by that host's clock, is lost. If you have a newer "
+            "snapshot, run diagnose again with --snapshot FILE."
+        )
+        return KnownLoss(text, basis)
+    gap = find_gap(survey, [report])
+    if source.kind is SourceKind.DATABASE:
+        text = (
+            f"No WAL is usable, so the steps restore the database file (member/snap/db) of {name} as a last resort. It "
+            "lacks the writes that were only in the WAL or on other members, which are usually those of the last "
+            "moment before that member stopped. The step that saves it prints its revision."
+        )
+        return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
+    if gap is not None:
+        return KnownLoss(f"The steps restore the data of {name}. {describe_gap(survey, gap)}", basis)
+    if regression := _find_regression(survey):
+        return KnownLoss(f"The steps restore the data of {name}, which is less than before. {regression}", basis)
+    if doubt := _doubt_identity(survey, report.data.cluster_id if report.data else ""):
+        return UnknownLoss(doubt, basis)
+    compared = sources.list_compared_members(survey)
+    if not sources.has_every_write(survey):
+        text = (
+            f"The data of only {len(compared)} of {len(survey.voters)} members could be compared. Writes that the "
+            f"others acknowledged and that had not reached {name} are lost. If it was in contact with them until the "
+            "failure, that is at most the last moment before it. Only their disks could show that."
+        )
+        return UnknownLoss(text, basis)
+    term, index = report.position
+    evidence = (
+        f"Every acknowledged write is on one of {_describe_share(survey, compared)}, and no log of theirs goes further "
+        f"than that of {name} (Raft term {term}, index {index:,})."
+    )
+    assumptions = [_NO_REVERT]
+    if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:
+        assumptions.append(f"It also assumes that the machines taken for {_join(moved)} are the originals, not copies.")
+    return NoLoss((evidence, *assumptions))
+
+
+def assess_total_loss(survey: Survey) -> Loss:
+    """Return the claim for a cluster of which no machine has any data."""
+    site = survey.site
+    text = (
+        "No data survives on any host that has reported, and none has an intact snapshot. If you have a snapshot "
+        "elsewhere, run diagnose again with --snapshot FILE. If a data directory was renamed, or you can still read an "
+        "old data disk, put it back on a host and write a new report there."
+    )
+    if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
+        text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."
+    empty = [member.name for member in survey.members if member.report]
+    gone = [member.name for member in survey.members if not member.report]
+    basis = [f"The reports of {_join(empty)} show no WAL and no database file."] if empty else []
+    basis += [f"You have given up {_join(gone)} with --lost, so their disks were not examined."] if gone else []
+    return KnownLoss(text, tuple(basis))
+
+
+def _find_regression(survey: Survey) -> str:
+    """Quote a member that follows the leader and is still behind its own record, so that the leader is too."""
+    for report in survey.serving_reports:
+        for check in report.checks:
+            if check.name == "past" and check.verdict == "failed":
+                return f'The check past on {survey.name_machine(report)} reports: "{check.text}".'
+    return ""
+
+
+def _doubt_identity(survey: Survey, cluster_id: str) -> str:
+    """Return why data with this cluster ID may not be that of the cluster that clients have used, if it may not."""
+    current = survey.timeline.current
+    if not current.cluster_id or cluster_id == current.cluster_id:
+        return ""
+    if cluster_id in survey.site.cluster_generations:
+        return (
+            "The data is from before the latest restore. Whatever the restored cluster has acknowledged is lost. Only "
+            "the disk of a restored member could show whether it has."
+        )
+    if survey.serving_reports and cluster_id == survey.cluster_id:
+        return ""
+    return (
+        f"The data belongs to the etcd cluster {cluster_id}, but the store has created {current.cluster_id}. Continue "
+        "only if you know that it is the right data, for example because it was restored by hand."
+    )
+
+
+def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
+    """Yield the data that may be more complete than ``source``, and how to choose it instead."""
+    on_disk, snapshot = sources.choose_disk(survey), sources.find_newest_snapshot(survey)
+    if source.kind is SourceKind.OFFERED_SNAPSHOT and on_disk and on_disk.report:
+        name = survey.name_machine(on_disk.report)
+        yield f"The data on {name} may be newer than that snapshot. To restore it instead, leave out --snapshot."
+    if source.kind is SourceKind.WAL and source.report and (gap := find_gap(survey, [source.report])):
+        own, other = survey.find_target(source.report).name, survey.find_target(gap.witness).name
+        if own and other not in survey.lost and any(gap.witness is report for report in survey.reports):
+            yield (
+                f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
+                f"writes. To try it instead, add --lost {own}."
+            )
+    is_on_disk = source.kind in (SourceKind.WAL, SourceKind.DATABASE)
+    if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):
+        taken_at = format_timestamp(sources.get_snapshot_time(snapshot.snapshot))
+        yield (
+            f"The newest snapshot is {snapshot.snapshot.path} on {survey.name_machine(snapshot.report)}, from "
+            f"{taken_at}. If that is after the chosen member lost contact, fetch it and add --snapshot FILE."
+        )
+
+
+def _describe_share(survey: Survey, names: Sequence[str]) -> str:
+    return f"{_join(names)} ({len(names)} of {len(survey.voters)} members)"
+
+
+def _join(names: Sequence[str]) -> str:
+    return ", ".join(truncate_list(names, 7))

@@ -1,0 +1,183 @@
+"""What must happen before there can be a plan: more reports, a disk in its place, or a decision of the operator."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from bundlegen import layout
+from bundlegen.recovery import claims, evidence, rescue
+from bundlegen.recovery.evidence import Doubt
+from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.result import Finding, Target
+from bundlegen.recovery.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.survey import Survey
+from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.text import truncate_list
+
+
+class Inquiry(NamedTuple):
+    """The hosts that must report before the diagnosis can continue, and what only the operator can decide."""
+
+    targets: Sequence[Target] = ()
+    question: Finding | None = None
+
+
+def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
+    """Add the steps that lead to the next diagnosis, if this one cannot see enough or must not decide."""
+    survey = runbook.survey
+    targets = [*_mount_disks(runbook), *_return_swapped_disks(runbook)]
+    if targets := [*targets, *_list_missing_reports(survey, has_problems=has_problems)]:
+        return request_reports(runbook, targets)
+    question = next(_list_questions(survey), None)
+    return None if question is None else Inquiry(question=question)
+
+
+def settle_data(runbook: Runbook) -> Inquiry | None:
+    """Add the steps after which the members' data can be compared for a restore, if it cannot be yet."""
+    survey = runbook.survey
+    # The data of a member that has a leader keeps changing, so its report cannot show who has the most.
+    writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
+    writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
+    for member in writers:
+        description = "Stop the member, so that the data no longer changes. The cluster is down from here on."
+        rescue.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
+    holders = [member for member in survey.members if member.report and member.report.data]
+    has_misread = any(evidence.has_misread_position(survey.site, report) for report in survey.reports)
+    if writers or (has_misread and len(holders) > 1):
+        return request_reports(runbook, [member.target for member in (*writers, *holders)])
+    return None
+
+
+def request_reports(runbook: Runbook, targets: Sequence[Target]) -> Inquiry:
+    """Add the steps that bring new reports of these hosts to the workstation."""
+    survey, site = runbook.survey, runbook.site
+    # Reports of different rounds that contradict each other would take turns in being set aside.
+    has_conflict = any(item.doubt is Doubt.CONTRADICTED for item in survey.set_aside)
+    again = [member for member in survey.members if member.report and (has_conflict or member.name in survey.lost)]
+    again += [member for member in survey.members if member.condition is Condition.MOVED]
+    targets = list(dict.fromkeys((*targets, *(member.target for member in again if member.target.address))))
+    directory = site.output / layout.REPORT_DIR
+    suffixes = [layout.REPORT_SUFFIX, *([layout.ENROLLMENT_SUFFIX] if site.cluster.pki.has_host_keys else [])]
+    for target in targets:
+        description = (
+            "Write a report. If the machine has a new address, use that. If it is gone, skip this step, and add "
+            f"--lost {target.name} to the last command."
+        )
+        expected = f"Wrote {HOST_DIR}/{target.name}{layout.REPORT_SUFFIX}."
+        machine = runbook.get_machine(target, survey.find_report(target.address))
+        runbook.run_report_script(machine, description, expected, suffixes)
+    words = [word for name in sorted(survey.lost) for word in ("--lost", name)]
+    words += ["--lost-passphrase"] if site.is_passphrase_lost else []
+    words += [] if site.snapshot is None else ["--snapshot", str(site.snapshot)]
+    command = Command("diagnose", SPEC, *dict.fromkeys((*site.report_paths, directory)), *words)
+    runbook.add_workstation_step("Diagnose again.", command, "The steps to a healthy cluster.", exit_codes=(0, 6))
+    return Inquiry(targets)
+
+
+def _mount_disks(runbook: Runbook) -> Iterator[Target]:
+    """Add the steps that mount what a host lacks. Its report shows nothing of what is on these disks."""
+    for machine in runbook.machines:
+        name, report = machine.target.name, machine.report
+        if report is None or not report.unmounted or report.etcd.has_leader or name in runbook.survey.lost:
+            continue
+        runbook.add_host_step(
+            machine,
+            f"Mount what /etc/fstab lists. If that fails, the disk is lost: run diagnose again with --lost {name}.",
+            " && ".join(f"mount {shlex.quote(path)}" for path in report.unmounted),
+            "No output.",
+        )
+        command = "systemctl daemon-reload; systemctl try-restart containerd; systemctl restart kubelet"
+        description = "Start what depends on these disks. If that fails, the next report shows why."
+        runbook.add_host_step(machine, description, command, "Any result.", exit_codes=(0, 1, 5))
+        yield machine.target
+
+
+def _return_swapped_disks(runbook: Runbook) -> Iterator[Target]:
+    """Add the steps that give a member its data back from the machine of another one, where it cannot run."""
+    survey = runbook.survey
+    candidates = {member.name: member for member in survey.members if member.name not in survey.lost}
+    moves: list[tuple[Member, Member]] = []
+    for holder in candidates.values():
+        if holder.condition is Condition.FOREIGN_DATA and holder.report and survey.has_own_data(holder.report):
+            owner = candidates.get(survey.find_owner(holder.report.data)) if holder.report.data else None
+            is_idle = owner is not None and owner.condition in (Condition.FOREIGN_DATA, Condition.NO_DATA)
+            if owner is not None and owner is not holder and is_idle and owner.report and owner.report.installed:
+                moves.append((holder, owner))
+    for holder, owner in moves:
+        runbook.add_manual_step(
+            runbook.get_member_machine(holder),
+            f"Stop kubelet, and move the data disk of this machine back to {owner.name}, to which it belongs. If you "
+            f"cannot, run diagnose again with --lost {owner.name}.",
+            f"{owner.name} has its own data again.",
+        )
+    for _, owner in moves:
+        machine = runbook.get_member_machine(owner)
+        runbook.add_host_step(machine, "Start the member.", "systemctl restart kubelet", "No output.")
+    yield from (member.target for move in moves for member in move)
+
+
+def _list_missing_reports(survey: Survey, *, has_problems: bool) -> list[Target]:
+    """Return the hosts whose state the steps depend on, and that have neither reported nor been declared lost."""
+    timeline = survey.timeline
+    installed = {
+        (member.name, member.report.installed.change)
+        for member in survey.members
+        if member.report and member.report.installed
+    }
+    # While a change is under way, a healthy member may or may not have run it.
+    is_changing = bool(timeline.unstarted and has_problems) or timeline.needs_adoption
+    is_changing |= any((change := timeline.find_newest_change(name)) and change.name != ran for name, ran in installed)
+    needed = (Condition.UNKNOWN, Condition.UNREPORTED) if is_changing else (Condition.UNKNOWN,)
+    missing = [member.target for member in survey.members if member.condition in needed]
+    others = list(survey.former_members)
+    if has_problems and not survey.listed:
+        # Without a member list, only the new host itself can show that it has joined.
+        additions = (change for change in timeline.unstarted if change.operation == "add")
+        others += [Target(name, change.members[name]) for change in additions for name in sorted(change.joining)]
+    return missing + [
+        other for other in others if other.name not in survey.lost and not survey.find_report(other.address)
+    ]
+
+
+def _list_questions(survey: Survey) -> Iterator[Finding]:
+    """Yield the decisions that only the operator can make."""
+    choice = (
+        "Find out which data is correct, and run diagnose again with --lost HOST for each other member. Their data is "
+        "kept on disk."
+    )
+    if len(survey.cluster_ids) > 1:
+        holders = (
+            [survey.name_machine(report) for report in survey.reports if report.data and report.data.cluster_id == key]
+            for key in survey.cluster_ids
+        )
+        groups = "; ".join(", ".join(sorted(names)) for names in holders if names)
+        yield Finding("", "disputed-data", f"These hold the data of different clusters: {groups}. {choice}")
+    if survey.is_data_disputed:
+        names = {member.address: member.name for member in survey.members}
+        groups = "; ".join(", ".join(sorted(names.get(item, item) for item in group)) for group in survey.data_groups)
+        message = f"These groups of members hold different data, and none is a majority: {groups}. {choice}"
+        yield Finding("", "disputed-data", message)
+    if reverted := claims.find_reverted_majority(survey):
+        behind, gap = reverted
+        witness = survey.find_target(gap.witness).name
+        # Otherwise there is nothing to choose, and the claim about the loss names the gap.
+        if witness not in (*survey.lost, "") and any(gap.witness is report for report in survey.reports):
+            yield Finding(
+                "",
+                "disputed-data",
+                f"{', '.join(behind)} are a majority, but lack writes that the cluster has acknowledged, so their "
+                f"disks were probably reverted. {claims.describe_gap(survey, gap)} They may have accepted other writes "
+                f"since. To keep their data, run diagnose again with --lost {witness}. To keep that of {witness}, add "
+                f"{' '.join(f'--lost {name}' for name in behind)} instead. The other data is kept on disk.",
+            )
+    for member in survey.members:
+        if not member.target.address and member.report is not None:
+            addresses = ", ".join(truncate_list(member.report.machine.addresses)) or "none"
+            yield Finding(
+                member.name,
+                "ambiguous-address",
+                f"Set the new address of {member.name} in {survey.site.spec}, and run diagnose again. Its machine "
+                f"has these addresses: {addresses}.",
+            )

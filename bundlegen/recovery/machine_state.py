@@ -1,0 +1,134 @@
+"""A machine, as the steps of a recovery leave it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.recovery import remedies
+from bundlegen.recovery.report import Report, has_release
+from bundlegen.recovery.result import Target
+from bundlegen.recovery.survey import Survey
+
+
+@dataclass
+class ApiServerState:
+    """An API server, as the steps so far have left it.
+
+    Attributes:
+        endpoints: The addresses of the members that it connects to.
+        wanted_endpoints: Those in the newest bundle that its machine has run.
+        is_stopped: Whether its manifest was moved away, or kubelet is not running.
+        has_outdated_ca: Whether it has to restart to read the CA certificate that a step has installed.
+        has_new_endpoints: Whether a step has changed its endpoints, and none has stored them in the cluster yet.
+        is_unverified: Whether a step has changed it, and none has waited for it since.
+    """
+
+    endpoints: frozenset[str]
+    wanted_endpoints: frozenset[str]
+    is_stopped: bool = False
+    has_outdated_ca: bool = False
+    has_new_endpoints: bool = False
+    is_unverified: bool = False
+
+
+@dataclass(eq=False)
+class Machine:
+    """A machine, as the steps so far have left it.
+
+    Attributes:
+        change_number: The number of the installed change, or 0 if the store does not have it.
+        open_change: The name of the change whose run was interrupted, if any.
+        expected_data: The value of ``--expect-data``. Empty if the data is unknown, or a step has replaced it.
+        has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
+        has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
+        has_new_install: Whether a step has run a bundle on it.
+        api_server: The API server, if the machine is a control plane that has one.
+        files: The source of each file that has been copied to it, by name.
+    """
+
+    target: Target
+    report: Report | None
+    change_number: int = 0
+    open_change: str = ""
+    expected_data: str = ""
+    has_foreign_history: bool = False
+    has_verifier: bool = False
+    has_signers: bool = False
+    has_payload: bool = False
+    has_rescue_commands: bool = False
+    has_used_enrollment: bool = False
+    has_new_install: bool = False
+    api_server: ApiServerState | None = None
+    files: dict[str, Path] = field(default_factory=dict)
+
+    @property
+    def has_edited_files(self) -> bool:
+        """Whether its report shows installed files that differ from those of its bundle."""
+        return self.report is not None and remedies.has_edited_files(self.report)
+
+    @property
+    def guard(self) -> list[str]:
+        """The option with which the host refuses a step if its data is not the one that the plan has seen."""
+        return ["--expect-data", self.expected_data] if self.expected_data else []
+
+
+def describe_machine(survey: Survey, target: Target, report: Report | None, *, is_restore: bool) -> Machine:
+    """Return a machine before any step. One without a report is assumed to be up to date, unless it is lost."""
+    is_adopted = survey.timeline.needs_adoption
+    if report is None:
+        if target.name in survey.lost or survey.timeline.find_newest_change(target.name) is None:
+            return Machine(target, None, expected_data="none")
+        number = 0 if is_adopted else survey.timeline.current.number
+        return Machine(
+            target,
+            None,
+            number,
+            has_foreign_history=is_adopted,
+            has_payload=True,
+            api_server=_describe_api_server(survey, target, None),
+        )
+    number, installed = 0, report.installed
+    if installed is not None and installed.host == target.name and not is_adopted:
+        number = layout.parse_change_number(installed.change) or 0
+    if report.interrupted_change:
+        number = min(number, (layout.parse_change_number(report.interrupted_change) or 1) - 1)
+    return Machine(
+        target,
+        report,
+        change_number=number,
+        open_change=report.interrupted_change,
+        expected_data=_format_expected_data(survey, target, report, is_restore=is_restore),
+        has_foreign_history=is_adopted and (installed is not None or report.data is not None),
+        has_verifier=installed is not None and installed.has_verifier,
+        api_server=_describe_api_server(survey, target, report),
+        has_payload=not remedies.needs_bundle(report),
+        # An interrupted run may have installed only a part of its files.
+        has_rescue_commands=installed is not None
+        and has_release(installed.version, 0, 6)
+        and not report.interrupted_change,
+    )
+
+
+def _describe_api_server(survey: Survey, target: Target, report: Report | None) -> ApiServerState | None:
+    members = frozenset(survey.timeline.current.members.values())
+    if report is None:
+        return ApiServerState(members, members) if target in survey.control_planes else None
+    if report.api_server is None:
+        return None
+    is_stopped = report.api_server.is_parked or not report.is_kubelet_active
+    return ApiServerState(frozenset(report.api_server.etcd_addresses), members, is_stopped)
+
+
+def _format_expected_data(survey: Survey, target: Target, report: Report, *, is_restore: bool) -> str:
+    """Name the data, and also its position unless a quorum may advance that before the step runs."""
+    data = report.data
+    if data is None:
+        # etcd keeps serving from memory after its data directory was deleted. The host then checks the quorum itself.
+        return "" if report.etcd.is_running else "none"
+    is_member = survey.has_own_data(report) and target.address in survey.voters
+    may_advance = is_member and not is_restore and (report.etcd.is_running or report.is_kubelet_active)
+    if report.etcd.has_leader or may_advance or data.position == (0, 0):
+        return f"{data.cluster_id}:{data.member_id}"
+    return f"{data.cluster_id}:{data.member_id}:{data.term}:{data.index}"

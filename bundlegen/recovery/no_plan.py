@@ -1,0 +1,46 @@
+"""The last rung: the evidence, and the steps that save the data before anyone tries something else."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+from bundlegen import layout
+from bundlegen.recovery import findings
+from bundlegen.recovery.report import Report
+from bundlegen.recovery.result import Finding, Recovery
+from bundlegen.recovery.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.survey import Survey
+
+
+def admit_no_plan(diagnosis: Recovery, survey: Survey, reason: str) -> Recovery:
+    """Return the diagnosis with the ``reason`` why it has no plan, all evidence, and how to save the data."""
+    runbook = Runbook(survey)
+    for report in sorted(survey.reports, key=survey.name_machine):
+        if report.machine.addresses and (report.data or report.database):
+            _save_data(runbook, report)
+    quotations = [*findings.list_unexplained_failures(survey), *findings.list_failed_runs(survey)]
+    # A quotation also has the host's remedy, so it replaces the finding that has only the text.
+    others = (old for old in diagnosis.findings if not any(new.message.startswith(old.message) for new in quotations))
+    admission = Finding("", "no-plan", f"diagnose has no plan. {reason}")
+    return replace(diagnosis, findings=(*others, *quotations, admission), steps=tuple(runbook.steps))
+
+
+def _save_data(runbook: Runbook, report: Report) -> None:
+    """Add a step that copies a machine's data. Unless etcd serves, it needs neither etcd nor the runtime."""
+    site = runbook.site
+    name = f"{HOST_DIR}/{site.cluster.name}-{site.now:%Y%m%dT%H%M%SZ}"
+    if report.etcd.has_leader:
+        file = f"{name}.db"
+        command = f"bash {layout.installed_script_path(site.cluster.name)} snapshot --output {file}"
+    else:
+        file, directories = f"{name}.tar", [f"{site.cluster.etcd.data_dir}/member"]
+        if report.data is not None:
+            wal_dir = "" if report.data.is_set_aside else site.cluster.etcd.extra_args.get("wal-dir", "")
+            directories = [report.data.path or directories[0], *filter(None, [wal_dir])]
+        elif report.database is not None and report.database.path.endswith("/snap/db"):
+            directories = [str(PurePosixPath(report.database.path).parents[1])]
+        command = f"(umask 077 && tar -cPf {file} {shlex.join(directories)})"
+    description = "Save this machine's data, and copy the file to another machine. It contains all Kubernetes Secrets."
+    runbook.add_host_step(runbook.get_reporting_machine(report), description, command, f"{file} exists.")

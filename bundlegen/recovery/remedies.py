@@ -1,0 +1,70 @@
+"""The checks of a host, divided into those that the planner explains and those for which the host knows a remedy."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from bundlegen.recovery.report import Check, Report
+from bundlegen.recovery.timeline import has_expired_certificates
+
+REPAIRABLE_CHECKS: Final = ("files", "containers", "runtime")
+"""The checks whose failures a bundle repairs."""
+_SYMPTOMS: Final = frozenset({"container", "kubelet", "member", "members", "network", "alarms", "data", "data-mount"})
+"""The checks that fail whenever a member or the cluster is down, whatever the cause is."""
+_START_CONDITIONS: Final = frozenset(
+    {
+        "cgroup-driver",
+        "cgroup-version",
+        "clock",
+        "drop-ins",
+        "kubelet-files",
+        "kubelet-host",
+        "leftovers",
+        "ports",
+        "swap",
+    }
+)
+"""The checks that bundlegen-health reports as warnings because they matter only when etcd has to start."""
+_STORAGE_CHECKS: Final = frozenset({"data-dir", "disk"})
+
+
+def needs_bundle(report: Report) -> bool:
+    """Return whether files, binaries or images differ from those of the installed bundle."""
+    return not report.has_payload or report.has_failed(*REPAIRABLE_CHECKS)
+
+
+def has_edited_files(report: Report) -> bool:
+    """Return whether installed files differ from those of the bundle, even if only in a way that is a warning."""
+    return any(check.name == "files" and check.verdict != "ok" for check in report.checks)
+
+
+def list_obstacles(report: Report, now: datetime) -> list[Check]:
+    """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
+
+    def is_obstacle(check: Check) -> bool:
+        if check.name in _START_CONDITIONS:
+            return check.verdict != "ok" and not report.etcd.has_leader
+        if check.verdict != "failed":
+            return False
+        if check.name == "expiry":
+            # The workstation's clock says that the certificates are valid, so that of the host is wrong.
+            return not needs_bundle(report) and not has_expired_certificates(report, now)
+        if check.name == "diagnosis":
+            is_explained = needs_bundle(report) or has_edited_files(report) or report.has_failed("data")
+            return bool(check.remedy) and not is_explained and not report.etcd.is_data_damaged
+        return check.name in _STORAGE_CHECKS
+
+    return [check for check in report.checks if is_obstacle(check)]
+
+
+def list_side_failures(report: Report, now: datetime) -> list[Check]:
+    """Return the failed checks that are neither an obstacle, nor a symptom, nor repaired by a step."""
+    covered = {*_SYMPTOMS, *REPAIRABLE_CHECKS, "diagnosis", "expiry"}
+    covered |= {check.name for check in list_obstacles(report, now)}
+    return [check for check in report.checks if check.verdict == "failed" and check.name not in covered]
+
+
+def find_authentication_warning(report: Report) -> Check | None:
+    """Return the check that shows that etcd authentication refuses the installer's requests."""
+    return next((check for check in report.checks if check.name == "requests" and check.verdict != "ok"), None)

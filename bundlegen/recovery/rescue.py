@@ -1,0 +1,90 @@
+"""The steps that stop a member, save its data or move it aside.
+
+Each carries the state of the data that the plan assumed, so that the host refuses if its report is no longer true.
+They need no bundle: the installed copy of the installer runs them, or else report.run.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.result import Fetch
+from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
+
+
+def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts_downtime: bool = False) -> None:
+    """Stop kubelet and etcd on a machine, without changing any file."""
+    words = ["stop", "--local", *(["--accept-downtime"] if accepts_downtime else []), *machine.guard]
+    _run(runbook, machine, words, description, "etcd has stopped. To start it again, run: systemctl start kubelet")
+
+
+def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
+    """Stop etcd on a machine, uninstall it and move its data aside, without any request to the cluster."""
+    runbook.require_untried(machine, "uninstall")
+    words = ["uninstall", "--local", *machine.guard]
+    _run(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
+    runbook.give_up_data(machine)
+    machine.change_number, machine.open_change = 0, ""
+    machine.has_payload = machine.has_verifier = machine.has_rescue_commands = False
+
+
+def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = False, must_wait: bool = False) -> None:
+    """Re-create a member from its peers.
+
+    Args:
+        runbook: The steps so far.
+        machine: The member's machine.
+        has_newer_data: Whether the operator has given up data on it that the others lack.
+        must_wait: Whether another member is broken too, so that this one can only leave the cluster for now.
+    """
+    runbook.require_untried(machine, "rejoin")
+    words = ["rejoin", *(["--accept-loss"] if has_newer_data else []), *machine.guard]
+    if must_wait:
+        description = "Take the member out of the cluster. etcd admits it again only when no other member is missing."
+        _run(runbook, machine, words, description, "Exit status 14.", exit_codes=(EXIT_UNHEALTHY,))
+    else:
+        _run(runbook, machine, words, "Re-create the member with the data of the others.", "Exit status 0.")
+    runbook.give_up_data(machine)
+
+
+def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, *, without_wal: bool) -> None:
+    """Make a snapshot of the data on a machine's disk, and fetch it as ``file``."""
+    runbook.require_untried(machine, "snapshot-without-wal" if without_wal else "snapshot")
+    path = f"{HOST_DIR}/{file.name}"
+    has_identity = machine.report is not None and machine.report.data is not None
+    words = ["snapshot", *(["--without-wal"] if without_wal else []), "--output", path]
+    words += machine.guard if has_identity else []
+    payload = runbook.list_payload_files(machine, runbook.changes[-1])
+    _run(runbook, machine, words, description, f"Snapshot: {path}", copy=payload, fetch=[Fetch(path, file)])
+    machine.files[file.name] = file
+
+
+def _run(
+    runbook: Runbook,
+    machine: Machine,
+    words: Sequence[str],
+    description: str,
+    expected: str,
+    *,
+    copy: Sequence[Path] = (),
+    fetch: Sequence[Fetch] = (),
+    exit_codes: tuple[int, ...] = (0,),
+) -> None:
+    if machine.has_rescue_commands and machine.has_payload:
+        command = shlex.join(["bash", layout.installed_script_path(runbook.site.cluster.name), *words])
+        runbook.add_host_step(machine, description, command, expected, fetch=fetch, exit_codes=exit_codes)
+        return
+    runbook.run_file(
+        machine,
+        runbook.provide_report_script(),
+        shlex.join(words),
+        description=description,
+        expected=expected,
+        copy=copy,
+        fetch=fetch,
+        exit_codes=exit_codes,
+    )

@@ -1,0 +1,136 @@
+"""The choice of the data to restore: a WAL, or else a database file, or else a snapshot."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from enum import Enum, auto
+from typing import Final, NamedTuple
+
+from bundlegen.recovery.evidence import has_wrong_clock
+from bundlegen.recovery.report import Report, Snapshot
+from bundlegen.recovery.survey import Survey
+
+_CLOCK_SKEW_SECONDS: Final = 60
+
+
+class SourceKind(Enum):
+    """Where the data comes from."""
+
+    WAL = auto()
+    DATABASE = auto()
+    """The file member/snap/db alone."""
+    HOST_SNAPSHOT = auto()
+    OFFERED_SNAPSHOT = auto()
+
+
+class Source(NamedTuple):
+    """The data to restore, and the machine that has it unless the operator has offered it."""
+
+    kind: SourceKind
+    report: Report | None = None
+    snapshot: Snapshot | None = None
+
+
+def choose_source(survey: Survey) -> Source | None:
+    """Return the most complete data that is left and that no earlier attempt has failed to save, if there is any."""
+    if survey.site.snapshot is not None:
+        return Source(SourceKind.OFFERED_SNAPSHOT)
+    on_disk, snapshot = choose_disk(survey), find_newest_snapshot(survey)
+    if on_disk is None or (snapshot is not None and _is_newer(survey, snapshot, on_disk)):
+        return snapshot
+    return on_disk
+
+
+def choose_disk(survey: Survey) -> Source | None:
+    """Return the most complete data in a data directory. That of an earlier cluster is the last choice."""
+    usable = [report for report in survey.reports if _may_use(survey, report)]
+    own = [report for report in usable if _get_cluster_id(report) in (survey.cluster_id, "")]
+    earlier = [report for report in usable if _get_cluster_id(report) in survey.site.cluster_generations]
+    for reports in (own, earlier):
+        if with_wal := [report for report in reports if has_usable_wal(report)]:
+            return Source(SourceKind.WAL, max(with_wal, key=lambda report: _rank(survey, report)))
+        if with_database := [report for report in reports if _has_usable_database(report)]:
+            return Source(SourceKind.DATABASE, max(with_database, key=lambda report: _rank(survey, report)))
+    return None
+
+
+def has_usable_wal(report: Report) -> bool:
+    """Return whether nothing shows that etcd cannot replay the machine's WAL."""
+    if report.data is None or report.data.is_wal_damaged or report.etcd.is_data_damaged:
+        return False
+    # The host suggests that option only if the WAL was the cause, and not a full disk, for example.
+    return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))
+
+
+def find_newest_snapshot(survey: Survey) -> Source | None:
+    """Return the newest snapshot on any machine, apart from those that their host has found damaged."""
+    found = [
+        (snapshot, report)
+        for report in survey.reports
+        for snapshot in report.snapshots
+        if snapshot.path and snapshot.is_intact is not False
+    ]
+    # A host checks its snapshots only until it finds an intact one, so an unchecked one is older than that.
+    found = [item for item in found if item[0].is_intact or not any(other.is_intact for other in item[1].snapshots)]
+    if not found:
+        return None
+    # A restore raises the revision, so revisions order the snapshots of all clusters, whatever the clocks say.
+    has_revisions = all(snapshot.revision for snapshot, _ in found)
+    snapshot, report = max(found, key=lambda item: (item[0].revision * has_revisions, item[0].taken_at))
+    return Source(SourceKind.HOST_SNAPSHOT, report, snapshot)
+
+
+def get_snapshot_time(snapshot: Snapshot) -> datetime:
+    """Return when a snapshot was written, by the clock of its host."""
+    return datetime.fromtimestamp(snapshot.taken_at, UTC)
+
+
+def list_compared_members(survey: Survey) -> list[str]:
+    """Return the voters whose WAL is usable and has a known position."""
+    return [
+        member.name
+        for member in survey.members
+        if member.address in survey.voters and member.has_intact_data and member.report is not None
+        if has_usable_wal(member.report) and member.report.position > (0, 0)
+    ]
+
+
+def has_every_write(survey: Survey) -> bool:
+    """Return whether the compared members overlap with every majority, and so hold every acknowledged write."""
+    return len(list_compared_members(survey)) * 2 >= len(survey.voters) and not survey.is_earlier_cluster
+
+
+def _may_use(survey: Survey, report: Report) -> bool:
+    target = survey.find_target(report)
+    has_diverged = report.data is not None and survey.has_diverged(target.address, report.data)
+    return target.name not in survey.lost and not has_diverged
+
+
+def _get_cluster_id(report: Report) -> str:
+    data = report.data or report.recorded_data
+    return "" if data is None else data.cluster_id
+
+
+def _has_usable_database(report: Report) -> bool:
+    return (report.database is not None or report.data is not None) and not report.has_tried("snapshot-without-wal")
+
+
+def _rank(survey: Survey, report: Report) -> tuple[object, ...]:
+    """Prefer the later cluster, data that was in use, the longer log, a member to a copy, and the later write."""
+    database = report.database
+    is_in_use = report.data is not None or (database is not None and not database.is_set_aside)
+    is_member = any(member.report is report and member.has_intact_data for member in survey.members)
+    generation = survey.site.cluster_generations.get(_get_cluster_id(report), 0)
+    return generation, is_in_use, report.position, is_member, database.modified_at if database else 0
+
+
+def _is_newer(survey: Survey, snapshot: Source, on_disk: Source) -> bool:
+    """Return whether a snapshot was taken after the last write to a database, as on a member that was down for long."""
+    if has_every_write(survey) or not (snapshot.snapshot and snapshot.report and on_disk.report):
+        return False
+    database = on_disk.report.database
+    if database is None or any(has_wrong_clock(item, survey.site.now) for item in (snapshot.report, on_disk.report)):
+        return False
+    # A member's own snapshot was made from its database, or from a later state of it that the disk has lost.
+    is_own_copy = snapshot.report is on_disk.report and not database.is_set_aside and on_disk.kind is SourceKind.WAL
+    return snapshot.snapshot.taken_at > database.modified_at + _CLOCK_SKEW_SECONDS and not is_own_copy

@@ -1,0 +1,138 @@
+"""The faults of the recovery model, composed at random on real hosts under a writer.
+
+The operator only executes what ``diagnose --json`` prints, and never deletes a report. Run pytest with -s to see the
+faults and the steps.
+"""
+
+from __future__ import annotations
+
+import random
+import re
+import time
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from tests.e2e.rig.writer import Writer, keys_of
+from tests.support.e2e.diagnosed_site import ETCDCTL, MEMBERS, STATE_DIR, DiagnosedSite
+from tests.support.recovery import faults as model_faults
+
+pytestmark = pytest.mark.long("tests/unit/test_recovery_model.py composes the same faults on the model")
+
+MEMBER_DIR = "/var/lib/etcd/member"
+KILL_ETCD = "systemctl stop kubelet; pkill -9 -x etcd; while pgrep -x etcd > /dev/null; do sleep 0.2; done"
+MAX_DIAGNOSES = 6
+
+
+def edit_data(script: str) -> Callable[[DiagnosedSite, str], None]:
+    """Return a fault that runs ``script`` while the member is down, and then waits until etcd has tried to start."""
+
+    def strike(site: DiagnosedSite, host: str) -> None:
+        site.on(host, f"{KILL_ETCD}; {script}; systemctl start kubelet --no-block; sleep 8")
+
+    return strike
+
+
+def overwrite(files: str, text: str, offset: int, content: str) -> str:
+    """Return a script that writes ``content`` near each occurrence of ``text``."""
+    return (
+        f"for file in {files}; do for at in $(grep -abo {text} $file | cut -d: -f1); do "
+        f"printf '{content}' | dd of=$file bs=1 seek=$((at + {offset})) conv=notrunc status=none; done; done"
+    )
+
+
+def swap_disks(site: DiagnosedSite, host: str) -> None:
+    exchange_data(site, host, "db1" if host != "db1" else "db2")
+
+
+def exchange_data(site: DiagnosedSite, first: str, second: str) -> None:
+    for name in (first, second):
+        site.on(name, KILL_ETCD)
+    disks = [site.copy_files(name, "var/lib/etcd") for name in (first, second)]
+    for name, attach in zip((second, first), disks, strict=True):
+        site.on(name, f"rm -rf {MEMBER_DIR}")
+        attach(name)
+        site.on(name, "chown -R etcd: /var/lib/etcd; systemctl start kubelet --no-block")
+
+
+FAULTS: dict[str, Callable[[DiagnosedSite, str], object]] = {
+    "member_stopped": lambda site, host: site.on(host, KILL_ETCD),
+    "host_switched_off": lambda site, host: site.remove_machine(host),
+    "host_replaced_by_blank_machine": lambda site, host: site.wipe(host),
+    "wal_damaged": edit_data(overwrite(f"{MEMBER_DIR}/wal/*.wal", "the-marker", 0, "XXXX")),
+    "wal_deleted": edit_data(f"rm -rf {MEMBER_DIR}/wal"),
+    "database_damaged": edit_data(f"dd if=/dev/zero of={MEMBER_DIR}/snap/db bs=4096 count=2 conv=notrunc status=none"),
+    # The byte is the protobuf tag in front of the key.
+    "unknown_crash_in_the_data": edit_data(overwrite(f"{MEMBER_DIR}/snap/db", "the-marker", -2, r"\377")),
+    "data_deleted": edit_data(f"rm -rf {MEMBER_DIR}"),
+    "disk_reverted": edit_data(f"rm -rf {MEMBER_DIR}; tar -C / -xf /root/earlier.tar"),
+    "disks_swapped": swap_disks,
+    "snapshot_taken": lambda site, host: site.on(host, f"bash {STATE_DIR}/bundle/install.sh snapshot"),
+    "clock_far_ahead": lambda site, host: site.machines[host].set_clock("+1h"),
+}
+
+
+def do_by_hand(site: DiagnosedSite, step: Mapping[str, Any], done: set[str]) -> None:
+    if step["description"].startswith("Provide a new machine"):
+        site.add_machine(step["host"], step["address"])
+    elif owner := re.search(r"move the data disk of this machine back to (\w+)", step["description"]):
+        if owner[1] not in done:
+            exchange_data(site, step["host"], owner[1])
+        done.add(step["host"])
+    else:
+        pytest.fail(f"only a person could do this: {step}")
+
+
+def recover(site: DiagnosedSite) -> list[dict[str, Any]]:
+    """Diagnose and follow the steps until there are none. Return the diagnoses."""
+    diagnoses, lost = [], set()
+    for _ in range(MAX_DIAGNOSES):
+        diagnosis = site.diagnose(" ".join(f"--lost {name}" for name in lost), keeps_earlier=True)
+        diagnoses.append(diagnosis)
+        print(diagnosis["outcome"], diagnosis["claim"], diagnosis["loss"])
+        if diagnosis["outcome"] in ("healthy", "no-data") or diagnosis["findings"][-1]["kind"] == "no-plan":
+            return diagnoses
+        lost |= set(diagnosis["missingReports"]) - site.machines.keys()
+        # The next diagnosis collects all reports anyway.
+        steps = [step for step in diagnosis["steps"] if not re.match("Write a report|Diagnose", step["description"])]
+        steps = [step for step in steps if step["host"] in (None, *site.machines) or diagnosis["claim"]]
+        done: set[str] = set()
+        # "If a result differs, write new reports."
+        with suppress(AssertionError):
+            site.follow({**diagnosis, "steps": steps}, lambda step, done=done: do_by_hand(site, step, done))
+        lost -= site.machines.keys()
+    pytest.fail(f"the recovery does not end: {diagnoses[-1]}")
+
+
+def test_model_has_the_same_faults():
+    assert FAULTS.keys() <= model_faults.FAULTS.keys()
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_random_faults_are_recovered_without_a_false_claim(seed, session, binaries, tmp_path):
+    session.discard(session.hosts)
+    site = DiagnosedSite.create(tmp_path, session, binaries, has_control_plane=False)
+    site.on("db1", f"{ETCDCTL} put the-marker 1 && sleep 1")
+    # A copy of a running member's files is what a snapshot of its virtual machine would hold.
+    site.on_members("pkill -STOP -x etcd; tar -S -C / -cf earlier.tar var/lib/etcd; pkill -CONT -x etcd")
+    chance, credentials = random.Random(seed), keys_of(site.machines["db1"], tmp_path / "client")
+    faults = list(zip(chance.sample(sorted(FAULTS), 2), chance.sample(sorted(MEMBERS), 2), strict=True))
+    # A swap needs both machines and their data.
+    faults.sort(key=lambda fault: fault[0] not in ("disks_swapped", "snapshot_taken"))
+    with Writer(session, site.endpoints, credentials) as writer:
+        site.collect_reports()
+        for fault, host in faults:
+            time.sleep(1)
+            print(f"fault: {fault} on {host}")
+            FAULTS[fault](site, host)
+        diagnoses = recover(site)
+        assert diagnoses[-1]["outcome"] == "healthy", diagnoses[-1]
+        keys_of(site.machines["db1"], credentials)
+    print(f"{len(diagnoses) - 1} diagnoses, {writer.report.acknowledged} writes, {len(writer.report.lost)} lost")
+    claims = {diagnosis["claim"]["loss"] for diagnosis in diagnoses if diagnosis["claim"]}
+    assert writer.report.acknowledged > 0
+    assert writer.report.lost == [] or claims - {"none"}
+    for name in MEMBERS:
+        assert site.on(name, f"{ETCDCTL} get the-marker --print-value-only").strip() == "1"

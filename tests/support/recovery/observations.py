@@ -1,0 +1,171 @@
+"""What report.run and the workstation would find out about the model."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from bundlegen.recovery.report import Report
+from bundlegen.recovery.site import BundleFacts, CaState, EnrollmentFile, Site, SourceText
+from tests.support.recovery.model import START, Machine, Model
+
+FIRST_HOST_LINE = 10
+MOUNT_POINTS = {"data": "/var/lib/etcd", "certificates": "/etc/kubernetes/pki"}
+_POINTER = "To find out what to do, write a report for `bundlegen diagnose`: sh db1.run -- report"
+_ERRORS = {
+    "wal": "walpb: crc mismatch",
+    "database": "freepages: failed to get all reachable pages",
+    "unknown": "failed to unmarshal mvccpb.KeyValue",
+}
+
+
+def write_report(model: Model, machine: Machine, requested_at: datetime) -> Report:
+    """Return a machine's report, and let report.run enroll the machine."""
+    model.now += timedelta(seconds=10)
+    installed = machine.installed
+    addresses = {address: name for name, address in {**model.spec, **model.control_planes}.items()}
+    host = addresses.get(machine.address, machine.host)
+    if model.choices.keys == "host" and host:
+        model.files[Path(f"reports/{machine.address}/{host}.enroll.json")] = (host, model.generate_keys(machine))
+    lacks_files = machine.is_damaged or machine.unmounted == "certificates"
+    facts = {
+        "format": 1,
+        "bundlegen_version": "0.6.0",
+        "file": f"{machine.address}-{model.now:%d-%H%M%S}.report.txt",
+        "cluster": "prod",
+        "host": host,
+        "created_at": model.now + machine.clock_error,
+        "requested_at": requested_at,
+        "machine": {"addresses": [machine.address]},
+        "interrupted_change": machine.open_change,
+        "uninstalled_change": "" if installed else machine.uninstalled_change,
+        "key_ids": machine.keys,
+        "has_payload": bool(installed) and machine.has_payload,
+        "is_kubelet_active": machine.is_started and not model.is_blocked(machine),
+        "missing_mounts": [MOUNT_POINTS[machine.unmounted]] if machine.unmounted else [],
+        "failed_runs": machine.failed_runs,
+        "checks": [{"name": "files", "verdict": "failed"}] if lacks_files else [],
+        "snapshots": [
+            {"path": path, "taken_at": _count_seconds(machine, snapshot.taken_at), "is_intact": snapshot.is_intact}
+            for path, snapshot in machine.snapshots.items()
+        ],
+    }
+    if installed:
+        facts["installed"] = {
+            "host": machine.host,
+            "address": {**installed.change.members, **model.control_planes}[machine.host],
+            "change": installed.name,
+            "version": "0.5.0" if machine.has_old_installer else "0.6.0",
+            "ca_fingerprint": installed.ca,
+            "ca_not_after": int((START + timedelta(days=3000 if model.ca_state is CaState.VALID else 1)).timestamp()),
+            "not_after": int(installed.expiry[machine.host].timestamp()),
+            "has_ca_key": machine.host == "db1" and model.choices.ca == "generated" and model.choices.keys != "host",
+            "has_verifier": model.choices.signatures == "signed",
+        }
+    if machine.api_endpoints is not None:
+        facts["api_server"] = {"is_parked": machine.is_api_parked, "etcd_addresses": machine.api_endpoints}
+    if host not in model.control_planes:
+        facts |= _describe_disk(machine)
+        facts["etcd"] = _describe_etcd(model, machine, facts["checks"])
+        members = installed.change.members.values() if installed else model.members.values()
+        facts["peers"] = [_describe_peer(model, machine, address) for address in members]
+    return Report.model_validate(facts)
+
+
+def _count_seconds(machine: Machine, moment: datetime) -> int:
+    return int((moment + machine.clock_error).timestamp())
+
+
+def _describe_disk(machine: Machine) -> dict[str, object]:
+    facts, data = {}, None if machine.unmounted == "data" else machine.data
+    if machine.record:
+        facts["recorded_data"] = dict(zip(("cluster_id", "member_id"), machine.record, strict=True))
+    if data:
+        modified_at = _count_seconds(machine, data.written_at)
+        path = "/var/lib/etcd/member/snap/db"
+        facts["database"] = {"path": path, "modified_at": modified_at, "is_set_aside": data.is_set_aside}
+    if data and data.damage != "no-wal":
+        sizes = {"database_bytes": 1000 if data.is_full else 1, "quota_bytes": 1000}
+        facts["data"] = {**vars(data), **dict(zip(("term", "index"), data.position, strict=True)), **sizes}
+    return facts
+
+
+def _describe_etcd(model: Model, machine: Machine, checks: list[dict[str, str]]) -> dict[str, object]:
+    if not model.is_running(machine):
+        if not model.tries_to_run(machine) or not (machine.obstacle or machine.data.damage):
+            return {}
+        error, hint = _ERRORS.get(machine.data.damage, "an error of a kind that nobody has seen"), _POINTER
+        if machine.obstacle == "known":
+            error, hint = "open /var/lib/etcd/member/snap/db: operation not permitted", "Check its attributes (lsattr)."
+        checks.append({"name": "diagnosis", "verdict": "failed", "text": f"etcd exited with: {error}", "hint": hint})
+        return {"fatal_error": error, "is_data_damaged": error in (_ERRORS["wal"], _ERRORS["database"])}
+    is_serving = machine in model.list_serving()
+    facts = {"is_running": True, "has_leader": is_serving}
+    if model.has_member_data(machine) and not model.has_expired(machine):
+        facts["members"] = [{"id": key, "address": address} for address, key in model.listed.items()]
+    if is_serving and model.has_authentication:
+        checks.append({"name": "requests", "verdict": "warning", "hint": "To disable it: etcdctl auth disable"})
+    if is_serving and machine.data.is_full:
+        facts["alarms"] = [{"type": "NOSPACE"}]
+    return facts
+
+
+def _describe_peer(model: Model, machine: Machine, address: str) -> dict[str, object]:
+    peer = model.find_machine(address)
+    is_reachable = peer is not None and model.is_running(peer)
+    is_reachable = is_reachable and (peer is machine or not (peer.is_cut_off or machine.is_cut_off))
+    is_trusted = is_reachable and machine.installed is not None and not machine.unmounted
+    is_trusted = is_trusted and not (model.has_expired(machine) or model.has_expired(peer))
+    is_trusted = is_trusted and peer.installed.ca == machine.installed.ca
+    return {
+        "address": address,
+        "is_reachable": is_reachable,
+        "is_healthy": is_trusted and peer in model.list_serving() and not peer.data.is_full,
+        "hash": ("bad" if peer.data.is_diverged else "a") if is_trusted and model.has_member_data(peer) else "",
+    }
+
+
+def describe_site(model: Model) -> Site:
+    """Return what the workstation would find out."""
+    choices, history = model.choices, model.workstation.history
+    changes = tuple(
+        replace(
+            built.change,
+            ca_state=model.ca_state,
+            confirmed_hosts=frozenset(history.hosts_that_ran(entry)),
+            bundles={
+                name: BundleFacts(
+                    built.expiry.get(name),
+                    frozenset([built.keys[name]] if name in built.keys else []),
+                    exists=Path("out/prod", built.name, f"{name}.run") in model.files,
+                )
+                for name in built.change.bundles
+            },
+        )
+        for built, entry in zip(model.history, history.changes, strict=True)
+    )
+    sources = {}
+    for line, (name, address) in enumerate(model.spec.items(), start=FIRST_HOST_LINE):
+        sources |= {(name, ""): SourceText(line, line), (name, "address"): SourceText(line, line, address)}
+    offers = ((path, offer) for path, offer in model.files.items() if path.parts[0] == "reports")
+    is_edited = bool(model.history) and model.settings != model.history[-1].settings
+    return Site(
+        cluster=model.describe_cluster(),
+        spec=Path("cluster.yaml"),
+        store=Path("pki/prod"),
+        output=Path("out/prod"),
+        now=model.now,
+        changes=changes,
+        history=history,
+        withdrawn=frozenset(model.withdrawn),
+        has_store=model.has_store,
+        ca_state=model.ca_state if model.has_store or choices.ca == "intermediate" else CaState.VALID,
+        ca_dirs={ca: None if choices.ca == "intermediate" else Path("pki/prod/ca") for ca in model.known_cas},
+        unbuilt_edits=("etcd.extraArgs",) if is_edited else (),
+        enrolled_key_ids={name: frozenset([key]) for name, key in model.enrolled.items()},
+        sources=sources,
+        can_write_payload=model.has_downloads,
+        enrollment_files=tuple(EnrollmentFile(path, host, frozenset([key])) for path, (host, key) in offers),
+        is_passphrase_lost=not model.has_passphrase,
+    )

@@ -1,0 +1,198 @@
+"""An operator who recovers the model by the output of diagnose alone, and the promises that hold meanwhile."""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Callable
+from datetime import timedelta
+
+from bundlegen.recovery.planner import plan_recovery
+from bundlegen.recovery.report import Report
+from bundlegen.recovery.result import NoLoss, Recovery
+from tests.support.recovery.faults import FAULTS
+from tests.support.recovery.model import Machine, Model
+from tests.support.recovery.observations import describe_site, write_report
+from tests.support.recovery.operator import HiddenFaultError, StepError, carry_out, has_hidden_fault
+
+MAX_DIAGNOSES = 10
+SURPRISES = ("hosts_return", "members_started_by_someone_else", "member_stopped", "wal_damaged", "data_deleted")
+
+
+class Rehearsal:
+    """A site, and the directory into which its operator copies reports without ever deleting one.
+
+    Attributes:
+        is_current: Whether every machine has reported since the last fault.
+        surprise: Something that happens between a diagnosis and one of its steps.
+        transcript: What has happened, for the message of a failed test.
+    """
+
+    def __init__(self, model: Model, seed: int = 0) -> None:
+        self.model, self.random = model, random.Random(seed)
+        self.reports: list[Report] = []
+        self.is_current = False
+        self.surprise: Callable[[], None] | None = None
+        self.transcript = [str(model.choices)]
+        self.diagnoses: list[Recovery] = []
+        self._requested_at = model.now
+
+    def strike(self, fault: str, host: str = "") -> None:
+        """Let a fault happen while a client writes."""
+        host = host or self.random.choice(list(self.model.spec))
+        self.transcript.append(f"fault: {fault} {host}")
+        self.model.now += timedelta(minutes=self.random.choice((1, 5, 300)))
+        FAULTS[fault](self.model, host)
+        self.model.replicate()
+        self.model.write(2)
+        self.is_current = False
+
+    def collect_reports(self, machines: list[Machine] | None = None) -> None:
+        """Build report.run, and run it on these machines, or on all."""
+        model = self.model
+        model.now += timedelta(minutes=1)
+        requested_at = model.now
+        self.is_current = machines is None
+        self._requested_at = requested_at if machines is None else self._requested_at
+        machines = list(model.machines if machines is None else machines)
+        self.random.shuffle(machines)
+        for machine in machines:
+            self.reports.append(write_report(model, machine, requested_at))
+            model.write(1)
+        self.transcript.append(f"reports: {[machine.address for machine in machines]}")
+
+    def diagnose(self) -> Recovery:
+        recovery = plan_recovery(describe_site(self.model), self.reports, frozenset(self.model.lost))
+        self.diagnoses.append(recovery)
+        self.transcript.append(f"diagnosis: {recovery.outcome} {recovery.strategy} {sorted(self.model.lost)}")
+        self.transcript += [f"  {item}"[:260] for item in (*recovery.findings, *recovery.unused_files, recovery.loss)]
+        return recovery
+
+    def recover(self) -> str:
+        """Diagnose and follow the steps until the end, which is ``healthy``, ``no-data`` or ``no-plan``."""
+        try:
+            for _ in range(MAX_DIAGNOSES):
+                if end := self._act(self.diagnose()):
+                    return end
+        except Exception as error:
+            error.add_note("\n".join(self.transcript))
+            raise
+        raise AssertionError("\n".join(["the recovery does not end", *self.transcript]))
+
+    def _act(self, recovery: Recovery) -> str:
+        kinds = {finding.kind for finding in recovery.findings}
+        is_end = recovery.outcome in ("healthy", "no-data") or "no-plan" in kinds
+        if recovery.as_of is not None and recovery.as_of < self._requested_at and self.is_current:
+            # The output shows that it rests on an old report, which is that of a machine that is gone.
+            self.is_current = False
+            if is_end:
+                self.model.lost |= {machine.host for machine in self.model.absent}
+                self.reports = [report for report in self.reports if self.model.find_machine(*report.machine.addresses)]
+        if is_end and self.is_current:
+            end = "no-plan" if "no-plan" in kinds else recovery.outcome
+            self._check_end(end)
+            return end
+        if recovery.outcome == "recoverable":
+            self._follow(recovery)
+        elif "disputed-data" in kinds:
+            assert not recovery.steps
+            self._choose_data(recovery)
+            return ""
+        elif not is_end:
+            assert recovery.steps
+            self._answer(recovery)
+            return ""
+        self.collect_reports()
+        return ""
+
+    def _check_end(self, end: str) -> None:
+        model = self.model
+        if end == "healthy":
+            assert model.list_faults() == []
+            return
+        available = [machine for machine in model.machines if machine.host not in model.lost]
+        if end == "no-data":
+            assert not any(machine.data for machine in model.machines)
+            assert not any(snapshot.is_intact for machine in available for snapshot in machine.snapshots.values())
+            return
+        # Only a fault that no rung can repair may leave the operator without a plan.
+        has_usable_data = any(m.data and not m.data.damage and not m.data.is_diverged for m in available)
+        has_unknown_cause = any(m.obstacle or (m.data and m.data.damage == "unknown") for m in model.machines)
+        has_unknown_cause |= any(m.record is None and m.failed_runs for m in model.machines)
+        assert has_unknown_cause or not has_usable_data or model.has_reverted_disk
+
+    def _choose_data(self, recovery: Recovery) -> None:
+        model = self.model
+        options = re.findall(r"(?:--lost db\d ?)+", recovery.findings[-1].message)
+        diverged = [machine.host for machine in model.machines if machine.data and machine.data.is_diverged]
+        names = set(re.findall(r"db\d", self.random.choice(options)) if options else diverged) - model.lost
+        if not names:
+            assert not self.is_current, "there is no dispute"
+            self.collect_reports()
+        model.lost |= names
+
+    def _answer(self, recovery: Recovery) -> None:
+        """Follow steps that lead to another diagnosis. A machine that cannot be found is given up."""
+        model, machines = self.model, []
+        for step in recovery.steps[:-1]:
+            if step.description.startswith("Write a report"):
+                machine = model.find_machine(step.target.address)
+                machine = machine or next((other for other in model.machines if other.host == step.target.name), None)
+                if machine is None:
+                    model.lost.add(step.target.name)
+                else:
+                    machines.append(machine)
+            elif "allowed_signers" not in str(step.command) and not self._try(step, is_excused=True):
+                self.collect_reports()
+                return
+        was_current = self.is_current
+        self.collect_reports(machines)
+        commands = [str(step.command) for step in recovery.steps[:-1]]
+        self.is_current = was_current and all(re.search("report|allowed_signers", command) for command in commands)
+
+    def _follow(self, recovery: Recovery) -> None:
+        model, is_excused = self.model, not self.is_current
+        has_clone = any("member_cloned" in line for line in self.transcript)
+        had_quorum = bool(model.list_serving())
+        assert recovery.strategy != "restore" or not had_quorum or is_excused
+        earlier_writes, model.moved_aside = set(model.acknowledged), set()
+        surprise_at = self.random.randrange(len(recovery.steps))
+        is_complete = True
+        for number, step in enumerate(recovery.steps):
+            if self.surprise and number == surprise_at:
+                self.surprise()
+                self.surprise, is_excused = None, True
+            if not self._try(step, is_excused=is_excused):
+                is_complete = False
+                break
+            model.write(1)
+        assert is_excused or model.moved_aside <= {item.target.address for item in recovery.given_up}
+        is_assumption_broken = model.has_reverted_disk or (has_clone and "not copies" in str(recovery.loss))
+        if serving := model.list_serving():
+            missing = model.acknowledged - serving[0].data.writes
+            if missing and not is_assumption_broken:
+                assert not isinstance(recovery.loss, NoLoss), f"{len(missing)} writes are lost"
+                assert missing <= earlier_writes, "writes since the diagnosis were abandoned"
+        if not isinstance(recovery.loss, NoLoss) or is_assumption_broken:
+            # The operator has been told, and has gone ahead.
+            kept = [m.data.writes for m in model.machines if m.data and m.data.cluster_id == model.cluster_id]
+            model.acknowledged &= set().union(*kept)
+        if is_complete:
+            model.lost.clear()
+        else:
+            model.lost -= {machine.host for machine in model.list_serving()}
+
+    def _try(self, step, *, is_excused: bool) -> bool:
+        """Carry out a step. It may fail only if the reports were outdated or could not show the cause."""
+        self.transcript.append(f"  {step.target or step.place}: {(step.command or step.description)[-110:]}")
+        try:
+            carry_out(self.model, step)
+        except StepError as error:
+            self.transcript.append(f"  failed: {error}")
+            if step.target and step.target.name and self.model.find_machine(step.target.address) is None:
+                self.model.lost.add(step.target.name)
+            is_hidden = isinstance(error, HiddenFaultError) or any(map(has_hidden_fault, self.model.machines))
+            if not is_excused and not is_hidden:
+                raise
+            return False
+        return True

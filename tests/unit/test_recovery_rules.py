@@ -1,0 +1,316 @@
+"""Decisions of the recovery planner that the random faults tolerate either way, but that users rely on."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from bundlegen.recovery.planner import plan_recovery
+from bundlegen.recovery.report import Check, FailedRun
+from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
+from tests.support.recovery.model import Model
+from tests.support.recovery.observations import describe_site
+from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
+from tests.support.recovery.rehearsal import Rehearsal
+from tests.support.site_choices import FULL_SITE, PLAIN_SITE
+
+
+def break_site(*faults, members=3, choices=PLAIN_SITE, lost=()):
+    """Apply faults such as ``wal_damaged db2``, or ``report`` to leave reports behind. Then report everywhere."""
+    rehearsal = Rehearsal(Model(choices._replace(members=members)))
+    for fault in faults:
+        if fault == "report":
+            rehearsal.collect_reports()
+        else:
+            rehearsal.strike(*fault.split())
+    rehearsal.model.lost.update(lost)
+    rehearsal.collect_reports()
+    return rehearsal
+
+
+def list_commands(recovery):
+    return [step.command for step in recovery.steps if step.command]
+
+
+def list_kinds(recovery):
+    return [finding.kind for finding in recovery.findings]
+
+
+def find_saving_step(recovery):
+    (step,) = (step for step in recovery.steps if step.fetch and step.fetch[0].destination.suffix == ".db")
+    return step
+
+
+def edit_reports(rehearsal, **changes):
+    rehearsal.reports = [report.model_copy(update=changes) for report in rehearsal.reports]
+
+
+def test_restore_prefers_a_later_term_to_a_longer_log():
+    rehearsal = break_site("leader_stopped_with_unacknowledged_writes db1", "all_hosts_at_new_addresses")
+    recovery = rehearsal.diagnose()
+    assert isinstance(recovery.loss, NoLoss)
+    assert find_saving_step(recovery).target.name != "db1"
+
+
+@pytest.mark.parametrize(
+    ("members", "gone", "strategy", "claim"),
+    [
+        (2, 1, "restore", NoLoss),
+        (3, 1, "replace", NoLoss),
+        (3, 2, "restore", UnknownLoss),
+        (4, 1, "replace", NoLoss),
+        (4, 2, "restore", NoLoss),
+        (4, 3, "restore", UnknownLoss),
+        (5, 2, "replace", NoLoss),
+        (5, 3, "restore", UnknownLoss),
+    ],
+)
+def test_strategy_and_claim_follow_from_the_size_of_the_majority(members, gone, strategy, claim):
+    faults = [f"host_replaced_by_blank_machine db{number + 1}" for number in range(gone)]
+    recovery = break_site(*faults, members=members).diagnose()
+    assert (recovery.strategy, type(recovery.loss)) == (strategy, claim)
+
+
+@pytest.mark.parametrize(("members", "diverged"), [(2, ["db2"]), (4, ["db1", "db2"])])
+def test_even_split_of_the_data_is_left_to_the_operator(members, diverged):
+    rehearsal = break_site(members=members)
+    for machine in rehearsal.model.machines:
+        machine.data.is_diverged = machine.host in diverged
+    rehearsal.collect_reports()
+    recovery = rehearsal.diagnose()
+    assert (list_kinds(recovery)[-1], recovery.steps) == ("disputed-data", ())
+
+
+def test_tie_between_two_unknown_clusters_is_left_to_the_operator():
+    rehearsal = break_site("all_members_stopped", "store_lost", members=2)
+    machine = rehearsal.model.machines[1]
+    rehearsal.model.give_data(machine, replace(machine.data, cluster_id="abc"))
+    rehearsal.collect_reports()
+    assert list_kinds(rehearsal.diagnose())[-1] == "disputed-data"
+
+
+def test_newest_intact_snapshot_is_restored_whatever_its_name():
+    taken = ["snapshot_taken db2", "snapshot_taken db1", "snapshot_taken_and_damaged db1"]
+    rehearsal = break_site(*taken, "data_deleted db1", "data_deleted db2", members=2)
+    recovery = rehearsal.diagnose()
+    expected = next(iter(rehearsal.model.machines[0].snapshots))
+    assert find_saving_step(recovery).command.startswith(f"cp {expected} ")
+    assert isinstance(recovery.loss, KnownLoss)
+
+
+def test_snapshot_is_preferred_to_a_member_that_was_down_before_it_was_taken():
+    faults = ["member_stopped db1", "member_cut_off db1", "snapshot_taken db2", "data_deleted db2", "data_deleted db3"]
+    rehearsal = break_site(*faults)
+    rehearsal.model.machines[0].data.written_at -= timedelta(days=7)
+    rehearsal.collect_reports()
+    assert find_saving_step(rehearsal.diagnose()).target.name == "db2"
+
+
+def test_reverted_majority_is_a_question_and_then_a_named_loss():
+    rehearsal = break_site("majority_reverted_while_stopped")
+    rehearsal.model.machines[0].data.commit += 1000
+    rehearsal.model.machines[0].data.log *= 100
+    rehearsal.collect_reports()
+    recovery = rehearsal.diagnose()
+    assert (list_kinds(recovery)[-1], recovery.steps) == ("disputed-data", ())
+
+    rehearsal.model.lost.add("db1")
+    recovery = rehearsal.diagnose()
+    assert isinstance(recovery.loss, KnownLoss)
+    assert "db1 had reached Raft index 1,012" in recovery.loss.description
+    assert [item.target.name for item in recovery.given_up] == ["db1"]
+    assert "rejoin --accept-loss" in list_commands(recovery)[0]
+
+
+def test_report_that_was_set_aside_still_proves_a_loss():
+    faults = ["member_stopped db1", "report", "host_switched_off db2", "host_switched_off db3"]
+    recovery = break_site(*faults, lost=["db2", "db3"]).diagnose()
+    assert len(recovery.unused_files) == 3
+    assert isinstance(recovery.loss, KnownLoss)
+
+
+def test_claim_that_nothing_is_lost_states_its_evidence_and_its_assumption():
+    evidence, assumption = break_site("host_switched_off db3", lost=["db3"]).diagnose().loss.basis
+    assert "db1, db2 (2 of 3 members)" in evidence
+    assert "reverted" in assumption
+
+
+@pytest.mark.parametrize("has_rounds", [True, False], ids=["report.run", "0.5"])
+def test_report_from_before_a_restore_does_not_outvote_the_restored_members(has_rounds):
+    faults = ["report", "cluster_restored", "host_switched_off db3", "member_stopped db2"]
+    rehearsal = break_site(*faults)
+    if not has_rounds:
+        rehearsal.reports = [report for report in rehearsal.reports[:3] if report.host == "db3"] + rehearsal.reports[3:]
+        edit_reports(rehearsal, requested_at=None, created_at=rehearsal.model.now)
+    recovery = rehearsal.diagnose()
+    assert "db3" in recovery.missing_reports
+    assert any("10.0.0.3" in file.name for file in recovery.unused_files)
+
+
+@pytest.mark.parametrize("clock", ["clock_far_ahead db3", "clock_hours_behind db1"])
+def test_earlier_report_does_not_hide_a_failure_whatever_the_clocks_say(clock):
+    recovery = break_site(clock, "report", "host_switched_off db3").diagnose()
+    assert recovery.outcome == "needs-input"
+    assert "db3" in recovery.missing_reports
+
+
+def test_report_of_another_site_with_the_same_name_is_set_aside():
+    rehearsal = break_site()
+    report = rehearsal.reports[0]
+    installed = report.installed.model_copy(update={"ca_fingerprint": "ff", "change": "9-renew"})
+    data = report.data.model_copy(update={"cluster_id": "ff"})
+    foreign = report.model_copy(update={"installed": installed, "data": data, "file": "staging.txt"})
+    rehearsal.reports.append(foreign.model_copy(update={"requested_at": rehearsal.model.now}))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, [file.name for file in recovery.unused_files]) == ("healthy", ["staging.txt"])
+
+
+def test_healthy_is_as_of_the_oldest_report():
+    rehearsal = break_site()
+    rehearsal.model.now += timedelta(days=9)
+    assert rehearsal.diagnose().as_of == min(report.created_at for report in rehearsal.reports)
+
+
+@pytest.mark.parametrize(
+    "fault", ["wal_damaged", "wal_deleted", "data_deleted", "data_diverged", "unknown_crash_in_the_data"]
+)
+def test_broken_member_rejoins_with_one_command_and_no_file(fault):
+    rejoin, check = break_site(f"{fault} db2", choices=FULL_SITE).diagnose().steps
+    assert (rejoin.target.name, rejoin.copy) == ("db2", ())
+    assert rejoin.command.startswith(f"{INSTALLED_COPY}rejoin --expect-data ")
+    assert "bundlegen-health" in check.command
+
+
+def test_host_of_an_earlier_release_rejoins_through_the_report_script():
+    commands = list_commands(break_site("installed_by_an_earlier_release", "wal_damaged db2").diagnose())
+    assert commands[0] == "bundlegen report SPEC"
+    assert commands[1].startswith("sh report.run -- rejoin --expect-data ")
+
+
+def test_restore_is_refused_on_the_host_after_the_cluster_has_returned():
+    rehearsal = break_site("majority_switched_off", lost=["db2", "db3"])
+    steps = rehearsal.diagnose().steps
+    saving = steps.index(find_saving_step(rehearsal.diagnoses[-1]))
+    for step in steps[2 : saving + 1]:
+        carry_out(rehearsal.model, step)
+    rehearsal.strike("hosts_return")
+    rehearsal.strike("members_started_by_someone_else")
+    with pytest.raises(StepError, match="changed since the report"):
+        list(map(carry_out, [rehearsal.model] * len(steps), steps[saving + 1 :]))
+    assert len(rehearsal.model.list_serving()) == 3
+
+
+def test_members_that_still_write_are_stopped_and_asked_again_before_a_restore():
+    recovery = break_site(lost=["db2", "db3"]).diagnose()
+    assert (recovery.outcome, sorted(recovery.missing_reports)) == ("needs-input", ["db1", "db2", "db3"])
+    assert sum("stop --local" in command for command in list_commands(recovery)) == 3
+
+
+def test_serving_quorum_is_never_restored_unless_the_operator_gives_it_up():
+    rehearsal = break_site()
+    edit_reports(rehearsal, checks=(Check(name="past", verdict="failed", text="an older copy"),))
+    recovery = rehearsal.diagnose()
+    assert list_kinds(recovery)[-1] == "no-plan"
+    assert all(" snapshot " in command for command in list_commands(recovery))
+
+
+def test_database_file_is_the_last_resort_and_its_loss_is_unknown():
+    rehearsal = break_site("wal_damaged db1", members=1)
+    recovery = rehearsal.diagnose()
+    assert "snapshot --without-wal" in find_saving_step(recovery).command
+    assert isinstance(recovery.loss, UnknownLoss)
+
+
+def test_snapshot_is_checked_by_the_build_before_an_api_server_stops():
+    commands = list_commands(break_site("majority_lost", choices=FULL_SITE).diagnose())
+    build = next(index for index, command in enumerate(commands) if command.startswith("bundlegen restore"))
+    assert not any("kube-apiserver" in command or "uninstall" in command for command in commands[:build])
+
+
+def test_step_that_has_failed_is_not_printed_again_and_the_data_is_saved():
+    rehearsal = break_site("unknown_crash_in_the_machine db2")
+    assert rehearsal.recover() == "no-plan"
+    first, last = rehearsal.diagnoses
+    assert "rejoin" in list_commands(first)[0]
+    assert list_kinds(last)[-2:] == ["failed-run", "no-plan"]
+    assert [step.target.name for step in last.steps] == ["db1", "db3"]
+    assert all(" snapshot " in command for command in list_commands(last))
+
+
+def test_refused_step_follows_the_remedy_of_its_host_once():
+    rehearsal = break_site("wal_damaged db2")
+    refusal = FailedRun(verb="rejoin", exit_code=11, error="the disk is full", hint="Free up space.")
+    edit_reports(rehearsal, failed_runs=(refusal,))
+    remedy, rejoin, _ = rehearsal.diagnose().steps
+    assert "Free up space." in remedy.description
+    assert "rejoin" in rejoin.command
+    edit_reports(rehearsal, failed_runs=(refusal, refusal))
+    assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
+
+
+def test_remedy_of_the_host_replaces_the_bundle_and_new_data():
+    remedy, start, _ = break_site("crash_with_a_known_remedy db2").diagnose().steps
+    assert "lsattr" in remedy.description
+    assert start.command == "systemctl restart kubelet"
+
+
+@pytest.mark.parametrize("opening", ["If it is correct", "To find out what to do", "Otherwise"])
+def test_remedy_is_passed_on_without_the_pointer_to_diagnose(opening):
+    hint = f"Check this host's clock. {opening}, write a report for `bundlegen diagnose`: sh db1.run -- report"
+    rehearsal = break_site(members=1)
+    edit_reports(rehearsal, checks=(Check(name="expiry", verdict="failed", text="expired", hint=hint),))
+    assert rehearsal.diagnose().steps[0].description.endswith('advises: "Check this host\'s clock."')
+
+
+@pytest.mark.parametrize(
+    ("fault", "first_step"),
+    [
+        ("certificates_not_mounted db1", "mount /etc/kubernetes/pki"),
+        ("data_disk_not_mounted db1", "mount /var/lib/etcd"),
+        ("disks_swapped db2", "back to db2"),
+    ],
+)
+def test_disk_is_put_in_its_place_before_anything_is_planned(fault, first_step):
+    recovery = break_site(fault).diagnose()
+    step = next(step for step in recovery.steps if step.place == "host")
+    assert recovery.outcome == "needs-input"
+    assert first_step in (step.command or step.description)
+
+
+def test_authentication_is_off_only_while_the_membership_changes():
+    steps = break_site("authentication_enabled", "wal_damaged db2").diagnose().steps
+    assert "auth disable" in steps[0].description
+    assert ["rejoin" in steps[1].command, steps[2].command.endswith("auth enable")] == [True, True]
+    assert "auth" not in str(break_site("authentication_enabled", "member_stopped db2").diagnose().steps)
+
+
+@pytest.mark.parametrize(("version", "outcome"), [("0.5.0", "needs-input"), ("0.6.0", "recoverable")])
+def test_positions_that_release_0_5_read_on_etcd_3_7_choose_no_data(version, outcome):
+    rehearsal = break_site("all_hosts_at_new_addresses")
+    edit_reports(rehearsal, bundlegen_version=version)
+    site = describe_site(rehearsal.model)
+    site = replace(site, changes=tuple(replace(change, etcd_version=(3, 7)) for change in site.changes))
+    assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
+
+
+@pytest.mark.parametrize(("phase", "advice"), [("pending", "CHANGE.md"), ("stopped", "cp1.run -- rollback")])
+def test_members_get_no_steps_while_the_old_etcd_has_the_data(phase, advice):
+    rehearsal = break_site("all_members_uninstalled", choices=PLAIN_SITE._replace(control_planes=1))
+    reports = [type(report).model_validate({**dict(report), "move": {"phase": phase}}) for report in rehearsal.reports]
+    site = describe_site(rehearsal.model)
+    site = replace(site, changes=(replace(site.changes[0], moves_in=True),))
+    recovery = plan_recovery(site, reports, ())
+    assert (recovery.outcome, recovery.steps) == ("needs-input", ())
+    assert advice in recovery.findings[0].message
+    members_only = [report for report in reports if report.host != "cp1"]
+    assert plan_recovery(site, members_only, ()).missing_reports == ("cp1",)
+
+
+def test_change_that_the_real_planner_refuses_is_not_printed():
+    rehearsal = break_site("host_switched_off db1", "host_switched_off db2", members=5, lost=["db1", "db2"])
+    site = describe_site(rehearsal.model)
+    pki = site.cluster.pki.model_copy(update={"ca_key_host": "db1"})
+    site = replace(site, cluster=site.cluster.model_copy(update={"pki": pki}))
+    recovery = plan_recovery(site, rehearsal.reports, rehearsal.model.lost)
+    assert list_kinds(recovery)[-1] == "no-plan"
+    assert "pki.caKeyHost" in recovery.findings[-1].message
