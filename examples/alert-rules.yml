@@ -65,6 +65,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the WAL fsyncs on {{ $labels.host }} take over 32 ms."
+      # The metrics are up to an hour old, so a frequent schedule needs that margin.
+      - alert: EtcdSnapshotTooOld
+        expr: time() - bundlegen_health_last_snapshot_seconds > 2 * bundlegen_health_snapshot_interval_seconds + 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.host }} has no recent snapshot. Run journalctl -u bundlegen-snapshot there."
       - alert: EtcdCertificateExpiresSoon
         expr: bundlegen_health_certificate_not_after_seconds - time() < 30 * 86400
         labels: {severity: warning}

@@ -264,3 +264,41 @@ def test_health_warns_after_a_run_that_was_killed(host):
     install_with_program(host, "#!/bin/bash\nread -r _ _ _ run _ < /proc/$PPID/stat\nkill -9 $run\n")
     host.execute(SNAPSHOT_COMMAND, "--scheduled")
     assert get_backup_verdict(host) == "warning"
+
+
+def read_last_snapshot_time(host):
+    host.execute(HEALTH, "--metrics", "/srv/m.prom")
+    return int(
+        re.search(r"^bundlegen_health_last_snapshot_seconds.* (\d+)$", host.path("/srv/m.prom").read_text(), re.M)[1]
+    )
+
+
+@pytest.mark.parametrize(
+    ("command", "extensions"),
+    [
+        ('gzip "$1"', [".db.gz"] * 2),
+        pytest.param('mv "$1" /srv/bin/', [], marks=LONG),
+        pytest.param('mv "$1" "${1%.db}.enc" && touch "$1.sha256"', [".db.sha256", ".enc"] * 2, marks=LONG),
+        pytest.param('gzip -k "$1"', [".db.gz", ".db", ".db.gz", ".db", ".db.gz"], marks=LONG),
+    ],
+    ids=["compresses", "moves", "renames", "keeps the original"],
+)
+def test_retention_and_health_follow_a_program_that_replaces_the_snapshot(host, command, extensions):
+    install_with_program(host, f"#!/bin/sh\n{command} && /bin/sleep 1\n")
+    foreign = host.write(f"{BACKUP_DIR}/{snapshot_name(1)}.gz", "of another machine")
+    started_at = int(time.time())
+    for _ in range(3):
+        assert host.execute(SNAPSHOT_COMMAND, "--scheduled").returncode == 0
+    foreign.unlink()
+    names = sorted(path.name for path in host.path(BACKUP_DIR).iterdir())
+    assert [name.partition("-scheduled")[2] for name in names if name[0] != "."] == extensions
+    assert len(names) - len(extensions) == (2 if extensions else 0)
+    assert get_backup_verdict(host) == "ok"
+    assert started_at <= read_last_snapshot_time(host) <= time.time()
+
+
+@pytest.mark.long("a variant of a failed run")
+def test_snapshot_that_a_failing_program_removed_is_not_a_good_one(host):
+    install_with_program(host, '#!/bin/sh\nmv "$1" "$1.part"\nexit 1\n')
+    result = host.execute(SNAPSHOT_COMMAND, "--scheduled")
+    assert (result.returncode, "was kept" in result.stderr, read_last_snapshot_time(host)) == (13, False, 0)

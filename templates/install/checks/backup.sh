@@ -76,14 +76,18 @@ get_backup_interval() {
 
 # Records the "backup" health verdict, which warns if the newest snapshot is missing, is older than two intervals, or
 # was not copied away.
+# Globals: METRIC_VALUES
 report_backup_age() {
   local newest interval now modified_at age problem
   [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
-  newest=$(list_scheduled_snapshots | tail -n 1)
+  newest=$(print_last_good_snapshot) || newest=''
+  parse_number modified_at "${newest%% *}" || true
+  newest=${newest#* }
   get_epoch_seconds now
-  parse_number modified_at "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" "${now}" || true
   age=$((now - modified_at))
   get_backup_interval interval || interval=86400
+  METRIC_VALUES[last_snapshot_seconds]=$((age < 0 ? 0 : modified_at))
+  METRIC_VALUES[snapshot_interval_seconds]=${interval}
   if has_missing_mount "${CONF[BACKUP_DIR]}"; then
     record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
       "$(print_missing_mount_hint)"
@@ -101,6 +105,9 @@ report_backup_age() {
     && problem=$(describe_unusable_program "${CONF[AFTER_SNAPSHOT]}" || read_after_snapshot_failure); then
     record_verdict backup warning "${CONF[AFTER_SNAPSHOT]} ${problem}" \
       "$(print_after_snapshot_hint)"$'\n'"$(print_snapshot_retry_hint)"
+  fi
+  if [[ ! -f ${newest} ]]; then
+    newest="${CONF[AFTER_SNAPSHOT]} has moved or replaced ${newest}"
   fi
   pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
 }

@@ -30,7 +30,8 @@ run_after_snapshot_program() {
     esac
   fi
   record_after_snapshot_result "${file}" "${AFTER_SNAPSHOT_ERROR}"
-  [[ -z ${AFTER_SNAPSHOT_ERROR} ]]
+  [[ -z ${AFTER_SNAPSHOT_ERROR} ]] || return 1
+  write_state_file "${HOST_STATE_DIR}/${ACCEPTED_SNAPSHOT_RECORD}" "${file}"$'\n' || true
 }
 
 # Writes the record that read_after_snapshot_failure reads. A failure only prints a warning.

@@ -54,14 +54,33 @@ mark_snapshot_owner() {
   (set -o noclobber && describe_snapshot_owner > "${file%/*}/.${file##*/}.owner") 2> /dev/null
 }
 
-# Deletes the given snapshot file and the record of its owner.
+# Deletes the given snapshot and the record of its owner. If the program of backup.afterSnapshot has replaced the file,
+# for example with a compressed one, deletes the files that have its name and another extension instead.
 # Returns: 1 if the file is not one of this host's scheduled snapshots.
 remove_old_snapshot() {
-  local file=$1
-  if [[ ${file} != "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]]; then
-    log_refused_effect "remove ${file}, which is not one of this host's scheduled snapshots"
+  local snapshot=$1 file
+  local -a files=("${snapshot}")
+  if [[ ${snapshot} != "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]]; then
+    log_refused_effect "remove ${snapshot}, which is not one of this host's scheduled snapshots"
     return 1
   fi
-  rm -f -- "${file}" "${file%/*}/.${file##*/}.owner"
-  log_effect "removed ${file}"
+  if [[ ! -e ${snapshot} ]]; then
+    files=("${snapshot%db}"*)
+  fi
+  for file in "${files[@]}"; do
+    if [[ -f ${file} && ! -L ${file} ]]; then
+      rm -f -- "${file}"
+      log_effect "removed ${file}"
+    fi
+  done
+  rm -f -- "${snapshot%/*}/.${snapshot##*/}.owner"
+}
+
+# Deletes the record of a snapshot's owner if nothing of the snapshot is left in its directory.
+# Arguments: the snapshot.
+forget_moved_snapshot() {
+  local snapshot=$1
+  if ! compgen -G "${snapshot%db}*" > /dev/null; then
+    rm -f -- "${snapshot%/*}/.${snapshot##*/}.owner"
+  fi
 }

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
 # The site's own program (backup.afterSnapshot): whether root can trust it, and how its last run ended.
 
-readonly AFTER_SNAPSHOT_RECORD=snapshots/.after-snapshot # below the state directory
-readonly MAX_SYMBOLIC_LINKS=40                           # the limit of Linux, path_resolution(7)
+# These two are below the state directory.
+readonly AFTER_SNAPSHOT_RECORD=snapshots/.after-snapshot ACCEPTED_SNAPSHOT_RECORD=snapshots/.accepted-snapshot
+readonly MAX_SYMBOLIC_LINKS=40 # the limit of Linux, path_resolution(7)
 
 AFTER_SNAPSHOT_ERROR='' # why this run's call of the program failed, as a verb phrase
 
@@ -58,4 +59,13 @@ read_after_snapshot_failure() {
   command_line=$(tr '\0' ' ' 2> /dev/null < "/proc/${pid}/cmdline") || true
   [[ ${command_line} != *install.sh\ *snapshot* ]] || return 1
   printf '%s (snapshot: %s)' "${error}" "${file}"
+}
+
+# Prints the path of the last snapshot for which the program succeeded.
+# Returns: 1 if there is none, or no program is configured any more.
+print_accepted_snapshot() {
+  local file
+  [[ -n ${CONF[AFTER_SNAPSHOT]} ]] || return 1
+  read -r -n 4096 file 2> /dev/null < "${HOST_STATE_DIR}/${ACCEPTED_SNAPSHOT_RECORD}" || return 1
+  printf '%s' "${file}"
 }

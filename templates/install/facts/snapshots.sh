@@ -19,24 +19,27 @@ is_unmarked_foreign_snapshot() {
   if ! is_backup_dir_shareable || [[ -s ${file%/*}/.${file##*/}.owner ]]; then
     return 1
   fi
+  # A file that the program of backup.afterSnapshot has made of it proves nothing.
+  [[ -f ${file} ]] || return 0
   ! grep -qF -e "\"peerURLs\":[\"${LOCAL_PEER_URL}\"" -- "${file}" && grep -qF -e '"peerURLs":[' -- "${file}"
 }
 
-# Prints the paths of this host's scheduled snapshots, one per line, oldest first.
+# Prints the paths of this host's scheduled snapshots, one per line, oldest first. The file at such a path may be gone,
+# if the program of backup.afterSnapshot has left one with another extension.
 # A timestamp in the future comes from a wrong clock, so such snapshots are listed as the oldest.
 list_scheduled_snapshots() {
-  local file now owner_file owner this_owner='' prefix="${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"
+  local file now time owner_file owner this_owner='' dir=${CONF[BACKUP_DIR]} prefix=${CONF[CLUSTER]}-${CONF[HOST]}-
   local -a past=() future=()
   now=$(timestamp)
-  for file in "${prefix}"*-scheduled.db; do
-    [[ -f ${file} && ! -L ${file} && ${file#"${prefix}"} =~ ^([0-9]{8}T[0-9]{6}Z)-scheduled\.db$ ]] || continue
-    owner_file=${file%/*}/.${file##*/}.owner
+  for time in $(list_scheduled_snapshot_times "${dir}" "${prefix}" | sort -u); do
+    file=${dir}/${prefix}${time}-scheduled.db
+    owner_file=${dir}/.${file##*/}.owner
     if [[ -f ${owner_file} && -s ${owner_file} ]]; then
       this_owner=${this_owner:-$(describe_snapshot_owner)}
       read -r -n 1000 owner 2> /dev/null < "${owner_file}" || continue
       [[ ${owner} == "${this_owner}" ]] || continue
     fi
-    if [[ ${BASH_REMATCH[1]} > ${now} ]]; then
+    if [[ ${time} > ${now} ]]; then
       future+=("${file}")
     else
       past+=("${file}")
@@ -45,4 +48,34 @@ list_scheduled_snapshots() {
   if ((${#past[@]} + ${#future[@]} > 0)); then
     printf '%s\n' "${future[@]}" "${past[@]}"
   fi
+}
+
+# Prints the timestamp in the name of each regular file that is a scheduled snapshot or was made of one.
+# Arguments: the directory; the start of the names.
+list_scheduled_snapshot_times() {
+  local dir=$1 prefix=$2 file
+  for file in "${dir}/${prefix}"*-scheduled.*; do
+    if [[ -f ${file} && ! -L ${file} && ${file#"${dir}/${prefix}"} =~ ^([0-9]{8}T[0-9]{6}Z)-scheduled\. ]]; then
+      printf '%s\n' "${BASH_REMATCH[1]}"
+    fi
+  done
+}
+
+# Prints the modification time and the path of the newest scheduled snapshot that was verified, and that either is still
+# in the backup directory or was accepted by the program of backup.afterSnapshot.
+# Returns: 1 if there is none.
+print_last_good_snapshot() {
+  local file newest='' saved_at=0 accepted_at
+  while IFS= read -r file; do
+    if [[ -f ${file} ]]; then
+      newest=${file}
+    fi
+  done < <(list_scheduled_snapshots)
+  parse_number saved_at "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" || newest=''
+  if file=$(print_accepted_snapshot) && [[ ! -f ${file} ]] \
+    && parse_number accepted_at "$(stat -c %Y -- "${HOST_STATE_DIR}/${ACCEPTED_SNAPSHOT_RECORD}")" \
+    && ((accepted_at >= saved_at)); then
+    newest=${file} saved_at=$((accepted_at))
+  fi
+  [[ -n ${newest} ]] && printf '%d %s' "${saved_at}" "${newest}"
 }

@@ -16,6 +16,8 @@ readonly -a METRIC_DESCRIPTIONS=(
   wal_slow_fsyncs_total 'Number of WAL fsyncs since etcd started that took over 32 ms.'
   alarms 'Whether etcd has raised an alarm.'
   written_down_seconds 'Time at which the revision of this member was last recorded, in seconds since 1970.'
+  last_snapshot_seconds 'Time of the last good scheduled snapshot, in seconds since 1970, or 0 if there is none.'
+  snapshot_interval_seconds 'Time between two scheduled snapshots, in seconds.'
   checks_failed 'Number of failed health checks.'
   checks_warned 'Number of warnings from health checks.'
 )

@@ -61,7 +61,7 @@ take_snapshot_without_etcd() {
 
 # Implements --without-wal: takes a snapshot from the database file alone.
 take_snapshot_without_wal() {
-  local file database size modified_at
+  local file database size modified_at revision
   require_own_or_named_data
   if [[ -z ${DATA_DIR_OPTION} ]] && has_missing_mount "${CONF[DATA_DIR]}"; then
     refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
@@ -75,7 +75,9 @@ take_snapshot_without_wal() {
   if ! save_snapshot_from_database "${file}"; then
     die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "${DATA_SNAPSHOT_HINT}"
   fi
-  warn "the snapshot ends at revision $(print_database_revision "${file}"), and lacks any later write" \
+  parse_number revision "$(print_database_revision "${file}")" || true
+  # A database without any key is at revision 1.
+  warn "the snapshot ends at revision $((revision > 0 ? revision : 1)), and lacks any later write" \
     "It holds only ${database}, which was last written at $(iso_time "${modified_at}") by this host's clock.
 Acknowledged writes that were only in the WAL or on other members are missing, and their number is unknown.
 Keep the original data. Use this snapshot only if no other member or snapshot has a later revision."
@@ -161,12 +163,14 @@ take_scheduled_snapshot() {
 # Runs the program of backup.afterSnapshot on the snapshot that was just saved. Exits with EXIT_FAILED if that fails.
 # Arguments: the snapshot.
 copy_snapshot_away() {
-  local file=$1
+  local file=$1 state='the snapshot was kept'
   # A slow transfer must not keep bundles and maintenance waiting.
   release_lock
   log_info "Running ${CONF[AFTER_SNAPSHOT]} ..."
   if ! run_after_snapshot_program "${file}" "${SAVED_SNAPSHOT_CHECKSUM}"; then
-    fail "${CONF[AFTER_SNAPSHOT]} ${AFTER_SNAPSHOT_ERROR}; the snapshot was kept" \
+    [[ -f ${file} ]] || state="it has removed ${file}"
+    fail "${CONF[AFTER_SNAPSHOT]} ${AFTER_SNAPSHOT_ERROR}; ${state}" \
       "$(print_after_snapshot_hint)" "$(print_snapshot_retry_hint)"
   fi
+  forget_moved_snapshot "${file}"
 }
