@@ -24,6 +24,7 @@ REFUSED, UNHEALTHY = 11, 14
 DATABASE = "io.containerd.metadata.v1.bolt/meta.db"
 STORE_DAMAGE = {
     "deleted layers": "rm -rf io.containerd.snapshotter.v1.overlayfs/snapshots/*",
+    "deleted database": f"rm {DATABASE}",
     "zeroed database": f"systemctl stop containerd; size=$(stat -c %s {DATABASE}); truncate -s 8192 {DATABASE}; "
     f"truncate -s $size {DATABASE}; systemctl start containerd; sleep 3",
     "garbled snapshot database": "systemctl stop containerd; "

@@ -1,5 +1,7 @@
 """A copy of a member never changes the cluster, and `uninstall --local` clears any machine for another use."""
 
+import re
+
 import pytest
 
 from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, adopt_payload, replace_payload
@@ -43,6 +45,7 @@ def assert_cleared(host):
 def test_copy_refuses_rollback_and_uninstalls_without_leaving_the_cluster(added):
     become_copy(added)
     receipts = added.receipts()
+    assert re.search(r"(?s)is a clone of infra0.* uninstall --local", added.expect_exit(10, add_payload()))
     added.expect_exit(10, add_payload(), "rollback")
     added.expect_exit(10, add_payload(), "etcdctl", "defrag")
     added.expect_exit(0, add_payload(), "uninstall")
@@ -68,7 +71,9 @@ def test_copy_becomes_a_new_member(added):
     become_copy(added)
     added.execute("/bin/ip", "address", "add", "10.0.0.9/24", "dev", "lo")
     members = THREE_MEMBERS | {"infra0": "10.0.0.9"}
-    added.expect_exit(0, Payload(host="infra3", members={"infra3": "10.0.0.9"}), "uninstall", "--local")
+    other_bundle = Payload(host="infra3", members={"infra3": "10.0.0.9"})
+    assert re.search(r"is a clone of infra0.*\n.* uninstall --local", added.expect_exit(11, other_bundle))
+    added.expect_exit(0, other_bundle, "uninstall", "--local")
     assert_cleared(added)
     added.set_stub("members", member_list_json())
     added.expect_exit(0, add_payload("3-add", members=members))

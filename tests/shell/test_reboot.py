@@ -1,7 +1,10 @@
 """`bundlegen-health --before-reboot`, and what happens when a host shuts down."""
 
+import re
+
 import pytest
 
+from bundlegen.system.resources import read_template
 from tests.support.parametrization import LONG
 from tests.support.shell.health_report import read_health_report
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
@@ -82,6 +85,28 @@ def test_unloaded_unit_files_and_a_manual_address_can_be_ignored(member):
     member.execute("/bin/bash", "-c", "rm -r /etc/network* /etc/netplan")
     assert read_health_report(member, *ALONE).problems == {"units": "failed", "address": "failed"}
     assert read_health_report(member, *ALONE, "--ignore", "units", "--ignore", "address").exit_code == 0
+
+
+@pytest.mark.long("the wording of a failure that the kubelet check reports anyway")
+def test_noexec_mount_is_named_with_a_remedy_that_works(member):
+    kubelet = "/usr/local/sbin/kubelet"
+    mount = f"mount --bind {kubelet} {kubelet}; mount -o remount,bind,noexec {kubelet}"
+    assert member.execute("/bin/bash", "-ec", mount).returncode == 0
+    output = member.execute(HEALTH, *ALONE).stdout
+    assert (f"{kubelet} is mounted with noexec" in output, "Install kubelet" in output) == (True, False), output
+    assert member.execute("/bin/bash", "-ec", re.search("mount -o remount,exec .*", output)[0]).returncode == 0
+    assert read_health_report(member, *ALONE).exit_code == 0
+
+
+def test_damaged_wal_of_a_running_member_forbids_a_reboot(member):
+    (wal,) = member.path("/var/lib/etcd/member/wal").glob("*.wal")
+    wal.write_bytes(wal.read_bytes().replace(b"member ", b"damage ", 1))
+    assert read_health_report(member, *ALONE).problems == {"data": "failed"}
+
+
+def test_shutdown_unit_does_not_make_kubelet_wait_for_a_mount():
+    (units,) = re.findall(r"^After=(.*)", read_template("bundlegen-shutdown.service.j2"), re.MULTILINE)
+    assert [unit for unit in units.split() if unit == "remote-fs.target" or unit.endswith(".mount")] == []
 
 
 def test_etcd_is_stopped_at_shutdown_but_not_when_the_unit_is_removed(host):

@@ -73,6 +73,7 @@ def test_database_without_a_wal_is_the_current_one_or_else_the_newest_that_was_s
     assert json.loads(call(host, "print_database_facts"))["path"] == f"{MEMBER_DIR}/snap/db"
 
 
+@pytest.mark.long("a variant of the revision in the first test")
 def test_revision_of_a_compacted_database_is_that_of_the_compaction(host):
     buckets = {"key": {make_revision(7): b""}, "meta": {b"finishedCompactRev": make_revision(2**33)}}
     host.path("/root/db").write_bytes(make_database(**buckets))
@@ -97,6 +98,7 @@ def test_snapshots_are_verified_until_the_newest_intact_one_by_time_and_by_revis
         ("If the problem remains", ""),
     ],
 )
+@pytest.mark.long("wording")
 def test_pointer_to_diagnose_is_a_fixed_last_sentence(host, hint, remedy):
     pointer = ", write a report for `bundlegen diagnose`: sh infra0.run -- report"
     host.write("/root/hint", hint + pointer)
@@ -125,6 +127,7 @@ def test_refusal_below_a_missing_mount_is_a_failed_run_until_an_install_succeeds
     assert list_items(host, "list_failed_run_facts") == []
 
 
+@pytest.mark.long("a regression would only repeat a step that rolls back")
 def test_install_that_was_rolled_back_is_listed_once_and_survives_a_reboot(host):
     host.set_stub("etcd-mode", "mute")
     host.expect_exit(13, Payload(), "--wait", "0")
@@ -133,6 +136,7 @@ def test_install_that_was_rolled_back_is_listed_once_and_survives_a_reboot(host)
     assert list_items(host, "list_failed_run_facts") == [run | {"hint": ""}]
 
 
+@pytest.mark.long("a regression would only repeat or skip a step that changes nothing")
 def test_only_snapshots_of_the_reported_data_on_disk_are_failed_runs(member):
     assert member.run(INSTALLED, "snapshot", "--output", "/root/s.db").returncode == 14
     stop_local_member(member)

@@ -11,7 +11,6 @@ from tests.shell.stubs.wal import ENTRY, SNAPSHOT, STATE, encode_records, list_h
 # etcd 3.7 omits the type of an ordinary entry.
 NORMAL, MEMBERSHIP, OMITTED = b"\x08\x00", b"\x08\x01", b""
 NOISE = random.Random(1).randbytes(1_000_000)
-LARGE = pytest.mark.long("the small cases use the same parser")
 
 
 def entry(term, index, value=b"value", kind=NORMAL):
@@ -64,7 +63,8 @@ def test_position_is_that_of_the_last_entry(tmp_path, case):
     assert read_summary(tmp_path, encode(*records)) == f"{expected} false"
 
 
-@pytest.mark.parametrize("value", [NOISE, pytest.param(bytes(1_400_000), marks=LARGE)], ids=["noise", "zeros"])
+@pytest.mark.long("the other cases use the same parser, on WALs that it reads completely")
+@pytest.mark.parametrize("value", [NOISE, bytes(1_400_000)], ids=["noise", "zeros"])
 def test_position_is_found_after_large_values(tmp_path, value):
     records = [entry(2, index, value) for index in range(1, 4)]
     assert read_summary(tmp_path, encode(*records, state(2, 2))) == "2 3 2 false"

@@ -202,9 +202,12 @@ report_broken_binaries() {
       cache_tool_version "${path##*/}" "${output}"
       continue
     fi
+    if report_noexec_mount "${source}"; then
+      return 0
+    fi
     case ${output} in
       *'Permission denied'* | *'not permitted'*)
-        hint="If /opt is mounted with noexec, remove that option from /etc/fstab and run: mount -o remount,exec /opt"
+        hint="Allow programs in ${BINARY_DIR%/*} to run. To see what was denied, run: ausearch -m avc,fanotify"
         ;;
       *) hint="Build again with the statically linked release for $(uname -m): bundlegen downloads cluster.yaml" ;;
     esac

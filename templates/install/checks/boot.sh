@@ -110,10 +110,13 @@ is_active_only_until_reboot() {
 # Succeeds if /etc/fstab has an entry for a mount point.
 # Arguments: the mount point.
 is_listed_in_fstab() {
-  local path=$1 device mount_point
+  local path=$1 device mount_point type
   [[ -r /etc/fstab ]] || return 1
-  while read -r device mount_point _ || [[ -n ${device} ]]; do
-    if [[ ${device} != '#'* && ${mount_point} -ef ${path} ]]; then
+  while read -r device mount_point type _ || [[ -n ${device} ]]; do
+    [[ ${device} != '#'* ]] || continue
+    # A look at the mount point of a network file system can hang.
+    if [[ ${mount_point%/} == "${path}" ]] \
+      || [[ ! ${type} =~ ${UNSAFE_FILESYSTEM_PATTERN} && ${mount_point} -ef ${path} ]]; then
       return 0
     fi
   done < /etc/fstab
@@ -154,7 +157,7 @@ report_transient_address() {
 # Warns if the container runtime, the data directory's mount or the member's address would not survive a reboot.
 # Fails if the address is already missing.
 check_boot() {
-  local runtime_unit mount_point filesystem address_info hint address=${CONF[ADDRESS]}
+  local runtime_unit mount_point filesystem address_info hint clone address=${CONF[ADDRESS]}
   runtime_unit=$(print_runtime_unit)
   if is_active_only_until_reboot "${runtime_unit}"; then
     warn_about_next_start "${runtime_unit} would not start at boot" \
@@ -170,7 +173,9 @@ check_boot() {
   fi
 
   address_info=$(ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
-  if [[ -z ${address_info} ]]; then
+  if [[ -z ${address_info} ]] && clone=$(describe_clone); then
+    fail_check "${clone}" "$(print_clone_hint)"
+  elif [[ -z ${address_info} ]]; then
     fail_check "no network interface has this member's address, ${address}" "To fix this, $(print_address_change_hint)"
   elif [[ ${address} != *:* ]]; then
     if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then

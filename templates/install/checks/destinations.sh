@@ -57,8 +57,13 @@ check_node() {
 
 # Checks that this host has no certificates, keys or static Pod manifests that belong to something else.
 check_leftovers() {
-  local path leftovers=''
-  if is_enrolling; then
+  local path leftovers='' name
+  # The bundle of the installed host itself may be one that moves the member to this address.
+  if has_displaced_installation && name=$(installed_conf_value HOST) && [[ ${name} != "${CONF[HOST]}" ]]; then
+    fail_check "$(describe_clone || printf '%s is installed here, but this machine lacks its address' "${name}")" \
+      "$(print_clone_hint "If this machine is a clone that is to become ${CONF[HOST]}")"
+    return 0
+  elif is_enrolling; then
     for path in "${CA_FILE}" \
       "${CONF[PKI_DIR]}"/{etcd/{server,peer,healthcheck-client},apiserver-etcd-client}.{crt,key}; do
       if [[ -e ${path} ]]; then

@@ -40,6 +40,11 @@ find_runtime_fault() {
     IS_STORE_DAMAGED=yes
     return 0
   fi
+  if output=$(find_replaced_runtime_database); then
+    RUNTIME_FAULT="containerd would start without its images, because ${output} was deleted or replaced"
+    IS_STORE_DAMAGED=yes
+    return 0
+  fi
   for image in $(list_pod_images); do
     if ! has_runtime_image "${image}" || output=$(try_pod_image "${image}"); then
       continue
@@ -54,6 +59,29 @@ find_runtime_fault() {
     fi
     return 0
   done
+}
+
+# Prints the path of a database that containerd would not find at its next start. The running process still has the
+# file open, so every question to it succeeds.
+# Returns: 1 if there is none.
+find_replaced_runtime_database() {
+  local pid files root=${CONF[CONTAINERD_ROOT]} database
+  pid=$(systemctl show -p MainPID containerd.service 2> /dev/null) || return 1
+  files=$(list_open_files "${pid#MainPID=}")
+  [[ ${files} == *.db* ]] || return 1
+  if ! has_managed_binaries && [[ ${files} =~ \ (/[^[:cntrl:]]*)/io\.containerd\.(metadata|snapshotter)\. ]]; then
+    root=${BASH_REMATCH[1]}
+  fi
+  database=${root}/io.containerd.metadata.v1.bolt/meta.db
+  if is_among_open_files "${database}" "${files}"; then
+    database=${root}/io.containerd.snapshotter.v1.${CONF[CONTAINERD_SNAPSHOTTER]}/metadata.db
+    # A snapshotter opens its database only when it is first used.
+    if [[ ${files} != *"${database%/*}/"* && -e ${database} ]] || is_among_open_files "${database}" "${files}" \
+      || ! compgen -G "${database%/*}/snapshots/*" > /dev/null; then
+      return 1
+    fi
+  fi
+  printf '%s' "${database}"
 }
 
 # Starts a temporary container from the etcd image or the sandbox image. See try_container.
@@ -104,7 +132,10 @@ has_running_pod_sandbox() {
 # Records the "containers" verdict: whether containerd could start this host's Pods again.
 report_containers() {
   local hint="Check its log: journalctl -u containerd -n 50"
-  if ((EUID != 0)) || ! is_runtime containerd || ! has_command ctr; then
+  if is_runtime containerd && FAILURE_VERDICT=${NEXT_START_VERDICT} CURRENT_CHECK=containers report_noexec_mount \
+    "$(find_runtime_program containerd)" "$(find_runtime_program runc)"; then
+    return 0
+  elif ((EUID != 0)) || ! is_runtime containerd || ! has_command ctr; then
     pass_check_by_default containers "skipped: this check needs root, containerd and ctr"
     return 0
   fi
@@ -121,6 +152,17 @@ report_containers() {
     record_verdict containers ok "skipped: containerd does not respond"
   fi
   pass_check_by_default containers "containerd can start containers"
+}
+
+# Prints the path of one of the container runtime's programs, even if it is not executable.
+# Arguments: its name.
+find_runtime_program() {
+  local name=$1
+  if has_managed_binaries; then
+    printf '%s' "${BINARY_DIR}/${name}"
+  else
+    type -P "${name}" || true
+  fi
 }
 
 # Prints how to replace a damaged image store.

@@ -26,3 +26,24 @@ report_missing_mounts() {
     fi
   done < <(list_missing_host_mounts)
 }
+
+# Fails the running check if one of some programs lies on a file system that is mounted with noexec.
+# Arguments: the paths of the programs.
+# Returns: 1 if none does.
+report_noexec_mount() {
+  local path mount mount_point
+  for path in "$@"; do
+    # The kernel denies access to such a file, whatever its mode.
+    [[ -f ${path} && ! -x ${path} ]] || continue
+    mount=$(findmnt --noheadings --raw --output TARGET,OPTIONS --target "${path}" 2> /dev/null) || continue
+    # If several file systems are mounted at the same place, the last one is visible.
+    mount=${mount##*$'\n'}
+    mount_point=${mount% *}
+    if [[ ,${mount#* }, == *,noexec,* ]]; then
+      fail_check "${path} cannot run, because ${mount_point} is mounted with noexec" \
+        "Remove that option from /etc/fstab, and run: mount -o remount,exec ${mount_point}"
+      return 0
+    fi
+  done
+  return 1
+}

@@ -114,7 +114,7 @@ check_clock() {
 
 # Exits with EXIT_WRONG_HOST unless this host has the bundle's address and, if the bundle specifies one, its machine ID.
 require_target_host() {
-  local local_machine_id reason hint
+  local local_machine_id reason hint clone
   hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or run this host's own bundle here."
   local_machine_id=$(machine_id)
   if [[ -n ${CONF[MACHINE_ID]} && ${local_machine_id} != "${CONF[MACHINE_ID]}" ]]; then
@@ -124,6 +124,10 @@ require_target_host() {
     hint+=$'\n'"If this is the right host, $(print_address_change_hint)"
   else
     return 0
+  fi
+  if clone=$(describe_clone); then
+    reason+="; ${clone}"
+    hint="Nothing was changed. Never give it that address."$'\n'$(print_clone_hint)
   fi
   die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${reason}" "${hint}"
 }

@@ -92,5 +92,8 @@ print_new_keys_hint() {
 print_address_change_hint() {
   printf 'configure that address.\n'
   print_amend_hint
+  if has_displaced_installation; then
+    printf '%s\n' "$(print_clone_hint "If this machine is a clone of $(installed_conf_value HOST) instead")"
+  fi
   print_diagnose_hint 'If the address has changed'
 }

@@ -28,3 +28,27 @@ is_listed_elsewhere() {
   local member_id=$1
   ! has_address "$(address_of_url "${PEER_URL_BY_ID[${member_id}]}")"
 }
+
+# Prints that this machine is a clone, if it has a member's installation while that member responds on another machine.
+# Returns: 1 otherwise.
+describe_clone() {
+  local name address
+  has_displaced_installation || return 1
+  name=$(installed_conf_value HOST) && address=$(installed_conf_value ADDRESS) || return 1
+  is_peer_port_open "${address}" || return 1
+  printf 'this machine is a clone of %s, which is running on another machine at %s' "${name}" "${address}"
+}
+
+# Tests whether a member is installed here whose address this machine lacks. It is a clone, or has lost the address.
+has_displaced_installation() {
+  local address
+  is_live_system && address=$(installed_conf_value ADDRESS) || return 1
+  [[ $(installed_conf_value KIND) != control-plane ]] && ! has_address "${address}"
+}
+
+# Prints how to clear a clone.
+# Arguments: optionally, the words that start the sentence.
+print_clone_hint() {
+  printf '%s, clear it, which moves its data aside and does not affect the cluster: %s' \
+    "${1:-To use this machine for another host}" "$(print_verb_command uninstall --local)"
+}

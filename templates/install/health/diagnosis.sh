@@ -122,7 +122,7 @@ print_crash_remedy() {
       ;;
     data)
       printf 'This member cannot use its data again. Restarting will not repair it.\n'
-      print_diagnose_hint
+      print_rejoin_hint
       ;;
     *) print_diagnose_hint ;;
   esac

@@ -144,10 +144,56 @@ health_data() {
   local reason
   if reason=$(describe_data_loss); then
     record_verdict data failed "etcd must not start here: ${reason}" "$(print_data_loss_hint)"
+  elif has_wal && reason=$(describe_unusable_data_on_disk); then
+    record_verdict data "${NEXT_START_VERDICT}" "etcd would not start with all of its data again: ${reason}" \
+      "Do not restart etcd yet. First, save a snapshot: $(print_verb_command snapshot)"$'\n'"$(print_rejoin_hint)"
   elif has_wal; then
     record_verdict data ok "etcd's WAL is present"
   else
     record_verdict data failed "etcd has no WAL in ${LOCAL_WAL_DIR}" \
       "Check that the data disk is mounted: findmnt ${CONF[DATA_DIR]}"
   fi
+}
+
+# Prints why the files on disk are not what the running etcd needs for its next start.
+# Returns: 1 if no reason was found.
+describe_unusable_data_on_disk() {
+  local path is_damaged
+  # A defragmentation replaces the database, so a single look can be wrong.
+  if find_replaced_data_file > /dev/null && sleep 1 && path=$(find_replaced_data_file); then
+    printf '%s was deleted or replaced while etcd is running' "${path}"
+    return 0
+  fi
+  # Reading the WAL takes seconds, so only --before-reboot does it.
+  [[ ${NEXT_START_VERDICT} == failed ]] || return 1
+  read -r _ _ _ is_damaged <<< "$(print_wal_summary "${LOCAL_WAL_DIR}")"
+  [[ ${is_damaged} == true ]] || return 1
+  printf 'the WAL in %s is damaged' "${LOCAL_WAL_DIR}"
+}
+
+# Prints the path of the database or of a WAL segment if the running etcd uses another file than the one on disk.
+# Returns: 1 if there is none.
+find_replaced_data_file() {
+  local files name path
+  local -a paths=("${CONF[DATA_DIR]}/member/snap/db")
+  find_etcd_processes
+  # The "data-mount" check reports a data directory that is elsewhere.
+  if ((${#ETCD_PIDS[@]} != 1)) || find_relocated_data_dir > /dev/null; then
+    return 1
+  fi
+  files=$(list_open_files "${ETCD_PIDS[0]}")
+  while read -r _ name _; do
+    if [[ ${name} == *.wal ]]; then
+      paths+=("${LOCAL_WAL_DIR}/${name##*/}")
+    fi
+  done <<< "${files}"
+  # etcd opens its WAL after its database.
+  ((${#paths[@]} > 1)) || return 1
+  for path in "${paths[@]}"; do
+    if ! is_among_open_files "${path}" "${files}"; then
+      printf '%s' "${path}"
+      return 0
+    fi
+  done
+  return 1
 }

@@ -78,15 +78,15 @@ report_reboot_readiness() {
 # Fails the running check unless systemd has loaded a unit's current files, and the binary that it starts runs.
 # Arguments: the unit.
 report_unit_problems() {
-  local unit=$1 version
+  local unit=$1 binary version
   if [[ $(systemctl show -p NeedDaemonReload "${unit}" 2> /dev/null || true) == *=yes ]]; then
     fail_check "the files of ${unit} have changed on disk, so the next start cannot be judged" \
       "Load them, and then check again: systemctl daemon-reload"
   elif [[ $(systemctl show -p ExecStart "${unit}" 2> /dev/null || true) =~ argv\[\]=(/[^ ]+) ]]; then
-    capture_first_line version run_with_time_limit "${VERSION_TIME_LIMIT}" "${BASH_REMATCH[1]}" --version
-    if [[ -z ${version} ]]; then
-      fail_check "${unit} would not start, because ${BASH_REMATCH[1]} does not run" \
-        "To see the error, run: ${BASH_REMATCH[1]} --version"
+    binary=${BASH_REMATCH[1]}
+    capture_first_line version run_with_time_limit "${VERSION_TIME_LIMIT}" "${binary}" --version
+    if [[ -z ${version} ]] && ! report_noexec_mount "${binary}"; then
+      fail_check "${unit} would not start, because ${binary} does not run" "To see the error, run: ${binary} --version"
     fi
   fi
 }

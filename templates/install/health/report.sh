@@ -6,6 +6,10 @@ report_kubelet() {
   local state version
   state=$(kubelet_state active)
   kubelet_version version
+  if FAILURE_VERDICT=${NEXT_START_VERDICT} report_noexec_mount "${CONF[KUBELET_BINARY]}" \
+    /usr/local/sbin/bundlegen-guard; then
+    version=unknown
+  fi
   if [[ ${state} != active ]]; then
     record_verdict kubelet failed "kubelet is ${state}" "Check its log: journalctl -u kubelet -n 50"
   elif ! is_kubelet_using_bundle_config; then
