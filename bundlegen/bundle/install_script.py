@@ -102,6 +102,7 @@ SHARED_PARTS: Final = (
     "facts/journal.sh",
     "facts/json.sh",
     "facts/network.sh",
+    "facts/open_files.sh",
     "facts/path_safety.sh",
     "facts/receipts.sh",
     "facts/rollback_state.sh",

@@ -53,3 +53,13 @@ stop_pods_for_repair() {
 wait_for_pods_after_repair() {
   log_info "kubelet is starting the Pods again. To wait for the API server, run: ${CONF[HEALTH_COMMAND]} --wait 300"
 }
+
+# Fails, because only the clone of a member can be recognized.
+describe_clone() {
+  return 1
+}
+
+# Prints nothing. It is called only if describe_clone succeeds.
+print_clone_hint() {
+  return 0
+}

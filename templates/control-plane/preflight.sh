@@ -198,7 +198,7 @@ check_kubelet() {
   kubelet_version version_output
   if has_unusable_binaries; then
     record_verdict kubelet ok "skipped: see the result of the binaries check"
-  elif report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
+  elif report_noexec_mount "${CONF[KUBELET_BINARY]}" || report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
     return 0
   elif ! read_minor_version "${version_output}" installed_minor; then
     record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"

@@ -20,8 +20,9 @@ check_replaceable() {
   if [[ ${TASK} == move ]]; then
     # The disk may be a copy. Two members with the same ID can lose writes that the cluster has acknowledged.
     if [[ ${is_responding} == yes ]] && ! is_local_etcd_at "${previous_address}"; then
-      hint="To replace that member with this host, move ${CONF[DATA_DIR]}/member on this host elsewhere,"
-      hint+=" and run this on ${previous_address}: systemctl stop kubelet; pkill -x etcd"
+      hint=$(print_clone_hint 'This machine is a clone. Before you use it')
+      hint+=$'\n'"To replace the original with it, then run this on ${previous_address}:"
+      hint+=" systemctl stop kubelet; pkill -x etcd"
       fail_check \
         "${CONF[HOST]} still responds at its previous address (${previous_address}), so the data here is a copy" \
         "${hint}"

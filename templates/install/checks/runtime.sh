@@ -9,7 +9,7 @@ check_kubelet() {
   get_kubelet_property LoadState load_state
   get_kubelet_state enabled enabled_state
   kubelet_version version
-  if report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
+  if report_noexec_mount "${CONF[KUBELET_BINARY]}" || report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
     return 0
   fi
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
@@ -140,6 +140,9 @@ check_runtime() {
   if has_managed_binaries; then
     if [[ ${VERB} != health ]]; then
       pass_check_by_default runtime "the bundle provides containerd and starts it"
+      return 0
+    fi
+    if report_noexec_mount "${BINARY_DIR}/ctr"; then
       return 0
     fi
     hint="Start it: systemctl restart containerd"
