@@ -10,7 +10,7 @@ from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.render import Renderer
 from bundlegen.plan.model import HostPlan, Plan
-from bundlegen.procedure.outline import BundleHost, Machine, Outline
+from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.procedure.registry import build_procedure
 from bundlegen.record.builder import list_host_images
 from bundlegen.record.procedure import Procedure
@@ -44,9 +44,9 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         peer_port=cluster.ports.peer,
         data_dir=cluster.etcd.data_dir,
         hosts=hosts,
-        members_before=tuple(Machine(*previous) for previous in plan.members_before),
-        members=tuple(Machine(host.name, host.address) for host in cluster.hosts),
-        control_planes=tuple(Machine(host.name, host.address) for host in cluster.control_planes),
+        members_before=tuple(OutlineHost(*previous) for previous in plan.members_before),
+        members=tuple(OutlineHost(host.name, host.address) for host in cluster.hosts),
+        control_planes=tuple(OutlineHost(host.name, host.address) for host in cluster.control_planes),
         endpoints=tuple(member.client_url(cluster, host) for host in cluster.hosts),
         edited_fields=frozenset(edit.field for edit in plan.differences),
         uses_kubeadm=cluster.manifest == "kubeadm",

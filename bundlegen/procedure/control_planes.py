@@ -11,7 +11,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
-from bundlegen.procedure.outline import Machine, Outline
+from bundlegen.procedure.outline import Outline, OutlineHost
 from bundlegen.procedure.steps import do_on_hosts, expect_line, run_bundles
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Step
@@ -38,24 +38,24 @@ def install_files(change: Outline) -> list[Step]:
     return run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles.", note=note)
 
 
-def list_reconfigured(change: Outline) -> list[Machine]:
+def list_reconfigured(change: Outline) -> list[OutlineHost]:
     """Return the existing control planes whose kubeadm configuration changes."""
     return [host for host in change.control_plane_hosts if layout.KUBEADM_CONFIG in host.replaced_files]
 
 
-def set_endpoints(hosts: Sequence[Machine]) -> list[Step]:
+def set_endpoints(hosts: Sequence[OutlineHost]) -> list[Step]:
     """Return the step that gives the API servers the members' addresses. It needs no working API server."""
     description = "Point the API servers at the members' current addresses."
     return do_on_hosts(hosts, description, f"{SET_ENDPOINTS_COMMAND} && {WAIT_COMMAND}", kind="set-endpoints")
 
 
-def wait_for_api_servers(hosts: Sequence[Machine]) -> list[Step]:
+def wait_for_api_servers(hosts: Sequence[OutlineHost]) -> list[Step]:
     """Return the step that waits until each API server reaches etcd."""
     description = "Wait until each API server reaches the members."
     return do_on_hosts(hosts, description, WAIT_COMMAND, kind="wait-for-api-server", parallel=True)
 
 
-def upload_config(hosts: Sequence[Machine]) -> list[Step]:
+def upload_config(hosts: Sequence[OutlineHost]) -> list[Step]:
     """Return the step in which the first of ``hosts`` stores the configuration. It needs a working API server."""
     description = "Store the new etcd endpoints in the cluster, for later upgrades and joins."
     return do_on_hosts(hosts[:1], description, UPLOAD_COMMAND, kind="upload-config")

@@ -14,7 +14,7 @@ from bundlegen.record.schema import ChangeRecord, RecordHost
 
 
 @dataclass(frozen=True)
-class Machine:
+class OutlineHost:
     """A member or a control plane."""
 
     name: str
@@ -22,7 +22,7 @@ class Machine:
 
 
 @dataclass(frozen=True, kw_only=True)
-class BundleHost(Machine):
+class BundleHost(OutlineHost):
     """A host that has a bundle in the change.
 
     Attributes:
@@ -81,9 +81,9 @@ class Outline:
     peer_port: int
     data_dir: str
     hosts: tuple[BundleHost, ...]
-    members_before: tuple[Machine, ...]
-    members: tuple[Machine, ...]
-    control_planes: tuple[Machine, ...]
+    members_before: tuple[OutlineHost, ...]
+    members: tuple[OutlineHost, ...]
+    control_planes: tuple[OutlineHost, ...]
     endpoints: tuple[str, ...]
     edited_fields: frozenset[str]
     uses_kubeadm: bool
@@ -111,7 +111,7 @@ class Outline:
         return tuple(host for host in self.hosts if host.role == layout.ROLE_CONTROL_PLANE)
 
     @property
-    def removed_members(self) -> tuple[Machine, ...]:
+    def removed_members(self) -> tuple[OutlineHost, ...]:
         """The previous members that are no longer members after the change."""
         remaining = {member.name for member in self.members}
         return tuple(member for member in self.members_before if member.name not in remaining)
@@ -121,9 +121,9 @@ class Outline:
         """Whether the members have other addresses after the change than before."""
         return {member.address for member in self.members} != {member.address for member in self.members_before}
 
-    def was_member(self, host: Machine) -> bool:
+    def was_member(self, host: OutlineHost) -> bool:
         """Return whether a previous member had the name and the address of ``host``."""
-        return Machine(host.name, host.address) in self.members_before
+        return OutlineHost(host.name, host.address) in self.members_before
 
     def has_verifier(self, host: BundleHost) -> bool:
         """Return whether the host verifies a signature by itself before it runs its bundle of this change.
@@ -160,9 +160,9 @@ def outline_record(change: ChangeRecord) -> Outline:
         peer_port=change.ports.peer,
         data_dir=change.data_dir,
         hosts=tuple(_outline_host(host, replaced_files.get(host.name, frozenset())) for host in change.hosts),
-        members_before=tuple(Machine(member.name, member.address) for member in change.members_before),
-        members=tuple(Machine(member.name, member.address) for member in change.member_endpoints),
-        control_planes=tuple(Machine(host.name, host.address) for host in change.control_planes),
+        members_before=tuple(OutlineHost(member.name, member.address) for member in change.members_before),
+        members=tuple(OutlineHost(member.name, member.address) for member in change.member_endpoints),
+        control_planes=tuple(OutlineHost(host.name, host.address) for host in change.control_planes),
         endpoints=tuple(member.client_url for member in change.member_endpoints),
         edited_fields=frozenset(edit.field for edit in change.differences),
         uses_kubeadm=change.manifest == "kubeadm",

@@ -12,7 +12,7 @@ from typing import Final, TypeVar, Unpack
 from typing_extensions import TypedDict
 
 from bundlegen import layout
-from bundlegen.procedure.outline import BundleHost, Machine, Outline
+from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.bundle_commands import SIGNED_RUNNER
 from bundlegen.record.procedure import Action, Step, StepKind, StepPlace
@@ -21,7 +21,7 @@ PREFLIGHT_PASSED_LINE: Final = "This host is ready for this bundle. Nothing was 
 INSTALLED_LINE: Final = f"Installed. {WILDCARD}"
 ROLLED_BACK_LINE: Final = "Done: this host is as it was before."
 
-_Host = TypeVar("_Host", bound=Machine)
+_Host = TypeVar("_Host", bound=OutlineHost)
 
 
 class StepOptions(TypedDict, total=False):
@@ -118,7 +118,7 @@ def expect_line(line: str) -> tuple[str, ...]:
 
 
 def wait_for_members(
-    change: Outline, hosts: Sequence[Machine], description: str = "Check the health of the cluster."
+    change: Outline, hosts: Sequence[OutlineHost], description: str = "Check the health of the cluster."
 ) -> list[Step]:
     """Return the step in which ``hosts`` check that all members are healthy."""
     return do_on_hosts(

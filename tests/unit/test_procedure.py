@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from bundlegen import layout
 from bundlegen.plan.operations.registry import OPERATIONS
-from bundlegen.procedure.outline import BundleHost, Machine, Outline, outline_record
+from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost, outline_record
 from bundlegen.procedure.registry import PROCEDURES, build_procedure
 from tests.support import records
 
 CONFIGURE = outline_record(records.parse_record(records.make_configure_record()))
-MOVED_MEMBERS = tuple(Machine(member.name, f"{member.address}0") for member in CONFIGURE.members)
+MOVED_MEMBERS = tuple(OutlineHost(member.name, f"{member.address}0") for member in CONFIGURE.members)
 
 
 def make_control_plane(name: str, **fields: Any) -> BundleHost:
@@ -23,7 +25,7 @@ def make_control_plane(name: str, **fields: Any) -> BundleHost:
 
 def make_change(*control_planes: BundleHost, **fields: Any) -> Outline:
     """Return a change with bundles for three members and for ``control_planes``."""
-    listed = tuple(Machine(host.name, host.address) for host in control_planes)
+    listed = tuple(OutlineHost(host.name, host.address) for host in control_planes)
     return replace(CONFIGURE, hosts=(*CONFIGURE.hosts, *control_planes), control_planes=listed, **fields)
 
 
@@ -74,3 +76,20 @@ def test_prerequisites_name_only_what_the_bundle_does_not_bring(has_binaries: bo
     note = build_procedure(replace(CONFIGURE, operation="create", hosts=(host,))).steps[0].note
     assert {word in note for word in ("kubeadm", "example.net/pause:3")} == {not has_binaries}
     assert "2380" in note
+
+
+@pytest.mark.parametrize(
+    "fields", [{}, {"members_before": MOVED_MEMBERS}, {"edited_fields": {"kubernetesVersion"}}, {"ca_round": "2"}]
+)
+def test_control_plane_installer_prints_the_commands_of_the_procedure(fields: dict[str, Any]) -> None:
+    change = make_change(*RECONFIGURED, **fields)
+    script = (Path(__file__).parents[2] / "templates/control-plane/next_steps.sh").read_text()
+    script = script.replace("${config}", layout.KUBEADM_CONFIG).replace(
+        "${CONF[HEALTH_COMMAND]}", layout.HEALTH_COMMAND
+    )
+    script = script.replace("${CONF[KUBERNETES_VERSION]}", change.kubernetes_version)
+    steps = [step for step in build_procedure(change).implementation if step.kind != "bundle"]
+    commands = {part for step in steps for part in re.split(" && |; ", step.actions[0].command or "")}
+    assert commands
+    # The script appends the phase separately.
+    assert [command for command in commands if command.removesuffix(" phase control-plane") not in script] == []
