@@ -5,7 +5,8 @@
 list_missing_host_mounts() {
   local path
   local -a paths=("${CA_FILE}" "${CONF[STATE_DIR]}/bundle" "${CONF[STATIC_POD_MANIFEST]}" "$(image_store_dir)")
-  for path in "${ENTRY_PATH[@]}" /var/lib/kubelet /var/log/pods "${CONF[DATA_DIR]-}" "${LOCAL_WAL_DIR-}"; do
+  paths+=("${CONF[KUBELET_BINARY]}" /var/lib/kubelet /var/log/pods)
+  for path in "${ENTRY_PATH[@]}" "${CONF[DATA_DIR]-}" "${LOCAL_WAL_DIR-}"; do
     if [[ ${path} == /* ]]; then
       paths+=("${path}")
     fi

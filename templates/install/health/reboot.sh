@@ -21,12 +21,7 @@ report_configured_mounts() {
         || contains_any_path "${mount_point}" "${writable[@]}" "${executable[@]}"; }; then
       warn_about_next_start "${mount_point} would fail to mount at boot, because ${device} does not exist" \
         "Correct or remove the entry in ${file}. ${reload}"
-    elif ! is_mounted "${mount_point:-/}"; then
-      if contains_any_path "${mount_point}" "${writable[@]}" "${executable[@]}"; then
-        warn_about_next_start "${mount_point} is not mounted, and would hide files that etcd needs after a reboot" \
-          "Mount it, or remove the entry from ${file}. ${reload}"
-      fi
-    else
+    elif is_mounted "${mount_point:-/}"; then
       report_new_mount_restriction "${file}" "${mount_point:-/}" "${options}" ro "${writable[@]}"
       report_new_mount_restriction "${file}" "${mount_point:-/}" "${options}" noexec "${executable[@]}"
     fi
