@@ -194,8 +194,8 @@ class _Reader:
     def _read_member(self, path: Path, member: Member, *, is_expected: bool) -> None:
         text = clean_text(member.content)
         # Bundles contain the code that writes these documents.
-        is_text = not member.problem and "\0" not in text[:4096] and not text.startswith(("#!", "{\\rtf", "%PDF"))
-        documents = find_documents(text) if is_text else []
+        is_text = not member.problem and not text.startswith(("#!", "{\\rtf", "%PDF"))
+        documents = find_documents(text.replace("\0", "")) if is_text else []
         wanted = [document for document in documents if document.kind == self.kind]
         if not wanted:
             self._classify_other_file(member, text, documents, is_expected=is_expected)

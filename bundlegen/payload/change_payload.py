@@ -112,6 +112,19 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     return payload
 
 
+def _require_recorded_archives(plan: Plan, archives: Sequence[StoredArchive] | None) -> None:
+    """Raise ConflictError if the change of another release had other images. No checksum of a bundle can reveal it."""
+    recorded = None if plan.existing_entry is None else plan.existing_entry.payload
+    if recorded is None or recorded.archives is None or archives is None:
+        return
+    before, now = ({(file.name, file.sha256) for file in files} for files in (recorded.archives, archives))
+    if names := sorted({name for name, _ in before ^ now}):
+        raise ConflictError(
+            f"{plan.name} was built with different images: {', '.join(names)}",
+            hint="use the original images, or add --replace if no host has run the change",
+        )
+
+
 def _restores_existing_hosts(plan: Plan) -> bool:
     """Return whether ``plan`` is a restore whose members all have the name and address of a current member."""
     latest = plan.prior_history.latest
@@ -207,6 +220,8 @@ def pack_payload(
         ConflictError: A download is not the file that the change names.
         OutputError: A file cannot be read or written.
     """
+    if plan.outcome.name == "regenerate":
+        _require_recorded_archives(plan, payload.archives)
     items, file, downloads, is_thin = payload.plan.items, payload.file, payload.downloads, plan.request.thin
     if file is None:
         needs_file = bool(items) and payload.archives is not None

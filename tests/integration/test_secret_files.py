@@ -64,6 +64,7 @@ def test_unusable_archive_is_refused_with_the_cause(tmp_path: Path, content: byt
     assert cause in run_refused(tmp_path, 4, "plan", "cluster.yaml")
 
 
+@pytest.mark.long("it starts processes with a memory limit, and a regression would change no file")
 @pytest.mark.parametrize(
     ("ca", "options"),
     [

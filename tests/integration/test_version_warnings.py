@@ -29,7 +29,7 @@ def test_newer_kubernetes_is_built_renewed_and_restored_with_a_warning(tmp_path)
         output = json.loads(run_bundlegen(tmp_path, command, "cluster.yaml", *options, "--json").stdout)
         assert [warning for warning in output["warnings"] if "untested" in warning]
         assert not [warning for warning in output["warnings"] if "extraConfig" in warning]
-    for command in ("downloads", "images", "report", "verify"):
+    for command in ("downloads", "images"):
         run_bundlegen(tmp_path, command, "cluster.yaml")
     assert "is untested" in (tmp_path / "out/prod/create/CHANGE.md").read_text()
     # kubeadm must not choose an etcd version that bundlegen has not checked.

@@ -74,6 +74,7 @@ READABLE: dict[str, Mangle] = {
     "no final newline": str.rstrip,
     "prompts": lambda text: f"root@a:~# cat {{a,b}}\n{text.rstrip()}root@a:~# ",
     "colors": lambda text: f"\x1b]0;root\x07\x1b[01;32mroot@a\x1b[00m# cat x\r\n\x1b[?2004l\r{text}\x1b[?2004h",
+    "serial console": lambda text: text.replace("\n", "\r\0\n"),
     "Ansible": lambda text: f"a | CHANGED | rc=0 >>\n{text}",
     "Markdown": lambda text: f'Grüße, the 5" disk {{is}} "full".\n```text\n{text}```\n'.encode("cp1252"),
     "Jira": lambda text: f"{{code:json}}{text.rstrip()}{{code}}",
