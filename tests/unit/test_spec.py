@@ -161,7 +161,7 @@ def test_the_schema_accepts_what_bundlegen_accepts(data: dict[str, Any]) -> None
     "fields",
     [
         {"name": "Prod"},
-        {"kubernetesVersion": f"v1.{NEWEST_MINOR + 1}.0"},
+        {"kubernetesVersion": "v2.0.0"},
         {"kubernetesVersion": 1.3},
         {"hosts": []},
         {"ports": {"client": 0}},
