@@ -8,6 +8,7 @@ import struct
 import pytest
 
 from tests.support.etcd_database import make_database
+from tests.support.shell.control_plane import ControlPlanePayload
 from tests.support.shell.members import stop_local_member
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, Payload
 
@@ -34,6 +35,10 @@ def list_items(host, function):
     return [json.loads(line) for line in call(host, function).splitlines()]
 
 
+def read_facts(report):
+    return json.loads(report.read_text().split("===== ")[1].removeprefix("Facts =====\n"))
+
+
 def make_revision(number):
     return struct.pack(">Q", number) + b"_" + bytes(8)
 
@@ -50,7 +55,7 @@ def test_report_describes_the_data_and_its_database(member):
     database = write_database(member, f"{MEMBER_DIR}/snap/db", 300, 1700000000)
     member.write("/etc/fstab", "/dev/sdx /var/lib/containerd ext4 nofail 0 0\n/dev/sdy /srv/other ext4 nofail 0 0\n")
     member.run(INSTALLED, "health", "--report", "/root/report.txt")
-    facts = json.loads(member.path("/root/report.txt").read_text().split("===== ")[1].removeprefix("Facts =====\n"))
+    facts = read_facts(member.path("/root/report.txt"))
     assert (facts["data"]["path"], facts["data"]["commit"], facts["data"]["isWalDamaged"]) == (MEMBER_DIR, 0, False)
     assert facts["database"] == {
         "path": f"{MEMBER_DIR}/snap/db",
@@ -146,3 +151,13 @@ def test_only_snapshots_of_the_reported_data_on_disk_are_failed_runs(member):
         assert member.run(INSTALLED, "snapshot", *options).returncode == 14
     runs = list_items(member, "list_failed_run_facts")
     assert [(run["verb"], run["exitCode"]) for run in runs] == [("snapshot", 14), ("snapshot-without-wal", 14)]
+
+
+@pytest.mark.long("members use the same code")
+def test_control_plane_refuses_to_write_below_a_missing_mount_and_reports_it(host):
+    payload = ControlPlanePayload(mode="kubeadm", with_image_script=False).drop_member_parts("infra0=10.0.0.6")
+    host.write("/etc/fstab", f"/dev/sdx {PKI} ext4 nofail 0 0\n")
+    assert "destinations" in host.expect_refusal(payload)
+    assert host.install(payload, "report", env={"USER_PWD": "/root"}).returncode == 0
+    facts = read_facts(host.path("/root/infra0.report.txt"))
+    assert (facts["missingMounts"], [run["exitCode"] for run in facts["failedRuns"]]) == ([PKI], [11])
