@@ -257,6 +257,8 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     so these notes never propose to withdraw it.
     """
     plan = result.plan
+    if plan.operation.name == "create" and plan.outcome.name == "new" and plan.cluster.pki.ca_files is None:
+        yield f"{plan.cluster.name} is a new cluster, with a new CA in {arguments.pki / plan.cluster.name}"
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
     previous = result.unconfirmed_previous_change
     previous_change = plan.prior_history.latest

@@ -7,6 +7,7 @@ evidently not a specification, so a command line that names one means the same i
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping, Sequence
 from itertools import takewhile
 from pathlib import Path
@@ -17,11 +18,13 @@ from bundlegen.errors import UsageError
 
 DEFAULT_SPEC: Final = "cluster.yaml"
 SPEC_SUFFIXES: Final = (".yaml", ".yml")
+_SPEC_SUFFIX: Final = re.compile(r"\.y[aml]{1,3}.?$")
+"""Also matches a mistyped suffix, which must be reported as a missing specification."""
 
 
 def is_spec_path(word: str) -> bool:
     """Return whether ``word`` looks like the path of a specification rather than a host, operation or cluster."""
-    return "/" in word or word.endswith(SPEC_SUFFIXES)
+    return "/" in word or _SPEC_SUFFIX.search(word) is not None
 
 
 def resolve_operands(values: Mapping[str, Any], command: str) -> dict[str, Any]:
@@ -69,7 +72,7 @@ def _require_default_spec(command: str, operand: str) -> str:
 def _omits_first_operand(words: Sequence[str], next_operand: str) -> bool:
     """Return whether the first of ``words`` is a value of ``next_operand``."""
     word = words[0]
-    if word.endswith(SPEC_SUFFIXES):
+    if _SPEC_SUFFIX.search(word):
         return False
     if next_operand in ("HOST", "OPERATION"):
         return not is_spec_path(word) and not _has_cluster_name(word)
