@@ -64,39 +64,40 @@ QUICK_CASES = [
     (second_ca_round_scenario("infra2"), {}, "chains"),
     (member_scenario(rotate_ca_payload, turn="2"), {}, "history"),
     (adopt_scenario(etcd_argument="--quota-backend-bytes=1"), {}, "adoptable"),
+    # These cover refusals that the cases above do not reach.
+    (prepare_add, {"infra2/mode": "waiting"}, "joining"),
+    (prepare_add, {"members": member_list_json(UNKNOWN_MEMBER)}, "joining"),
+    (prepare_add, {"members": member_list_json(LOCAL_MEMBER)}, "joining"),
+    (prepare_add, {"members": "{}"}, "joining"),
+    (prepare_add, {"infra1/alarm": "404"}, "joining"),
+    (prepare_add, {"infra1/mode": "alarm"}, "joining"),
+    (LEAVE, {"infra1/mode": "silent"}, "leaving"),
+    (LEAVE_SECOND, {}, "leaving"),
+    (member_scenario(remove_payload, removes="infra0", token="token-2", ca="two"), {}, "leaving"),
+    (REPLACE, {}, "replaceable"),
+    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, LEARNER)}, "other-members"),
+    (upgrade_scenario("3.5.26-0"), {"etcd-mode": "alarm"}, "alarms"),
+    (member_scenario(rotate_ca_payload, turn="now"), {}, "downtime"),
+    (adopt_scenario(ca="two"), {}, "adoptable"),
 ]
 LONG_CASES = [
     # e2e/test_restore.py covers this case in every test run.
     (member_scenario(restore_payload, snapshot=VALID_SNAPSHOT), {}, "stopped"),
     (prepare_add, {"members": member_list_json().replace(f'"{CLUSTER_ID}"', '"$(touch /var/stub/hit)"')}, "joining"),
     (LEAVE, {"members": member_list_json(LOCAL_MEMBER, UNKNOWN_MEMBER)}, "leaving"),
-    *(
-        (prepare_add, {mode: state}, "joining")
-        for mode, state in (("infra1/mode", "silent"), ("infra2/mode", "waiting"))
-    ),
-    *(
-        (prepare_add, {"members": member_list_json(member)}, "joining")
-        for member in (UNKNOWN_MEMBER, UNSTARTED | {"isLearner": True}, LOCAL_MEMBER)
-    ),
+    (prepare_add, {"infra1/mode": "silent"}, "joining"),
+    (prepare_add, {"members": member_list_json(UNSTARTED | {"isLearner": True})}, "joining"),
     (prepare_add, {"members": member_list_json(without="infra2")}, "joining"),
-    (prepare_add, {"members": "{}"}, "joining"),
     (prepare_add, {"members": member_list_json().replace('"ID":"2"', '"ID":"a[$(touch /var/stub/hit)]"')}, "joining"),
-    (prepare_add, {"infra1/alarm": "404"}, "joining"),
-    (prepare_add, {"infra1/mode": "alarm"}, "joining"),
-    (LEAVE, {"infra1/mode": "silent"}, "leaving"),
     (LEAVE, {"members": "{}"}, "leaving"),
-    (LEAVE_SECOND, {}, "leaving"),
-    (member_scenario(remove_payload, removes="infra0", token="token-2", ca="two"), {}, "leaving"),
     (REMOVE_PEER, {}, "gone"),
     (REMOVE_PEER, {"infra2/mode": "waiting"}, "gone"),
-    (REPLACE, {}, "replaceable"),
     (REPLACE, {"etcd-mode": "waiting"}, "replaceable"),
     (REPLACE, {"etcd-mode": "silent", "infra1/mode": "silent"}, "replaceable"),
     (REPLACE, {"etcd-mode": "silent", "members": member_list_json(LOCAL_MEMBER, UNSTARTED)}, "replaceable"),
     (CONFIGURE, {"infra1/mode": "waiting"}, "quorum"),
     # The local member is healthy, so there is a quorum. An expired client certificate makes all peers look silent.
     (CONFIGURE, {"infra1/mode": "silent", "infra2/mode": "silent"}, "quorum"),
-    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, LEARNER)}, "other-members"),
     (upgrade_scenario("3.7.0-0"), {}, "versions"),
     (
         upgrade_scenario("3.7.0-0"),
@@ -114,12 +115,9 @@ LONG_CASES = [
     (upgrade_scenario("3.5.26-0"), {"infra1/version": version_response("3.5.15", "3.5.008")}, "versions"),
     (upgrade_scenario("3.5.26-0"), ALL_WITHOUT_LEADER, "versions"),
     (upgrade_scenario("3.5.26-0"), {"alarm": "404"}, "alarms"),
-    (upgrade_scenario("3.5.26-0"), {"etcd-mode": "alarm"}, "alarms"),
     (upgrade_scenario("3.5.26-0"), {"status": DOWNGRADE}, "alarms"),
     (second_ca_round_scenario(), {}, "chains"),
     (second_ca_round_scenario("infra1", "infra2"), {"infra2/server.crt": "nothing"}, "chains"),
-    (member_scenario(rotate_ca_payload, turn="now"), {}, "downtime"),
-    (adopt_scenario(ca="two"), {}, "adoptable"),
     (adopt_scenario(etcd_argument="--=x"), {}, "adoptable"),
     (adopt_scenario(), adopted_member_list(UNKNOWN_MEMBER), "adoptable"),
     (adopt_scenario(), adopted_member_list(peerURLs=["https://10.0.0.9:2380"]), "adoptable"),
