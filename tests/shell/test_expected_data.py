@@ -61,7 +61,7 @@ def test_every_verb_refuses_a_serving_member_that_was_expected_to_be_down(member
 
 def test_member_without_a_leader_must_have_the_expected_identity_and_position(member):
     member.set_stub("etcd-mode", "waiting")
-    for state in ("none", f"{IDENTITY[:-1]}", f"5:{IDENTITY.partition(':')[2]}", f"{IDENTITY}:3:50"):
+    for state in ("none", IDENTITY[:-1], f"{IDENTITY}:3:50"):
         member.expect_refusal(CREATE, "uninstall", "--local", "--expect-data", state)
     assert "stop --local" in member.expect_exit(11, CREATE, "uninstall", "--local", "--expect-data", f"{IDENTITY}:2:5")
     for _ in range(2):

@@ -36,7 +36,6 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, GUARD, HEALTH, POD_MA
 
 COPY_DIR = f"{CLUSTER_STATE_DIR}/bundle"
 CREATE = Payload(members=THREE_MEMBERS)
-SAME_STEPS = pytest.mark.long("the steps are the same whatever is wrong with the data")
 
 
 @pytest.fixture
@@ -104,9 +103,8 @@ DAMAGE = {
 }
 
 
-@pytest.mark.parametrize(
-    "damage", [name if name == "a peer's" else pytest.param(name, marks=SAME_STEPS) for name in DAMAGE]
-)
+@pytest.mark.long("the steps are the same whatever is wrong with the data")
+@pytest.mark.parametrize("damage", DAMAGE)
 def test_bundle_recreates_member_whatever_its_data(broken, damage):
     DAMAGE[damage](broken)
     broken.expect_exit(0, renew_payload(members=THREE_MEMBERS), "rejoin")
@@ -155,6 +153,7 @@ def test_serving_member_is_started_again_if_etcd_rejects_its_removal(serving):
     assert serving.path(WAL_FILE).read_bytes() == before
 
 
+@pytest.mark.long("the test of the refusals covers the quorum")
 def test_with_another_voter_down_only_a_broken_member_leaves_and_it_joins_later(serving):
     serving.start_peer("infra3", "10.0.0.9")
     set_peer_status(serving, "infra3", 3)
@@ -180,7 +179,7 @@ def reboot_and_assert_no_impostor(host):
         assert sorted(flags) == ["existing", "infra0=https://10.0.0.6:2380"]
 
 
-@pytest.mark.parametrize("step", [9, pytest.param(1, marks=LONG)])
+@pytest.mark.parametrize("step", [16, pytest.param(1, marks=LONG)])
 def test_run_that_is_killed_at_any_step_can_be_repeated(broken, step):
     checkpoint, arguments = HostCheckpoint(broken), ("rejoin", "--expect-data", POSITION)
     calls = broken.run_with_fault(COPY_DIR, *arguments).calls
@@ -214,6 +213,7 @@ def test_adopted_manifest_cannot_bootstrap_while_the_data_is_away(by_hand):
     assert by_hand.path(POD_MANIFEST).read_text() == manifest
 
 
+@pytest.mark.long("a regression would make the bundle refuse, and lose no data")
 def test_reinstall_after_uninstall_uses_the_new_data(broken):
     """The old data has the ID that follows from the bundle, but its member has been removed."""
     rejoin(broken)

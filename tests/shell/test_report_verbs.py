@@ -37,7 +37,8 @@ def install_release(host, directory, version):
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-@pytest.mark.parametrize("version", ["0.5.0", pytest.param("0.1.0", marks=pytest.mark.long("the same as for 0.5"))])
+@pytest.mark.long("each run unpacks report.run, and the verbs have faster tests of their own")
+@pytest.mark.parametrize("version", ["0.5.0", "0.1.0"])
 def test_verbs_use_the_installed_settings_although_the_specification_was_edited(host, tmp_path, version):
     install_release(host, tmp_path, version)
     edits = {"hosts": [{"name": "renamed", "address": host.address}], "etcd": {"dataDir": "/srv/etcd"}}

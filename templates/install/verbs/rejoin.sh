@@ -13,7 +13,6 @@ do_rejoin() {
     recreate_member
   fi
   start_rejoined_member
-  log_info "$(print_health_summary)"
   log_info "$(printf 'Rejoined as member %x.' "${REJOIN_STATE[new_member_id]}")" \
     "To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
 }
