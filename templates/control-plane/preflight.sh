@@ -9,6 +9,8 @@ readonly CHECKS=(root tools architecture systemd clock hostname member history a
   host-keys etcd destinations edits settings old-etcd etcd-settings snapshot)
 # These checks run only on a host whose API server this bundle switches from another etcd cluster.
 readonly SWITCH_CHECKS='settings old-etcd etcd-settings snapshot'
+# The switch does not repeat these slow checks during the downtime if `stop` has just run them.
+readonly CHECKS_BEFORE_STOP='kubernetes-certs settings etcd-settings'
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server static-pods binaries host-keys '
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
@@ -37,10 +39,23 @@ run_preflight() {
   gather_payload
   clear_verdicts
   for name in "${CHECKS[@]}"; do
-    if [[ " ${SWITCH_CHECKS} " != *" ${name} "* ]] || is_switch_needed; then
+    if [[ ${VERB} == install && " ${CHECKS_BEFORE_STOP} " == *" ${name} "* ]] && was_checked_by_stop "${name}"; then
+      record_verdict "${name}" ok "skipped: stop has run this check"
+    elif [[ " ${SWITCH_CHECKS} " != *" ${name} "* ]] || is_switch_needed; then
       run_checks "${name}"
     fi
   done
+}
+
+# Returns 0 if the last run on this host was a `stop` of this bundle that ran a given check.
+# Arguments:
+#   The check name.
+was_checked_by_stop() {
+  local check=$1 receipt text
+  receipt=$(newest_receipt)
+  [[ -f ${receipt} ]] || return 1
+  read_text "${receipt}" text
+  [[ ${text} == *"\"payloadDigest\": \"${PAYLOAD_DIGEST}\""*'"outcome": "stopped"'*"{\"name\": \"${check}\""* ]]
 }
 
 # Runs all preflight checks, prints the results, and exits with EXIT_PREFLIGHT if any failed, or else with 0.
@@ -319,6 +334,9 @@ check_images() {
   if has_check_problem kubeadm || has_check_problem runtime; then
     record_verdict images ok "skipped because the kubeadm or runtime check reported a problem"
     return 0
+  elif is_control_plane; then
+    record_verdict images ok "skipped because this host is already a control plane"
+    return 0
   fi
   while read -r image; do
     status=0
@@ -329,7 +347,7 @@ check_images() {
     fi
   done < <(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
     2> /dev/null || true)
-  if [[ -n ${missing_images} ]] && ! is_control_plane; then
+  if [[ -n ${missing_images} ]]; then
     local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
     hint+=" and build again, or import them: $(import_command)"
     record_verdict images warning "the container runtime does not have these images:${missing_images}" "${hint}"

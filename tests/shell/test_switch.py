@@ -85,6 +85,7 @@ def test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request(host, si
     assert site.list_api_server_starts() == [site.old_url, NEW_URL, site.old_url]
 
 
+@pytest.mark.long("test_decisions.py covers the comparison of the cluster IDs every day")
 def test_switch_refuses_members_with_different_cluster_ids(host, site):
     payload = make_move_in_payload(MEMBERS=f"etcd0={MEMBER_ADDRESS} etcd1={PEER_ADDRESS}")
     stop_and_restore(site, payload)
@@ -92,6 +93,7 @@ def test_switch_refuses_members_with_different_cluster_ids(host, site):
     assert host.expect_refusal(payload) == {"snapshot"}
 
 
+@pytest.mark.long("the switch also refuses a running API server, and a snapshot that lacks its last write")
 def test_stop_refuses_while_kubelet_has_a_copy_of_a_manifest(host, site, payload):
     manifest = host.path(API_MANIFEST).read_text()
     host.write(f"{API_MANIFEST}.bak", manifest)
@@ -208,6 +210,11 @@ def test_preflight_names_each_setting_that_the_specification_would_lose(host, si
     assert host.expect_refusal(careless, *STOP) == {"settings"}
     older = make_move_in_payload(SETTINGS | {"kubernetesVersion": "v1.34.1"})
     assert "change its image or version" in list_problems(host, older)["settings"]
+
+    # The switch relies on the check of `stop` only if both are runs of the same bundle.
+    host.expect_exit(0, careless, *STOP, "--ignore", "settings")
+    assert host.expect_refusal(careless) == {"etcd"}
+    assert host.expect_refusal(older) == {"etcd", "settings"}
 
 
 @variant

@@ -129,7 +129,9 @@ check_snapshot() {
   for candidate in "${candidates[@]}"; do
     [[ -f ${candidate} ]] || continue
     sanitize_line "${candidate}"
-    if [[ $(sha256 "${candidate}") == "${SNAPSHOT_CHECKSUM}" ]]; then
+    # Without a checksum in the bundle, SNAPSHOT_CHECKSUM was computed from this very file.
+    if [[ -z ${CONF[SNAPSHOT_SHA256]} && -n ${SNAPSHOT_OPTION} ]] \
+      || [[ $(sha256 "${candidate}") == "${SNAPSHOT_CHECKSUM}" ]]; then
       SNAPSHOT_FILE=${candidate}
       report_unusable_snapshot "${candidate}" "${SANITIZED_LINE}"
       return 0
