@@ -11,7 +11,7 @@ from bundlegen.procedure.control_planes import wait_for_api_servers
 from bundlegen.procedure.outline import BundleHost, Outline
 from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
 from bundlegen.procedure.restore import prepare_members
-from bundlegen.procedure.steps import do_at, expect_line, run_bundles, wait_for_members
+from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, expect_line, run_bundles, wait_for_members
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Procedure, Step
 
@@ -178,6 +178,7 @@ def _rehearse(change: Outline) -> list[Step]:
             note="Until then, the members refuse any other snapshot. They stay prepared. Afterward, delete every "
             f"copy of `{_REHEARSAL_SNAPSHOT}`, and the data that the rollback moved to `{change.data_dir}.bundlegen-…` "
             f"or `{change.data_dir}/member.bundlegen-…`.",
+            expected_output=expect_line(ROLLED_BACK_LINE),
             parallel=True,
         ),
     ]
@@ -223,5 +224,6 @@ def _roll_back(change: Outline) -> list[Step]:
             "In any case, roll back the members last.",
             "rollback",
             note="They stay prepared for another attempt. To clear a machine, then run its bundle with `-- uninstall`.",
+            expected_output=expect_line(ROLLED_BACK_LINE),
         ),
     ]

@@ -86,6 +86,12 @@ sign_next_keys() {
 
 # Tells the operator that private keys remain on a host from which everything else has been removed.
 report_kept_host_keys() {
+  local newest_journal
+  capture_first_line newest_journal list_generations
+  # A prepared host is still waiting for its restore.
+  if is_preparation_journal "${newest_journal}"; then
+    return 0
+  fi
   if [[ -d ${HOST_STATE_DIR}/keys && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     log_info "This host's private keys were kept, because its bundles do not work without them."
     log_info "If the host has left the cluster for good, delete them: rm -r ${HOST_STATE_DIR}/keys"
