@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import os
 import shutil
 from collections.abc import Mapping
@@ -22,11 +23,21 @@ from tests.support.e2e.control_planes import CONTROL_PLANE_ADDRESSES, ENDPOINT_N
 
 KUBECTL = "kubectl --kubeconfig /etc/kubernetes/admin.conf --request-timeout 20s"
 ENCRYPTION_DIR = "/etc/kubernetes/encryption"
-ENCRYPTION_SETTINGS = {
+ENCRYPTION_SETTINGS: dict[str, Any] = {
     "extraArgs": [{"name": "encryption-provider-config", "value": f"{ENCRYPTION_DIR}/config.yaml"}],
     "extraVolumes": [{"name": "encryption", "hostPath": ENCRYPTION_DIR, "mountPath": ENCRYPTION_DIR, "readOnly": True}],
 }
 """The ``apiServer`` section of the cluster's ClusterConfiguration."""
+HARDENED_SETTINGS = ENCRYPTION_SETTINGS | {
+    "extraArgs": [
+        *ENCRYPTION_SETTINGS["extraArgs"],
+        {"name": "anonymous-auth", "value": "false"},
+        {"name": "profiling", "value": "false"},
+        {"name": "tls-min-version", "value": "VersionTLS13"},
+    ]
+}
+"""The same section, with flags that the CIS benchmark recommends."""
+_PATCHES_DIR = "/root/patches"
 _SERVICE_PKI = "/etc/ssl/etcd"
 
 
@@ -83,6 +94,18 @@ class OldCluster:
             address = CONTROL_PLANE_ADDRESSES[name]
             self.on(name, f"{join} --control-plane --certificate-key {key} --apiserver-advertise-address {address}")
 
+    def start_hardened(self) -> None:
+        """Run ``kubeadm init`` with hardened settings and a larger quota, and edit a manifest as people do."""
+        # kubelet's HTTP probes are anonymous.
+        probe = {"httpGet": None, "tcpSocket": {"host": CONTROL_PLANE_ADDRESSES["cp0"], "port": 6443}}
+        probes = {f"{kind}Probe": dict(probe) for kind in ("startup", "liveness", "readiness")}
+        patch = {"spec": {"containers": [{"name": "kube-apiserver", **probes}]}}
+        self.hosts["cp0"].write(f"{_PATCHES_DIR}/kube-apiserver.json", json.dumps(patch))
+        etcd = {"local": {"extraArgs": [{"name": "quota-backend-bytes", "value": str(8 << 30)}]}}
+        self._init({"apiServer": HARDENED_SETTINGS, "etcd": etcd}, "")
+        manifest = "/etc/kubernetes/manifests/kube-apiserver.yaml"
+        self.on("cp0", f"""sed -E -i.bak 's/- (--(etcd-servers|profiling)=.*)/- "\\1" # reviewed/' {manifest}""")
+
     def start_with_etcd_service(self) -> None:
         """Start Debian 12's etcd service on the first host, as kubespray would, and run ``kubeadm init`` with it."""
         url, pki = f"https://{CONTROL_PLANE_ADDRESSES['cp0']}:2379", f"{_SERVICE_PKI}/etcd"
@@ -125,7 +148,7 @@ class OldCluster:
         api = {"apiVersion": "kubeadm.k8s.io/v1beta4"}
         endpoint = {"advertiseAddress": CONTROL_PLANE_ADDRESSES["cp0"]}
         documents = [
-            {**api, "kind": "InitConfiguration", "localAPIEndpoint": endpoint},
+            {**api, "kind": "InitConfiguration", "localAPIEndpoint": endpoint, "patches": {"directory": _PATCHES_DIR}},
             {
                 **api,
                 "kind": "ClusterConfiguration",
@@ -136,6 +159,7 @@ class OldCluster:
                 **fields,
             },
         ]
+        self.hosts["cp0"].path(_PATCHES_DIR).mkdir(exist_ok=True)
         self.hosts["cp0"].write("/root/old.yaml", yaml.safe_dump_all(documents))
 
 
