@@ -13,7 +13,7 @@ from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json,
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.host_files import report_files
 from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
-from bundlegen.recovery.result import Finding, Recovery, UnusedFile
+from bundlegen.recovery.result import Finding, Recovery, SetAsideFile
 from bundlegen.recovery.site import Site
 from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
@@ -42,7 +42,7 @@ def run(arguments: Arguments, console: Console) -> int:
             recovery = plan_recovery(_load_site(arguments), reports, frozenset(arguments.lost))
     if site.snapshot is not None and recovery.strategy == "restore":
         check_snapshot_file(site.snapshot, site.spec)
-    unused = (UnusedFile(file.name, f"it {file.reason}") for file in files.unused)
+    unused = (SetAsideFile(file.name, f"it {file.reason}") for file in files.unused)
     recovery = replace(recovery, unused_files=(*unused, *recovery.unused_files))
     if site.cluster.trust is not None and arguments.sign_key is None and _builds_files(recovery):
         recovery = _ask_for_signing_key(recovery, site.cluster.trust.signer)

@@ -11,7 +11,7 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen.addresses import format_url_host
-from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, Outcome, Place, Recovery, Step, Strategy
+from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, Outcome, Place, Recovery, RecoveryStep, Strategy
 from bundlegen.system.invocation import quote_path
 from bundlegen.system.text import format_timestamp
 
@@ -178,7 +178,7 @@ def _format_section(heading: str, items: Sequence[str]) -> Iterator[str]:
         yield from ("", heading, *(_wrap(item, "* ") for item in items))
 
 
-def _format_step(number: int, step: Step) -> Iterator[str]:
+def _format_step(number: int, step: RecoveryStep) -> Iterator[str]:
     place, remote = _PLACES.get(step.place, ""), ""
     if step.target is not None:
         machine = f"{step.target.name} ({step.target.address})" if step.target.name else step.target.address

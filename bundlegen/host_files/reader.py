@@ -18,7 +18,7 @@ from bundlegen import layout
 from bundlegen.errors import UsageError
 from bundlegen.host_files.documents import Document, Kind, find_documents
 from bundlegen.host_files.pasted_text import clean_text
-from bundlegen.system.archives import Member, unpack
+from bundlegen.system.archives import ArchiveMember, unpack
 from bundlegen.system.file_types import diagnose_non_text
 from bundlegen.system.files import FileTooLargeError, read_small_file
 from bundlegen.system.text import sanitize_line, truncate_list
@@ -171,7 +171,7 @@ class _Reader:
         try:
             content = read_small_file(path, MAX_FILE_BYTES)
         except FileTooLargeError as error:
-            self._read_member(path, Member(str(path), problem=f"is {error.strerror}"), is_expected=is_expected)
+            self._read_member(path, ArchiveMember(str(path), problem=f"is {error.strerror}"), is_expected=is_expected)
             return
         except OSError as error:
             if is_expected:
@@ -191,7 +191,7 @@ class _Reader:
             self.result.unexpected += self.result.unused[unused_count:]
             del self.result.unused[unused_count:]
 
-    def _read_member(self, path: Path, member: Member, *, is_expected: bool) -> None:
+    def _read_member(self, path: Path, member: ArchiveMember, *, is_expected: bool) -> None:
         text = clean_text(member.content)
         # Bundles contain the code that writes these documents.
         is_text = not member.problem and not text.startswith(("#!", "{\\rtf", "%PDF"))
@@ -210,7 +210,9 @@ class _Reader:
                 found = self.result.documents if is_original else self._possible_copies
                 found.append(HostFile(sanitize_line(name), path, document.text, document.alteration, has_several))
 
-    def _classify_other_file(self, member: Member, text: str, documents: list[Document], *, is_expected: bool) -> None:
+    def _classify_other_file(
+        self, member: ArchiveMember, text: str, documents: list[Document], *, is_expected: bool
+    ) -> None:
         singular = _KINDS[self.kind].singular
         other_kind = documents[0].kind if documents else None
         damage = "" if documents else member.problem or _find_damage(text)

@@ -165,9 +165,9 @@ def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives on any host that has reported, and none has an intact snapshot. If you have a snapshot "
-        "elsewhere, run diagnose again with --snapshot FILE. If a data directory was renamed, or you can still read an "
-        "old data disk, put it back on a host and write a new report there."
+        "No data survives on any host that has reported, and none has an intact snapshot that ends in .db. If you have "
+        "one elsewhere, or a hook has compressed them, run diagnose again with --snapshot FILE. If a data directory "
+        "was renamed, or you can still read an old data disk, put it back on a host and write a new report there."
     )
     if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
         text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."

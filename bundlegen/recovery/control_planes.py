@@ -10,7 +10,7 @@ from bundlegen.procedure.restore import START_API_SERVER_COMMAND
 from bundlegen.record import procedure
 from bundlegen.recovery import certificates, hosts
 from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.result import Fetch, Step
+from bundlegen.recovery.result import Fetch, RecoveryStep
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
@@ -156,5 +156,7 @@ def _update_unlisted_control_planes(runbook: Runbook) -> None:
             f"{runbook.site.output / change.name / layout.RECORD_MARKDOWN}."
         )
         runbook.steps.append(
-            Step(place="control-planes", description=description, command=None, expected="The API server is ready.")
+            RecoveryStep(
+                place="control-planes", description=description, command=None, expected="The API server is ready."
+            )
         )

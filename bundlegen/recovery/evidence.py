@@ -178,9 +178,11 @@ def _list_given_up(site: Site, reports: Sequence[Report], lost: Collection[str])
     for index, report in enumerate(reports):
         name = report.installed.host if report.installed else report.host
         is_original = any(site.host_by_address.get(address) == name for address in report.machine.addresses)
-        if name not in lost or not is_original or not (report.installed or report.data):
+        if name not in lost or not is_original:
             continue
-        is_old = site.now - _estimate_time(report, site.now) > ROUND_DURATION
+        # A blank machine is the replacement, which may have been waiting for a while.
+        is_blank = report.installed is None and report.data is None
+        is_old = not is_blank and site.now - _estimate_time(report, site.now) > ROUND_DURATION
         observers = (other for other in reports[:index] if not is_from_earlier_round(other, reports[0], site.now))
         views = [view for other in observers if (view := find_view(other, report))]
         is_seen = any(view.is_reachable for view in views)

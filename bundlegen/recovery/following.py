@@ -14,7 +14,7 @@ from bundlegen.record import procedure
 from bundlegen.recovery import control_planes, hosts
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition
-from bundlegen.recovery.result import Fetch, Step, Target
+from bundlegen.recovery.result import Fetch, RecoveryStep, Target
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
 from bundlegen.system.invocation import quote_path
 
@@ -115,7 +115,7 @@ class Follower:
         if step.place == "workstation" and command is not None:
             command = f"(cd {quote_path(self._runbook.site.output / self._change.name)} && {command})"
         self._runbook.steps.append(
-            Step(
+            RecoveryStep(
                 place="control-planes" if step.place == "old-etcd" else step.place,
                 description=_describe(step),
                 command=command,

@@ -9,6 +9,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
 from bundlegen.recovery import certificates, remedies, rescue
+from bundlegen.recovery.evidence import is_from_earlier_round
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.result import NoPlanError
@@ -34,7 +35,25 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
             if check.name == "diagnosis":
                 description += f" If that does not help, run diagnose again with --lost {member.name}."
             runbook.add_manual_step(machine, description, f"bundlegen-health no longer reports {check.name}.")
+    survey = runbook.survey
+    serving = (other for other in survey.serving_reports if not is_from_earlier_round(report, other, survey.site.now))
+    views = [peer for other in serving for peer in report.peers if peer.address in other.machine.addresses]
+    if views and not report.etcd.has_leader and not any(view.is_reachable for view in views):
+        _open_ports(runbook, machine, _describe_blocked([view.address for view in views]))
     return len(runbook.steps) > step_count
+
+
+def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
+    ports = runbook.site.cluster.ports
+    description = (
+        f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both directions. "
+        f"{evidence}"
+    )
+    runbook.add_manual_step(machine, description, "The members can connect to each other.")
+
+
+def _describe_blocked(addresses: Sequence[str]) -> str:
+    return f"It cannot connect to {', '.join(truncate_list(sorted(addresses)))}."
 
 
 def reconnect_members(runbook: Runbook, members: Sequence[Member]) -> None:
@@ -43,7 +62,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member]) -> None:
     Raises:
         NoPlanError: No report shows why.
     """
-    ports, step_count = runbook.site.cluster.ports, len(runbook.steps)
+    step_count = len(runbook.steps)
     waiting = [(member, member.report) for member in members if member.condition is Condition.WAITING and member.report]
     for member, report in waiting:
         machine, others = runbook.get_member_machine(member), {other.address for other in members} - {member.address}
@@ -55,15 +74,12 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member]) -> None:
         if not report.etcd.members and not blocked:
             rescue.stop_member(runbook, machine, "Stop the member, because its etcd runs but does not answer.")
             start_kubelet(runbook, machine)
-        elif blocked or verdict or not all(view.is_reachable for view in views):
-            evidence = f"It cannot connect to {', '.join(truncate_list(blocked))}." if blocked else ""
-            if verdict and not blocked:
-                evidence = f"The check network reports: {verdict.quotation}"
-            description = (
-                f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both "
-                f"directions. {evidence or 'Another member cannot connect to it.'}"
-            )
-            runbook.add_manual_step(machine, description, "The member finds the leader within a few seconds.")
+        elif blocked:
+            _open_ports(runbook, machine, _describe_blocked(blocked))
+        elif verdict:
+            _open_ports(runbook, machine, f"The check network reports: {verdict.quotation}")
+        elif not all(view.is_reachable for view in views):
+            _open_ports(runbook, machine, "Another member cannot connect to it.")
     if waiting and len(runbook.steps) == step_count:
         names = ", ".join(truncate_list([member.name for member, _ in waiting]))
         raise NoPlanError(

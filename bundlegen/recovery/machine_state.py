@@ -103,7 +103,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier,
         api_server=_describe_api_server(survey, target, report),
-        has_payload=not remedies.needs_bundle(report),
+        has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),
         # An interrupted run may have installed only a part of its files.
         has_rescue_commands=installed is not None
         and has_release(installed.version, 0, 6)

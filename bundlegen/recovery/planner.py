@@ -25,7 +25,7 @@ from bundlegen.recovery import (
 from bundlegen.recovery.members import Condition
 from bundlegen.recovery.no_plan import admit_no_plan
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Finding, Loss, NoPlanError, Recovery, Strategy, UnusedFile
+from bundlegen.recovery.result import Finding, Loss, NoPlanError, Recovery, SetAsideFile, Strategy
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import Site
 from bundlegen.recovery.survey import Survey, survey_cluster
@@ -52,7 +52,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         findings=problems,
         notes=tuple(findings.list_notes(survey)),
         as_of=None if None in dates else min(filter(None, dates), default=None),
-        unused_files=tuple(UnusedFile(item.report.file, item.reason) for item in survey.set_aside),
+        unused_files=tuple(SetAsideFile(item.report.file, item.reason) for item in survey.set_aside),
     )
     if move := moving_in.find_unfinished_move(survey):
         return replace(diagnosis, findings=(move,))

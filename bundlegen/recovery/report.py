@@ -241,6 +241,7 @@ class Report(JsonModel):
         host: The host that the machine was taken for, by its address, its installation or ``--host``. May be empty.
         interrupted_change: The change whose run has not finished, if any.
         uninstalled_change: The change that was installed last, if the machine has been uninstalled since.
+        is_rejoining: Whether ``rejoin`` has begun and not finished. It keeps the Pod manifest elsewhere meanwhile.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         has_payload: Whether the machine has the binaries and the images that it needs.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
@@ -259,6 +260,7 @@ class Report(JsonModel):
     installed: Installation | None = None
     interrupted_change: _Name = ""
     uninstalled_change: _Name = ""
+    is_rejoining: bool = False
     key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
     has_payload: bool = False
     is_kubelet_active: bool = False

@@ -27,7 +27,7 @@ class Fetch(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Step:
+class RecoveryStep:
     """One thing for the operator to do.
 
     Attributes:
@@ -91,7 +91,7 @@ class GivenUpData(NamedTuple):
     description: str
 
 
-class UnusedFile(NamedTuple):
+class SetAsideFile(NamedTuple):
     """A file that the diagnosis does not rely on. ``reason`` is a clause that starts with "it"."""
 
     name: str
@@ -118,11 +118,11 @@ class Recovery:
     outcome: Outcome
     strategy: Strategy = "none"
     findings: tuple[Finding, ...] = ()
-    steps: tuple[Step, ...] = ()
+    steps: tuple[RecoveryStep, ...] = ()
     loss: Loss | None = None
     given_up: tuple[GivenUpData, ...] = ()
     as_of: datetime | None = None
-    unused_files: tuple[UnusedFile, ...] = ()
+    unused_files: tuple[SetAsideFile, ...] = ()
     missing_reports: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
 

@@ -19,7 +19,7 @@ from bundlegen.recovery.forecast import Forecast
 from bundlegen.recovery.machine_state import Machine, describe_machine
 from bundlegen.recovery.members import Member
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Fetch, NoPlanError, Step, Target
+from bundlegen.recovery.result import Fetch, NoPlanError, RecoveryStep, Target
 from bundlegen.recovery.site import BundleFacts, CaState, Change
 from bundlegen.recovery.spec_edits import SpecEditor
 from bundlegen.recovery.survey import Survey
@@ -44,7 +44,7 @@ class Runbook:
     def __init__(self, survey: Survey, *, is_restore: bool = False) -> None:
         self.survey = survey
         self.site = survey.site
-        self.steps: list[Step] = []
+        self.steps: list[RecoveryStep] = []
         self.changes = [] if survey.timeline.needs_adoption else list(survey.timeline.started)
         self.forecast = Forecast(self.site.cluster, self.site.history, self.site.now)
         self.plans: dict[str, Plan] = {}
@@ -115,7 +115,9 @@ class Runbook:
         """Add a step on the workstation."""
         text = None if command is None else str(command)
         self.steps.append(
-            Step(place="workstation", description=description, command=text, expected=expected, exit_codes=exit_codes)
+            RecoveryStep(
+                place="workstation", description=description, command=text, expected=expected, exit_codes=exit_codes
+            )
         )
 
     def add_host_step(
@@ -133,7 +135,7 @@ class Runbook:
         new_files = tuple(path for path in copy if machine.files.get(path.name) != path)
         machine.files |= {path.name: path for path in new_files}
         self.steps.append(
-            Step(
+            RecoveryStep(
                 place="host",
                 target=machine.target,
                 description=description,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from bundlegen.recovery.result import Step
+from bundlegen.recovery.result import RecoveryStep
 from bundlegen.recovery.site import Site
 from bundlegen.system.invocation import quote_path
 
@@ -19,7 +19,7 @@ class SpecEditor:
         self._texts = {key: source.text for key, source in site.sources.items()}
         self._listed = dict.fromkeys(host.name for host in site.cluster.hosts)
 
-    def set_members(self, members: Mapping[str, str]) -> Iterator[Step]:
+    def set_members(self, members: Mapping[str, str]) -> Iterator[RecoveryStep]:
         """Yield the steps after which ``hosts`` lists exactly these members, with these addresses."""
         for name in [name for name in self._listed if name not in members]:
             del self._listed[name]
@@ -31,7 +31,7 @@ class SpecEditor:
                 yield self._edit((name, ""), "s/^#//", f"Put {name} ({self._values[name, 'address']}) back under hosts")
             yield from self.set_value(name, "address", address)
 
-    def set_value(self, host: str, field: str, value: str) -> Iterator[Step]:
+    def set_value(self, host: str, field: str, value: str) -> Iterator[RecoveryStep]:
         """Yield the step that changes a field of a member, unless it has that value already or is not set."""
         key = (host, field)
         if self._values.get(key, value) == value:
@@ -40,14 +40,14 @@ class SpecEditor:
         self._values[key] = self._texts[key] = value
         yield self._edit(key, rf"s/\b{pattern}\b/{value}/", f"Set the {field} of {host} to {value}")
 
-    def _edit(self, key: tuple[str, str], substitution: str, description: str) -> Step:
+    def _edit(self, key: tuple[str, str], substitution: str, description: str) -> RecoveryStep:
         """Return an edit with sed, or one without a command if the layout of the file does not allow that."""
         source, command = self._site.sources.get(key), None
         if source is not None:
             is_one_line = source.first_line == source.last_line
             lines = f"{source.first_line}" if is_one_line else f"{source.first_line},{source.last_line}"
             command = f"sed -i '{lines}{substitution}' {quote_path(self._site.spec)}"
-        return Step(
+        return RecoveryStep(
             place="workstation",
             description=f"{description} in {self._site.spec}.",
             command=command,

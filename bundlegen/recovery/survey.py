@@ -204,6 +204,7 @@ class Survey:
         is_intact = not (
             remedies.needs_bundle(report) or remedies.has_edited_files(report) or report.interrupted_change
         )
+        is_intact |= report.is_rejoining and report.has_payload
         has_address = member.address in report.machine.addresses
         return is_current and is_intact and has_address and not has_expired_certificates(report, self.site.now)
 
@@ -261,6 +262,8 @@ class Survey:
         """Return a member's condition and the reason for it."""
         if report is None:
             return (Condition.NO_DATA, "is lost") if name in self.lost else self._judge_unreported(address)
+        if report.is_rejoining and not report.unmounted and self.serving_reports:
+            return Condition.BAD_DATA, "has not finished its rejoin"
         if first_start := self._judge_first_start(name, address, report):
             return first_start
         if report.data is None:

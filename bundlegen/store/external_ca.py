@@ -25,7 +25,7 @@ from bundlegen.store import ca_copies, key_pairs
 from bundlegen.store.history_file import load_history
 from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.store.private_files import require_no_hard_links, require_private_secret, translate_os_errors
-from bundlegen.system.archives import Member, unpack
+from bundlegen.system.archives import ArchiveMember, unpack
 from bundlegen.system.file_types import detect_compression, diagnose_non_text
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, open_regular_file
 from bundlegen.system.invocation import SPEC, Command
@@ -182,9 +182,9 @@ def _parse_without_passphrase(data: bytes) -> CaFileContent:
     return _parse_files(data, None)
 
 
-def _list_files(data: bytes) -> list[Member]:
+def _list_files(data: bytes) -> list[ArchiveMember]:
     """Return the files in an archive, or else the file itself. The name of each continues that of the archive."""
-    return list(unpack("", data, MAX_KEY_FILE_BYTES)) if detect_compression(data) else [Member("", data)]
+    return list(unpack("", data, MAX_KEY_FILE_BYTES)) if detect_compression(data) else [ArchiveMember("", data)]
 
 
 def _parse_files(data: bytes, passphrase: bytes | None) -> CaFileContent:

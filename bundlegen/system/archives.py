@@ -32,7 +32,7 @@ _MIME_HEADER: Final = re.compile(
 _MAX_HEADER_BYTES: Final = 1 << 16
 
 
-class Member(NamedTuple):
+class ArchiveMember(NamedTuple):
     """An unpacked file.
 
     Attributes:
@@ -50,7 +50,7 @@ class _UnpackError(Exception):
     """An archive cannot be unpacked. The message is worded to follow its name."""
 
 
-def unpack(name: str, content: bytes, max_bytes: int) -> Iterator[Member]:
+def unpack(name: str, content: bytes, max_bytes: int) -> Iterator[ArchiveMember]:
     """Yield the files in ``content``, or ``content`` itself if it is not an archive.
 
     Args:
@@ -60,10 +60,10 @@ def unpack(name: str, content: bytes, max_bytes: int) -> Iterator[Member]:
     """
     total_bytes = member_count = 0
 
-    def walk(member: Member, depth: int) -> Iterator[Member]:
+    def walk(member: ArchiveMember, depth: int) -> Iterator[ArchiveMember]:
         nonlocal total_bytes, member_count
         if len(member.content) > max_bytes:
-            yield Member(member.name, problem=f"is larger than {format_size(max_bytes)} when unpacked")
+            yield ArchiveMember(member.name, problem=f"is larger than {format_size(max_bytes)} when unpacked")
             return
         members = _list_members(member, max_bytes + 1)
         if members is None:
@@ -79,16 +79,16 @@ def unpack(name: str, content: bytes, max_bytes: int) -> Iterator[Member]:
                     raise _UnpackError("holds too much to be read in full; unpack it first")  # noqa: TRY301
                 yield from walk(inner, depth + 1)
             if member_count == count_before:
-                yield Member(member.name, problem="is an empty archive")
+                yield ArchiveMember(member.name, problem="is an empty archive")
         except _UnpackError as error:
-            yield Member(member.name, problem=str(error))
+            yield ArchiveMember(member.name, problem=str(error))
         except Exception:  # noqa: BLE001 - The decompressors and parsers raise more types than they document.
-            yield Member(member.name, problem="is an incomplete or damaged archive")
+            yield ArchiveMember(member.name, problem="is an incomplete or damaged archive")
 
-    return walk(Member(name, content), 0)
+    return walk(ArchiveMember(name, content), 0)
 
 
-def _list_members(archive: Member, read_size: int) -> Iterator[Member] | None:
+def _list_members(archive: ArchiveMember, read_size: int) -> Iterator[ArchiveMember] | None:
     """Return the files directly in an archive, each cut off after ``read_size`` bytes, or None for any other file."""
     if compression := detect_compression(archive.content):
         return _read_archive(archive, *compression, read_size)
@@ -97,11 +97,11 @@ def _list_members(archive: Member, read_size: int) -> Iterator[Member] | None:
     return None
 
 
-def _read_archive(archive: Member, description: str, command: str, read_size: int) -> Iterator[Member]:
+def _read_archive(archive: ArchiveMember, description: str, command: str, read_size: int) -> Iterator[ArchiveMember]:
     stream = io.BytesIO(archive.content)
     if command in _DECOMPRESSORS:
         with _DECOMPRESSORS[command](stream) as file:
-            yield Member(archive.name, file.read(read_size))
+            yield ArchiveMember(archive.name, file.read(read_size))
     elif command == "unzip":
         yield from _read_zip(archive.name, stream, read_size)
     elif command == "tar xf":
@@ -109,14 +109,14 @@ def _read_archive(archive: Member, description: str, command: str, read_size: in
             for entry in tar:
                 name = f"{archive.name}/{entry.name.removeprefix('./')}"
                 if entry.isfile() and (file := tar.extractfile(entry)):
-                    yield Member(name, file.read(read_size))
+                    yield ArchiveMember(name, file.read(read_size))
                 elif not entry.isdir():
-                    yield Member(name, problem="is not a regular file")
+                    yield ArchiveMember(name, problem="is not a regular file")
     else:
         raise _UnpackError(f"is {description}; unpack it first with {command}")
 
 
-def _read_zip(name: str, stream: io.BytesIO, read_size: int) -> Iterator[Member]:
+def _read_zip(name: str, stream: io.BytesIO, read_size: int) -> Iterator[ArchiveMember]:
     with zipfile.ZipFile(stream) as archive:
         if _OFFICE_MEMBERS.intersection(archive.namelist()):
             raise _UnpackError("is an office document; save it as plain text")
@@ -129,12 +129,12 @@ def _read_zip(name: str, stream: io.BytesIO, read_size: int) -> Iterator[Member]
             if not entry.is_dir():
                 with archive.open(entry) as file:
                     # Windows PowerShell separates directories with backslashes.
-                    yield Member(f"{name}/" + entry.filename.replace("\\", "/"), file.read(read_size))
+                    yield ArchiveMember(f"{name}/" + entry.filename.replace("\\", "/"), file.read(read_size))
 
 
-def _read_mail(mail: Member) -> Iterator[Member]:
+def _read_mail(mail: ArchiveMember) -> Iterator[ArchiveMember]:
     parts = (part for part in email.message_from_bytes(mail.content).walk() if not part.is_multipart())
     for number, part in enumerate(parts, start=1):
         content = part.get_payload(decode=True)
         name = part.get_filename() or f"part-{number}"
-        yield Member(f"{mail.name}/{name}", content if isinstance(content, bytes) else b"")
+        yield ArchiveMember(f"{mail.name}/{name}", content if isinstance(content, bytes) else b"")

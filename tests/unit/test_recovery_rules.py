@@ -172,7 +172,8 @@ def test_healthy_is_as_of_the_oldest_report():
 
 
 @pytest.mark.parametrize(
-    "fault", ["wal_damaged", "wal_deleted", "data_deleted", "data_diverged", "unknown_crash_in_the_data"]
+    "fault",
+    ["wal_damaged", "wal_deleted", "data_deleted", "data_diverged", "unknown_crash_in_the_data", "rejoin_interrupted"],
 )
 def test_broken_member_rejoins_with_one_command_and_no_file(fault):
     rejoin, check = break_site(f"{fault} db2", choices=FULL_SITE).diagnose().steps

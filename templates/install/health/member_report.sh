@@ -27,6 +27,7 @@ print_role_facts() {
     printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
       "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}"
   fi
+  printf '"isRejoining": %s,\n' "$(print_json_boolean read_rejoin_state)"
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
   printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
   printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts | join_json_items)"

@@ -153,6 +153,14 @@ def data_deleted(model, host):
 
 
 @fault
+def rejoin_interrupted(model, host):
+    if len(model.spec) > 2 and can_build(model):
+        machine = find(model, host)
+        del model.listed[machine.address]
+        machine.data, machine.is_rejoining = None, True
+
+
+@fault
 def disk_reverted(model, host):
     machine = find_member(model, host)
     if machine and (earlier := model.earlier_disks.get(machine.address)):

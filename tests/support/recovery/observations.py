@@ -28,7 +28,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
     host = addresses.get(machine.address, machine.host)
     if model.choices.keys == "host" and host:
         model.files[Path(f"reports/{machine.address}/{host}.enroll.json")] = (host, model.generate_keys(machine))
-    lacks_files = machine.is_damaged or machine.unmounted == "certificates"
+    lacks_files = machine.is_damaged or machine.is_rejoining or machine.unmounted == "certificates"
     facts = {
         "format": 1,
         "bundlegen_version": "0.6.0",
@@ -40,6 +40,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
         "machine": {"addresses": [machine.address]},
         "interrupted_change": machine.open_change,
         "uninstalled_change": "" if installed else machine.uninstalled_change,
+        "is_rejoining": machine.is_rejoining,
         "key_ids": machine.keys,
         "has_payload": bool(installed) and machine.has_payload,
         "is_kubelet_active": machine.is_started and not model.is_blocked(machine),

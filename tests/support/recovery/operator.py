@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bundlegen.layout import parse_change_number
-from bundlegen.recovery.result import Step
+from bundlegen.recovery.result import RecoveryStep
 from bundlegen.recovery.site import CaState
 from bundlegen.store.entries import Request
 from tests.support.recovery.model import Built, Data, Entry, Machine, Model, Snapshot
@@ -39,7 +39,7 @@ def fail(machine: Machine, verb: str, change: str = "") -> None:
     raise HiddenFaultError(verb)
 
 
-def carry_out(model: Model, step: Step) -> None:
+def carry_out(model: Model, step: RecoveryStep) -> None:
     """Carry out one step."""
     try:
         if step.place == "workstation":
@@ -50,7 +50,7 @@ def carry_out(model: Model, step: Step) -> None:
         model.replicate()
 
 
-def _on_workstation(model: Model, step: Step) -> None:
+def _on_workstation(model: Model, step: RecoveryStep) -> None:
     command = step.command or ""
     if not command:
         if "export its key again" in step.description:
@@ -148,7 +148,7 @@ def _start_store(model: Model, command: str) -> None:
     model.ca_state, model.has_passphrase = CaState.VALID, True
 
 
-def _on_host(model: Model, step: Step) -> None:
+def _on_host(model: Model, step: RecoveryStep) -> None:
     machine = model.find_machine(step.target.address)
     if step.description.startswith("Provide a new machine"):
         if machine is None:
@@ -299,7 +299,8 @@ def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
         assert machine not in serving, "a serving member was uninstalled"
         model.moved_aside |= {machine.address} if machine.data else set()
         machine.installed, machine.open_change, machine.has_payload = None, "", False
-        machine.data, machine.record, machine.is_started, machine.failed_runs = None, None, False, []
+        machine.data, machine.record, machine.failed_runs = None, None, []
+        machine.is_started = machine.is_rejoining = False
     elif words[0] == "snapshot":
         _save_data(model, machine, words)
     else:

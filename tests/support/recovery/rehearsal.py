@@ -118,7 +118,7 @@ class Rehearsal:
         # Only a fault that no rung can repair may leave the operator without a plan.
         has_usable_data = any(m.data and not m.data.damage and not m.data.is_diverged for m in available)
         has_unknown_cause = any(m.obstacle or (m.data and m.data.damage == "unknown") for m in model.machines)
-        has_unknown_cause |= any(m.record is None and m.failed_runs for m in model.machines)
+        has_unknown_cause |= any(run["exit_code"] == 11 for m in model.machines for run in m.failed_runs)
         assert has_unknown_cause or not has_usable_data or model.has_reverted_disk
 
     def _choose_data(self, recovery: Recovery) -> None:
@@ -153,6 +153,7 @@ class Rehearsal:
     def _follow(self, recovery: Recovery) -> None:
         model, is_excused = self.model, not self.is_current
         has_clone = any("member_cloned" in line for line in self.transcript)
+        earlier_records = {machine.record for machine in (*model.machines, *model.absent)}
         had_quorum = bool(model.list_serving())
         assert recovery.strategy != "restore" or not had_quorum or is_excused
         earlier_writes, model.moved_aside = set(model.acknowledged), set()
@@ -180,7 +181,7 @@ class Rehearsal:
         if is_complete:
             model.lost.clear()
         else:
-            model.lost -= {machine.host for machine in model.list_serving()}
+            model.lost -= {m.host for m in model.machines if m.data and m.record and m.record not in earlier_records}
 
     def _try(self, step, *, is_excused: bool) -> bool:
         """Carry out a step. It may fail only if the reports were outdated or could not show the cause."""
