@@ -24,6 +24,7 @@ from tests.bench import (
     hosts,
     images,
     leader_stops,
+    move_in,
     one_file,
     sites,
     snapshots,
@@ -55,6 +56,7 @@ def main() -> int:
         bare_host.main(work)
         snapshots.main(work)
         leader_stops.main(work)
+        move_in.main(work)
     return 0
 
 

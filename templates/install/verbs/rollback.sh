@@ -65,7 +65,7 @@ select_journals_of_newest_change() {
     for dir in "$@"; do
       header=$(read_journal_entry "${dir}" begin) || return 0
       if is_preparation_journal "${dir}" && ! is_preparation_journal "$1"; then
-        log_info "This host stays prepared. To undo that too, run afterward: ${RUN} ${CONF[HOST]}.run -- uninstall"
+        log_info "This host stays prepared. To undo that too, run this bundle afterward with: -- uninstall"
         return 0
       fi
       if [[ ${header} != *" ${newest_digest} "* ]]; then

@@ -173,21 +173,26 @@ def init_and_join_control_planes(kubernetes_cluster: KubernetesCluster) -> None:
     )
 
 
-def assert_no_lost_writes(kubernetes_cluster: KubernetesCluster, directory: Path) -> AbstractContextManager[None]:
+def assert_no_lost_writes(kubernetes_cluster: KubernetesCluster, directory: Path) -> AbstractContextManager[object]:
     """Write through both API servers during the block, then assert that no acknowledged write was lost."""
     return assert_no_lost_writes_through(kubernetes_cluster.session, kubernetes_cluster.control_planes, directory)
 
 
 @contextmanager
-def assert_no_lost_writes_through(session: Session, hosts: Sequence[Host], directory: Path) -> Iterator[None]:
-    """Write through the API servers of ``hosts`` during the block, then assert that no acknowledged write was lost."""
+def assert_no_lost_writes_through(session: Session, hosts: Sequence[Host], directory: Path) -> Iterator[dict[str, Any]]:
+    """Write through the API servers of ``hosts`` during the block, then assert that no acknowledged write was lost.
+
+    Yields:
+        The writer's report, which is empty until the block has ended.
+    """
+    report: dict[str, Any] = {}
     keys = kube_writer.unpack(hosts[0].read("/etc/kubernetes/admin.conf"), directory)
     addresses = [CONTROL_PLANE_ADDRESSES[host.name] for host in hosts]
     argv = session.entering([sys.executable, "-m", kube_writer.__name__, keys, *addresses])
     with Popen(argv, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT) as writer:
         try:
-            yield
-            report = json.loads(writer.communicate(timeout=300)[0])
+            yield report
+            report |= json.loads(writer.communicate(timeout=300)[0])
         finally:
             writer.kill()
     print(f"{report['acknowledged']} writes acknowledged, {len(report['lost'])} lost")

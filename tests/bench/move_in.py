@@ -1,0 +1,138 @@
+"""The outage of a move-in with the production setup, compared with the same move by hand on the same hosts.
+
+``python -m tests.bench.move_in [MIB [RUNS]]`` runs only this benchmark. The outage is the longest time in which the API
+server acknowledges no write. After each move, the cluster returns to its stacked etcd.
+"""
+
+from __future__ import annotations
+
+import statistics
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from bundlegen import layout
+from tests.bench import real_host
+from tests.bench.timing import spread
+from tests.e2e.rig import images
+from tests.e2e.rig.rootfs import rootfs
+from tests.e2e.rig.session import Session, at_once
+from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts
+from tests.support.e2e.move import MEMBERS, ROLLBACK_AFTER_SWITCH, Move, describe_site_with_every_feature, enroll
+from tests.support.e2e.old_cluster import OldCluster
+
+DATABASE_MIB = 200
+RUNS = 3
+GOAL = 1.5
+PKI = layout.PKI_DIR
+MANIFEST = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"
+CLIENT_FILES = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
+ETCDCTL = (
+    f"/root/etcdctl --endpoints https://127.0.0.1:2379 --command-timeout 5m --cacert {PKI}/etcd/ca.crt "
+    f"--cert {PKI}/apiserver-etcd-client.crt --key {PKI}/apiserver-etcd-client.key"
+)
+# kubelet lets an API server with open watches run for 30 seconds. This operator does not wait for that, as the bundle
+# does not, so that the comparison does not rest on that pause.
+STOP = f"""mv {MANIFEST} /root/
+while ss -Hltn sport = 6443 | grep -q .; do sleep 0.2; done
+pkill -KILL -x kube-apiserver || true
+"""
+RESTORE = f"""/root/etcdutl snapshot restore /root/manual.db --data-dir /var/lib/etcd --name "$1" \\
+  --initial-advertise-peer-urls "https://$2:2380" --bump-revision 1000000000 --mark-compacted \\
+  --initial-cluster {",".join(f"{name}=https://{address}:2380" for name, address in MEMBERS.items())}
+{BINARY_DIR}/kubeadm init phase etcd local --config {layout.KUBEADM_CONFIG}
+until ss -Hltn sport = 2379 | grep -q .; do sleep 0.2; done
+"""
+SWITCH = f"""sed -E -e '/--etcd-(ca|cert|key)file=/s|{PKI}|{PKI}/new|' \\
+  -e 's|(--etcd-servers=).*|\\1{",".join(f"https://{address}:2379" for address in MEMBERS.values())}|' \\
+  /root/kube-apiserver.yaml > /root/switched.yaml
+mv /root/switched.yaml {MANIFEST}
+"""
+CLEAR_MEMBER = f"""rm {layout.STATIC_POD_MANIFEST}
+while pgrep -x etcd; do sleep 0.5; done
+rm -r /var/lib/etcd /root/manual.db
+"""
+
+
+def main(work: Path, database_mib: int = DATABASE_MIB, runs: int = RUNS) -> None:
+    """Print the median outage of both moves, and their ratio."""
+    programs = real_host.find_binaries("a move-in")
+    if programs is None:
+        return
+    directory = work / "move-in"
+    directory.mkdir()
+    ours, theirs = [], []
+    with Session() as session:
+        old = OldCluster.boot(session, programs, (programs.layer(), rootfs()), directory / "kubectl", 1)
+        old.start_with_stacked_etcd()
+        move = Move(old, boot_bare_hosts(session, list(MEMBERS.items())), session, directory)
+        options = describe_site_with_every_feature(move, programs)
+        enroll(move)
+        move.build("restore", "--thin", *options)
+        move.follow(move.read_commands("## Pre-change checks"))
+        prepare_manual_move(move)
+        fill = f"head -c {1 << 20} /dev/urandom | {ETCDCTL} put /filler/$number"
+        old.on("cp0", f"for number in $(seq {database_mib}); do {fill}; done")
+        for _ in range(runs):
+            theirs.append(measure_outage(move, partial(move_by_hand, move)))
+            return_by_hand(move)
+            ours.append(measure_outage(move, partial(move.follow, move.read_commands("## Implementation plan"))))
+            move.follow(move.read_commands(ROLLBACK_AFTER_SWITCH))
+            for member in move.members.values():
+                member.exec(["sh", "-c", "rm -rf /var/lib/etcd /var/lib/etcd.bundlegen-*"])
+    our_median, their_median = statistics.median(ours), statistics.median(theirs)
+    print(
+        f"the outage of a move-in with {database_mib} MiB: {our_median:.1f} s ({spread(ours)}); by hand "
+        f"{their_median:.1f} s ({spread(theirs)}); ratio {our_median / their_median:.2f} (goal {GOAL})",
+        flush=True,
+    )
+
+
+def measure_outage(move: Move, carry_out: Callable[[], None]) -> float:
+    """Return the outage of a move in seconds. Fail if an acknowledged write is lost."""
+    move.kubectl("get --raw /readyz")
+    with move.writing() as report:
+        carry_out()
+        move.kubectl("get --raw /readyz")
+        # The outage ends with a write.
+        time.sleep(3)
+    return float(report["longestGap"])
+
+
+def prepare_manual_move(move: Move) -> None:
+    """Put etcd's tools on the hosts, and a prepared member's client certificate on the control plane."""
+    tools, control_plane = images.etcd_programs() / "usr/bin", move.hosts["cp0"]
+    control_plane.put(tools / "etcdctl")
+    for member in move.members.values():
+        member.put(tools / "etcdutl")
+    for name in CLIENT_FILES:
+        control_plane.put(move.members["infra0"].path(f"{PKI}/{name}"), f"{PKI}/new/{name}")
+
+
+def move_by_hand(move: Move) -> None:
+    """Stop the API server, take a snapshot, restore it on all members at the same time, and start the API server."""
+    move.old.on("cp0", f"{STOP}{ETCDCTL} snapshot save /root/manual.db")
+    for member in move.members.values():
+        member.put(move.hosts["cp0"].path("/root/manual.db"))
+    at_once(
+        [
+            partial(move.members[name].exec, ["bash", "-euc", RESTORE, "restore", name, address], timeout=400)
+            for name, address in MEMBERS.items()
+        ]
+    )
+    move.old.on("cp0", SWITCH)
+
+
+def return_by_hand(move: Move) -> None:
+    """Undo move_by_hand."""
+    stop = STOP.replace("/root/", "/root/switched.yaml")
+    move.old.on("cp0", f"{stop}rm /root/manual.db; mv /root/kube-apiserver.yaml {MANIFEST}; systemctl restart kubelet")
+    at_once([partial(member.exec, ["bash", "-euc", CLEAR_MEMBER], timeout=400) for member in move.members.values()])
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as temporary:
+        main(Path(temporary), *map(int, sys.argv[1:]))
