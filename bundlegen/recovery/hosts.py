@@ -137,7 +137,7 @@ def needs_clearing(member: Member) -> bool:
     if report is None:
         return False
     is_unmanaged = report.data is not None and (report.installed is None or report.data.is_set_aside)
-    is_unmanaged |= report.installed is None and report.database is not None and not report.database.is_set_aside
+    is_unmanaged |= report.installed is None and report.database is not None
     is_foreign = report.installed is not None and report.installed.host != member.name
     # At a new address, the bundle would move the member together with its bad data.
     is_foreign |= member.target.address != member.address and member.condition is Condition.BAD_DATA

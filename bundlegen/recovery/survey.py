@@ -295,6 +295,7 @@ class Survey:
         if report.installed and report.installed.change == change.name and not report.interrupted_change:
             return None
         entry, is_blank = self.listed.get(address), report.data is None and address in report.machine.addresses
+        is_blank &= report.database is None or report.installed is not None
         reason = f"has not completed {change.name}"
         if change.operation == "create":
             return (Condition.NEW, reason) if is_blank and entry is not None and not entry.has_started else None
