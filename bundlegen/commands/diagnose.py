@@ -42,7 +42,7 @@ def run(arguments: Arguments, console: Console) -> int:
             recovery = plan_recovery(_load_site(arguments), reports, frozenset(arguments.lost))
     if site.snapshot is not None and recovery.strategy == "restore":
         check_snapshot_file(site.snapshot, site.spec)
-    unused = (SetAsideFile(file.name, f"it {file.reason}") for file in files.unused)
+    unused = (SetAsideFile(file.name, f"it {file.reason}") for file in files.unused if not _is_own(file.name))
     recovery = replace(recovery, unused_files=(*unused, *recovery.unused_files))
     if site.cluster.trust is not None and arguments.sign_key is None and _builds_files(recovery):
         recovery = _ask_for_signing_key(recovery, site.cluster.trust.signer)
@@ -76,6 +76,11 @@ def _load_site(arguments: Arguments) -> Site:
         is_passphrase_lost=arguments.lost_passphrase,
         encrypts_ca_key=arguments.ca_passphrase_file is not None or arguments.lost_passphrase,
     )
+
+
+def _is_own(name: str) -> bool:
+    """Return whether ``report`` has written the file, so that nobody expects it to be read."""
+    return Path(name).name in (layout.REPORT_SCRIPT, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
 
 
 def _find_default_reports(site: Site) -> tuple[Path, ...]:

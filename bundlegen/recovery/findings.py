@@ -136,7 +136,7 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
             position = f"up to Raft index {report.data.index:,}, " if report.data.index else ""
             size = format_size(report.data.database_bytes)
             what = f"The data in {path} (cluster {report.data.cluster_id}, {position}{size})"
-        place = "where it is" if stored.is_set_aside else "in a directory whose name ends in .bundlegen-TIME"
+        place = "where it is" if stored.is_set_aside else "in a directory with .bundlegen-TIME in its name"
         yield GivenUpData(machine.target, f"{what} on {survey.name_machine(report)} is kept on that machine, {place}.")
     for member in survey.members:
         if member.name in survey.lost and member.report is None:

@@ -77,6 +77,7 @@ def test_snapshot_that_restore_would_refuse_is_refused(site, content, problem):
 def test_reports_are_found_where_report_asks_for_them_and_outdated_ones_are_named(site):
     write_reports(site, *(describe_member(site, name) for name in site.host_names))
     directory = (site.directory / "reports").rename(site.directory / OUTPUT / "prod/report")
+    (directory / "report.run").write_text("#!/bin/sh\n")
     earlier = describe_member(site, "infra0", has_leader=False) | {"createdAt": "2020-01-01T00:00:00Z"}
     (directory / "earlier.txt").write_text(format_report(earlier))
     diagnosis = diagnose(site)
