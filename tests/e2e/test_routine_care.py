@@ -24,6 +24,7 @@ def count_log_lines(hosts: list[Host], text: str) -> int:
     return sum(log.read_text().count(text) for host in hosts for log in host.path("/var/log/pods").glob("*/etcd/*.log"))
 
 
+@pytest.mark.long("needs its own cluster; tests/shell/test_maintenance.py covers the lock and the quorum")
 def test_maintenance_of_the_leader_hands_over_defragments_and_leaves_no_lock(running: RunningCluster) -> None:
     """Another member's run was killed long ago, and left its claim behind."""
     other, _, leader = (running.hosts[name] for name in running.hosts_leader_last())
@@ -38,6 +39,7 @@ def test_maintenance_of_the_leader_hands_over_defragments_and_leaves_no_lock(run
     assert other.exec([ETCDCTL, "role", "list"]).stdout == ""
 
 
+@pytest.mark.long("needs its own cluster; tests/shell/test_reboot.py covers the quorum and the shutdown")
 def test_leader_is_ready_to_reboot_and_hands_over_before_its_network_goes_down(running: RunningCluster) -> None:
     *others, leader = (running.hosts[name] for name in running.hosts_leader_last())
     stop_network_at_shutdown(leader)

@@ -188,6 +188,7 @@ def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(
     assert b"ops" in read_bundle(tmp_path / CREATE / "base.run").content(layout.SPEC_FILE)
 
 
+@pytest.mark.long("it concerns only the Packer templates of earlier releases")
 def test_packer_updates_released_templates_only_if_they_are_unedited(tmp_path):
     (cluster := tmp_path / "cluster").mkdir()
     write_spec(cluster, make_spec_data(2))

@@ -74,6 +74,7 @@ def test_hosts_can_be_enrolled_without_makeself(site: Path) -> None:
     run_ok(site, remove_makeself(site), "enroll cluster.yaml")
 
 
+@pytest.mark.long("it needs two faults: a store of 0.4, and no usable makeself")
 def test_cluster_of_release_0_4_takes_the_stub_from_its_bundles(site: Path) -> None:
     OldRelease(site / "release", "0.4.0").run(["build", "cluster.yaml"], site)
     environment = remove_makeself(site)

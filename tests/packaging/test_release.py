@@ -48,6 +48,7 @@ def test_no_release_is_missing_from_the_table() -> None:
         assert successor in list_next_versions(version), "use `make release` to change the version"
 
 
+@pytest.mark.long("only a release runs this code")
 def test_next_version_recognizes_the_installers_of_the_release(checkout: Path, tmp_path: Path) -> None:
     control_plane = {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "endpoint": "k8s.example.com"}
     write_spec(tmp_path, make_spec_data(1, controlPlane=control_plane))
@@ -62,6 +63,7 @@ def test_next_version_recognizes_the_installers_of_the_release(checkout: Path, t
         assert json.loads(result.stdout)["installer"]["bundlegen"] == __version__
 
 
+@pytest.mark.long("only a release runs this code")
 def test_release_refuses_a_skipped_version_and_uncommitted_changes(checkout: Path) -> None:
     assert "cannot follow" in run_python(checkout, ".ci/release.py", "99.0.0").stderr
     (checkout / "templates/new.txt").touch()

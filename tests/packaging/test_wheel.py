@@ -109,6 +109,7 @@ def list_templates_with(python: Path | str, cwd: Path) -> list[str]:
     ).stdout.splitlines()
 
 
+@pytest.mark.long("the test of the wheel's contents finds a missing template")
 def test_wheel_and_checkout_have_the_same_templates(wheel: Path, installed: Path, tmp_path: Path) -> None:
     checkout = wheel.parents[2]
     from_wheel = list_templates_with(installed / "bin/python", tmp_path)

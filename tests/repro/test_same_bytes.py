@@ -91,6 +91,7 @@ def test_output_does_not_depend_on_jobs_or_json(reference_build: Path, tmp_path:
     assert read_tree(directory / "out") == read_tree(reference_build / "out")
 
 
+@pytest.mark.long("integration/test_images.py covers reproducible images")
 def test_shared_images_file_is_reproducible_and_equals_the_embedded_images(
     reference_build: Path, tmp_path: Path
 ) -> None:

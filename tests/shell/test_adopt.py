@@ -238,6 +238,7 @@ def test_uninstall_with_no_etcd_does_not_restart_original_member(by_hand, case):
         assert by_hand.path(DATA_MARKER).exists()
 
 
+@pytest.mark.long("test_revival.py covers a new store, and the test of adopt and rollback covers a running etcd")
 def test_adopt_into_new_store_keeps_the_binaries_and_etcd_running(beside_two):
     make_bare(beside_two)
     beside_two.expect_exit(0, with_binaries(Payload(members=THREE_MEMBERS)))

@@ -105,6 +105,7 @@ def test_baking_same_bundle_twice_produces_identical_images(tmp_path):
     assert set(trees[0][1].values()) == {315532800 * 10**9}
 
 
+@pytest.mark.long("the test of identical images covers a repeated bake")
 def test_second_bake_changes_nothing(root, tmp_path):
     assert run_bake(root, BasePayload(), work=tmp_path / "work").returncode == 0
     (root / SETTINGS[1:]).write_text("WAIT='7'\n")

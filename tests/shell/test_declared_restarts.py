@@ -85,6 +85,7 @@ def make_patched_payload(number, flag=None):
     return payload
 
 
+@pytest.mark.long("it takes several installs, and concerns neither data nor keys")
 def test_kubeadm_generates_the_manifest_again_when_an_input_is_added_changed_or_removed(host, declare):
     declare("pod", PATCH)
     host.expect_exit(0, Payload(mode="kubeadm"))
@@ -108,6 +109,7 @@ def test_preflight_generates_the_manifest_from_inputs_that_are_not_installed_yet
         assert [check["verdict"] for check in report["checks"] if check["name"] == "edits"] == [verdict]
 
 
+@pytest.mark.long("it waits for timeouts; another test covers the quorum check before a restart")
 def test_new_containerd_restarts_both_services_and_the_pod_sandbox(host):
     make_bare(host)
     assert "start    containerd" in host.expect_exit(0, with_binaries(Payload()), "plan")

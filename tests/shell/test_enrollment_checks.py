@@ -29,7 +29,7 @@ def enlarge_disk(host):
 
 
 @pytest.mark.parametrize(
-    "case", mark_long_except_sample(MACHINE_CASES, 9), ids=lambda case: f"{case.check}: {case.expected_text[:40]}"
+    "case", mark_long_except_sample(MACHINE_CASES, 3), ids=lambda case: f"{case.check}: {case.expected_text[:40]}"
 )
 def test_problem_that_fails_the_preflight_is_reported(host, case):
     payload = Payload(mode=case.mode)
@@ -47,6 +47,7 @@ def test_host_for_binaries_must_be_bare_and_able_to_run_them(host):
     assert list_problems(host, with_binaries(Payload(), carried=False)) == {"binaries": "failed"}
 
 
+@pytest.mark.long("a rare problem, which the preflight also reports")
 def test_key_algorithm_that_the_crypto_policy_rejects_is_reported(host):
     host.write(
         "/etc/ssl/openssl.cnf",

@@ -130,6 +130,7 @@ def test_unusable_bundle_installs_nothing_and_retry_succeeds(image, prepare, cod
     assert len(image.host.receipts()) == 1
 
 
+@pytest.mark.long("a rare problem")
 def test_huge_file_is_skipped(image):
     os.truncate(image.host.write(f"{FIRSTBOOT_DIR}/endless.run"), 1 << 40)
     assert image.boot().returncode == 10

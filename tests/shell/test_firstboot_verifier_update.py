@@ -1,5 +1,7 @@
 """The first boot of an image whose bundlegen-apply differs from the one in the host's bundle."""
 
+import pytest
+
 from bundlegen import layout
 from tests.support.shell.first_boot import FIRSTBOOT_DIR, BakedHost
 from tests.support.shell.payload import BasePayload
@@ -17,6 +19,7 @@ exec {SYSTEMCTL}.real "$@"
 """
 
 
+@pytest.mark.long("a rare double fault")
 def test_interrupted_install_resumes_when_the_image_has_an_older_verifier(host, stub, keys):
     base = with_required_signer(BasePayload(), keys)
     mode, new_verifier = base.files[layout.APPLY_COMMAND]

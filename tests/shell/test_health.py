@@ -197,6 +197,7 @@ def test_metrics_match_member_state(member):
     assert not {"has_leader", "database_bytes", "alarms"} & metrics.keys()
 
 
+@pytest.mark.long("test_metrics_match_member_state covers the metrics")
 def test_metrics_include_database_size_during_alarm(member):
     """An alarm makes etcd unhealthy, which is when the database size matters most."""
     member.path("/srv").mkdir(exist_ok=True)

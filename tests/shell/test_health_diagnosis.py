@@ -19,6 +19,7 @@ def set_member_list(host):
     host.set_stub("members", f'{{"header": {{"cluster_id": "77"}}, "members": [{members}]}}')
 
 
+@pytest.mark.long("test_etcd_log_errors.py covers the quoted line")
 @pytest.mark.parametrize(
     ("line", "quote", "remedy"),
     [

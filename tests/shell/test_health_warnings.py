@@ -116,6 +116,7 @@ def set_etcd_state(host, *, size=MIB, in_use=MIB, quota=2048 * MIB, fsyncs=5_000
     host.set_stub("metrics", "".join(f"{name} {value:.10e}\n" for name, value in values.items()))
 
 
+@pytest.mark.long("test_health.py covers the metrics")
 def test_early_warnings_have_metrics(member):
     set_etcd_state(member, size=820 * MIB, in_use=300 * MIB, quota=1024 * MIB, slow=3_000_001)
     report = read_health_report(member)
@@ -162,6 +163,7 @@ def test_last_line_calls_nothing_healthy_unless_the_exit_status_is_0(three):
     assert run_health("--cluster") == (14, "The cluster test is not healthy")
 
 
+@pytest.mark.long("it checks only a hint or a warning")
 @pytest.mark.parametrize(
     ("roles", "problems"),
     [

@@ -55,6 +55,7 @@ def test_snapshot_status_uses_etcdutl_since_etcd_3_6(member):
     assert member.read_stub("restorer-calls") == f"etcdutl snapshot status {BACKUP_DIR}/x.db --write-out=table\n"
 
 
+@pytest.mark.long("it checks only messages")
 def test_etcdctl_never_fails_without_a_message(member):
     member.set_stub("fail-ctr", "")
     result = run(member, "etcdctl", "get", "x")

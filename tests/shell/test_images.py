@@ -66,6 +66,7 @@ def test_failed_import_leaves_no_files_or_images(host, payload, stubs):
     assert (snapshot_host_files(host), list_named_images(host)) == (before, [])
 
 
+@pytest.mark.long("test_rollback_restores_previous_tag uses the same journal entry")
 def test_failed_import_restores_previous_tag(host, payload):
     host.set_stub("images", f"{ETCD} other\n")
     host.set_stub("refuse-import", "no more of it\n")
@@ -83,6 +84,7 @@ def test_rollback_restores_previous_tag(host, payload):
     assert list_image_references(host) == [f"{ETCD} other", PAUSE]
 
 
+@pytest.mark.long("a rare double fault")
 def test_resumed_install_adds_backup_tag_to_replaced_image(host, payload):
     """Without the backup tag, the previous image would be lost when its tag is reused."""
     host.set_stub("images", f"{ETCD} other\n{PAUSE}\n")

@@ -51,6 +51,7 @@ def test_installed_files_are_labeled_with_policy_of_tree(tree, verb, placed):
     assert tree.read_stub("setfiles") == ""
 
 
+@pytest.mark.long("it checks only a hint or a warning")
 @pytest.mark.parametrize(
     "text",
     ["#!/bin/bash\necho 'no such context' >&2\nexit 255\n", pytest.param(None, marks=LONG)],

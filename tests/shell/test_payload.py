@@ -179,6 +179,7 @@ def test_killed_repair_is_finished_by_the_next_run(member, renewal, step):
     assert member.execute(HEALTH).returncode == 0
 
 
+@pytest.mark.long("tests/e2e/test_bare_host.py brings back a reinstalled host")
 def test_uninstalled_member_returns_with_the_renewal_that_the_hint_names(bare):
     renewal = with_binaries(renew_payload(), carried=False)
     bare.expect_exit(0, with_binaries(Payload()))

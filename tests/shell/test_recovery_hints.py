@@ -43,6 +43,7 @@ def test_protect_kernel_defaults_requires_persistent_sysctl_settings(host):
     assert [verdict for verdict, _, _ in check_results(host, payload, "kubelet-host")] == ["ok"]
 
 
+@pytest.mark.long("a rare problem")
 def test_changed_cpu_manager_policy_fails_until_hint_is_followed(host):
     host.write("/var/lib/kubelet/cpu_manager_state", '{"policyName":"static","defaultCpuSet":"0-1","checksum":1}')
     [(verdict, _, hint)] = check_results(host, Payload(), "kubelet-host")
@@ -51,6 +52,7 @@ def test_changed_cpu_manager_policy_fails_until_hint_is_followed(host):
     assert [verdict for verdict, _, _ in check_results(host, Payload(), "kubelet-host")] == ["ok"]
 
 
+@pytest.mark.long("it checks only a hint or a warning")
 def test_boot_check_warns_when_runtime_and_address_are_not_persistent(host):
     assert [verdict for verdict, _, _ in check_results(host, Payload(), "boot")] == ["ok"]
     host.set_stub("at-boot", "ActiveState=active\nWantedBy=\nRequiredBy=\nTriggeredBy=\n")
@@ -111,6 +113,7 @@ def test_guard_prints_working_report_command_when_the_data_is_lost(host):
     assert follow_diagnose_hint(host, result.stderr).data is None
 
 
+@pytest.mark.long("it checks only a message")
 def test_health_identifies_unnamed_members_by_address(host):
     """After a restore, etcd lists a member's name only once that member has started."""
     host.ensure_installed(Payload(members=THREE_MEMBERS))

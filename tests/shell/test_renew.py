@@ -114,6 +114,7 @@ def test_renew_rolls_back_when_etcd_rejects_the_new_client_certificate(member):
     assert member.tree() == before
 
 
+@pytest.mark.long("it keeps a CPU busy; tests/e2e/test_host_keys.py renews under a write load")
 def test_renew_causes_few_key_mismatches_under_constant_connections(member):
     """A key and its certificate are renamed one right after the other, so they disagree only briefly."""
     connect_loop = "while true; do exec 3<>/dev/tcp/10.0.0.6/2379 && exec 3>&-; done"
