@@ -205,6 +205,7 @@ def test_unusable_passphrase_file_is_refused(
     assert message in run_refused(tmp_path, exit_code, "build", "cluster.yaml", *WITH_PASSPHRASE)
 
 
+@pytest.mark.long("a rare problem")
 def test_rc2_file_without_the_legacy_provider_names_the_cause_and_its_hint_works(workdir: Path) -> None:
     for file, content in (("ca", CA.certificate_pem), ("key", CA.key_pem), ("root", ROOT_CA.certificate_pem)):
         write_private_file(workdir / f"{file}.pem", content)

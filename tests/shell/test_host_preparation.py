@@ -84,6 +84,7 @@ def test_distribution_commands_replace_the_key_and_add_the_rpm_repository(host):
     assert "--disableexcludes=kubernetes kubelet kubeadm\n" in host.read_stub("calls")
 
 
+@pytest.mark.long("it checks commands of the manual against stubs")
 def test_air_gap_commands_download_and_install_packages(host):
     """Like apt, the stub does not create the download directory, and fails if a package file is missing."""
     host.write(

@@ -18,6 +18,7 @@ def bare(host):
     return host
 
 
+@pytest.mark.long("a rare problem")
 def test_file_system_that_overlayfs_cannot_use_is_refused_unless_the_snapshotter_is_native(bare):
     for name in ("lower", "upper", "work"):
         bare.path(f"/var/{name}").mkdir()
@@ -31,6 +32,7 @@ def test_file_system_that_overlayfs_cannot_use_is_refused_unless_the_snapshotter
     assert not list(bare.path("/var/upper").iterdir())
 
 
+@pytest.mark.long("a rare problem")
 def test_mask_of_a_removed_package_is_refused_with_a_remedy_that_works(bare):
     payload, before = with_binaries(Payload()), describe_host(bare)
     bare.path("/etc/systemd/system/kubelet.service").symlink_to("/dev/null")
