@@ -25,7 +25,7 @@ def update_control_planes(change: Outline) -> list[Step]:
     """Return the steps that run the control planes' bundles and make Kubernetes use the new files."""
     reconfigured = list_reconfigured(change)
     if change.has_new_endpoints:
-        follow_up = [*set_endpoints(reconfigured), *upload_config(reconfigured)]
+        follow_up = [*_set_endpoints(reconfigured), *upload_config(reconfigured)]
     else:
         follow_up = apply_config(change)
     return [*install_files(change), *_set_up_new_hosts(change), *follow_up, *restart_services(change)]
@@ -43,8 +43,8 @@ def list_reconfigured(change: Outline) -> list[OutlineHost]:
     return [host for host in change.control_plane_hosts if layout.KUBEADM_CONFIG in host.replaced_files]
 
 
-def set_endpoints(hosts: Sequence[OutlineHost]) -> list[Step]:
-    """Return the step that gives the API servers the members' addresses. It needs no working API server."""
+def _set_endpoints(hosts: Sequence[OutlineHost]) -> list[Step]:
+    """Return the step that gives running API servers the members' addresses, one at a time."""
     description = "Point the API servers at the members' current addresses."
     return do_on_hosts(hosts, description, f"{SET_ENDPOINTS_COMMAND} && {WAIT_COMMAND}", kind="set-endpoints")
 

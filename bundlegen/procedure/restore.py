@@ -98,24 +98,31 @@ def prepare_members(change: Outline) -> list[Step]:
 def _reconnect_kubernetes(change: Outline) -> list[Step]:
     """Return the steps that start Kubernetes on the restored members.
 
-    An API server cannot work until it has the members' addresses, and kubeadm needs one to store its configuration.
+    An API server must never start with outdated endpoints. A kubelet that has not reached an API server since its own
+    start removes no Pod (deletePod in kubernetes/pkg/kubelet/kubelet.go), so it could not replace that one.
     """
     moved = control_planes.list_reconfigured(change) if change.has_new_endpoints else []
     if "kubernetesVersion" in change.edited_fields:
-        waiting = [] if moved else change.control_planes
-        configuration = [*control_planes.wait_for_api_servers(waiting), *control_planes.apply_config(change)]
+        configuration = control_planes.apply_config(change)
     else:
         configuration = control_planes.upload_config(moved)
     return [
         *control_planes.install_files(change),
         *unlisted_control_planes.set_endpoints(change, PARKED_MANIFEST),
+        *do_on_hosts(
+            moved,
+            "Write the API servers' manifests with the members' new addresses, in place of the old ones.",
+            f"{control_planes.SET_ENDPOINTS_COMMAND} && rm -f {PARKED_MANIFEST}",
+            kind="set-endpoints",
+        ),
         *do_on_control_planes(
             change,
             "Start the API servers, and restart the components that cache their data.",
             START_API_SERVER_COMMAND,
             kind="start-api-server",
         ),
-        *control_planes.set_endpoints(moved),
+        # kubeadm needs a working API server to store its configuration.
+        *control_planes.wait_for_api_servers(change.control_planes if configuration else ()),
         *configuration,
         *control_planes.restart_services(change),
         *do_at(

@@ -42,9 +42,9 @@ def test_every_operation_has_a_procedure() -> None:
     assert PROCEDURES.keys() == {operation.name for operation in OPERATIONS}
 
 
-def test_restore_onto_new_addresses_sets_the_endpoints_before_it_needs_an_api_server() -> None:
-    expected = ["stop-api-server", "stop", "install", "wait-for-members", "install", "start-api-server"]
-    expected += ["set-endpoints", "upload-config", "restart-kubelet"]
+def test_restore_onto_new_addresses_sets_the_endpoints_before_an_api_server_starts() -> None:
+    expected = ["stop-api-server", "stop", "install", "wait-for-members", "install", "set-endpoints"]
+    expected += ["start-api-server", "wait-for-api-server", "upload-config", "restart-kubelet", "wait-for-api-server"]
     kinds = list_kinds(make_change(*RECONFIGURED, operation="restore", members_before=MOVED_MEMBERS))
     assert [kind for kind in kinds if kind in expected] == expected
 
