@@ -15,6 +15,8 @@ from tests.support.sites import Site
 
 SNAPSHOT = ("--snapshot", f"sha256:{'5c' * 32}")
 OTHER_SITES = [site for site in list_pairwise_sites() if site != PLAIN_SITE]
+# The first sites cover the most pairs.
+SAMPLE_SITES = list_pairwise_sites()[:5]
 
 
 def test_sites_cover_every_pair_of_choices() -> None:
@@ -24,7 +26,16 @@ def test_sites_cover_every_pair_of_choices() -> None:
         assert covered == set(product(CHOICES[first], CHOICES[second]))
 
 
-@pytest.mark.parametrize("choices", list_pairwise_sites(), ids=str)
+def test_sample_covers_every_value_of_each_choice() -> None:
+    for name, values in CHOICES.items():
+        assert {getattr(site, name) for site in SAMPLE_SITES} == set(values)
+
+
+@pytest.mark.parametrize(
+    "choices",
+    [pytest.param(site, marks=() if site in SAMPLE_SITES else LONG) for site in list_pairwise_sites()],
+    ids=str,
+)
 def test_every_operation_builds_a_change_that_verifies(tmp_path: Path, choices: SiteChoices) -> None:
     site, operations = Site(tmp_path, choices), []
 
