@@ -7,6 +7,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.procedure.control_planes import SET_ENDPOINTS_COMMAND, UPLOAD_COMMAND
 from bundlegen.procedure.restore import START_API_SERVER_COMMAND
+from bundlegen.procedure.unlisted_control_planes import PARKED_MANIFEST
 from bundlegen.record import procedure
 from bundlegen.recovery import certificates, hosts
 from bundlegen.recovery.machine_state import Machine
@@ -47,9 +48,21 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
         api_server.is_unverified = True
         _install(runbook, machine)
     if api_server.is_stopped and not runbook.is_restore:
+        prepare_start(runbook, machine)
         description = "Start the API server, and restart the components that cache its data."
         runbook.add_host_step(machine, description, START_API_SERVER_COMMAND, "No output.")
         api_server.is_stopped, api_server.is_unverified = False, True
+
+
+def prepare_start(runbook: Runbook, machine: Machine) -> None:
+    """Give a stopped API server its current endpoints. kubelet could not replace one that has started without them."""
+    api_server = machine.api_server
+    if api_server is not None and api_server.endpoints != api_server.wanted_endpoints:
+        description = "Write the API server's manifest with the members' current addresses."
+        runbook.add_host_step(
+            machine, description, f"{SET_ENDPOINTS_COMMAND} && rm -f {PARKED_MANIFEST}", "Exit status 0."
+        )
+        api_server.endpoints, api_server.has_new_endpoints = api_server.wanted_endpoints, True
 
 
 def upload_config(runbook: Runbook) -> None:

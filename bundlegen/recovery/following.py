@@ -90,6 +90,9 @@ class Follower:
             return
         for action in step.actions:
             machine = self._find_machine(action)
+            if step.kind == "start-api-server":
+                control_planes.install_files(runbook, machine)
+                control_planes.prepare_start(runbook, machine)
             if step.kind == "bundle":
                 control_planes.install_files(runbook, machine)
             elif step.kind == "other" or (step.kind in _API_SERVER_KINDS and control_planes.accept_step(machine, step)):

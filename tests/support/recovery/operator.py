@@ -253,6 +253,8 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
     if command.startswith("test ! -e "):
         machine.is_api_parked = command.startswith("test ! -e /etc/kubernetes/manifests/") and bool(machine.installed)
         machine.api_ca = machine.installed.ca if machine.installed else ""
+        is_stuck = machine.api_endpoints and machine.api_endpoints.isdisjoint(model.listed)
+        assert machine.is_api_parked or not is_stuck, "kubelet cannot replace an API server that has never worked"
         return
     require(machine.installed, "nothing is installed")
     endpoints = frozenset(machine.installed.change.members.values())
