@@ -11,19 +11,22 @@ from typing import Literal, TypeAlias
 
 from typing_extensions import TypedDict
 
+from bundlegen import layout
 from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
 from bundlegen.change import parts
 from bundlegen.change.build import BuildResult
 from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import CLONE_BUNDLE_HINT
 from bundlegen.commands.next_steps import format_next_steps
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.decision import REPLACE_PERIOD
-from bundlegen.plan.hints import format_import_hint, make_rebuild_command, make_withdraw_command
+from bundlegen.plan.hints import format_import_hint, list_output_options, make_rebuild_command, make_withdraw_command
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.outcome import OutcomeName
 from bundlegen.plan.request import format_options
+from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
@@ -35,7 +38,7 @@ from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, get_invocation
 from bundlegen.system.text import format_size, format_table
 
 
@@ -232,9 +235,39 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
         f"Outcome: {result.plan.outcome}",
         f"The change is in {result.directory}{os.sep}",
         *_describe_key_protection(result.record),
-        *format_next_steps(result, arguments.snapshot),
+        *_describe_attachments(result),
+        *_describe_next_steps(result, arguments),
     ]
     console.print_summary("\n".join(lines))
+
+
+def _describe_attachments(result: BuildResult) -> Iterator[str]:
+    """Yield what to attach, if the options show that the change goes into a ticket."""
+    plan, record = result.plan, result.record
+    if not plan.request.ticket.id and not plan.request.extension:
+        return
+    yield f"Attach the change record to the ticket: {layout.RECORD_HTML} or {layout.RECORD_TEXT}. It has no secrets."
+    if record.has_host_keys or record.sealed:
+        return
+    if plan.existing_entry is not None and not plan.request.replace:
+        # Hosts may have run this change, or it may no longer be the latest one.
+        yield "Attach bundles only if they were built with --seal."
+        return
+    options = list_output_options(plan.request.model_copy(update={"seal": True}))
+    has_key_option = "--sign-key" in get_invocation().options
+    key = ("--sign-key", "KEY") if record.signed and not has_key_option else ()
+    yield "To attach the bundles too, seal their keys before any host runs one:"
+    yield f"  {Command('build', SPEC, *options, *key, '--replace')}"
+
+
+def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]:
+    """Return the steps that carry out a change or, if the hosts would refuse it as unsigned, how to sign it."""
+    if result.rejection and not result.record.signed and get_signer(result.record):
+        return ["", f"Do not copy the files yet: {result.rejection}"]
+    lines = format_next_steps(result, arguments.snapshot)
+    if result.record.base:
+        lines += ["", f"For a golden image, {Command('packer', SPEC)} prints the steps.", CLONE_BUNDLE_HINT]
+    return lines
 
 
 def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> Iterator[str]:

@@ -13,6 +13,7 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import CLONE_BUNDLE_HINT
 from bundlegen.commands.options import OPTIONS
 from bundlegen.errors import EXIT_OK, StoreError
 from bundlegen.output.directory import require_output_outside_store, staging_directory
@@ -118,6 +119,7 @@ def _format_next_steps(directory: Path, base: _BaseBundle) -> list[str]:
     return [
         f"The templates are in {directory}, with one subdirectory per builder: {builders}.",
         "These steps are for qemu. For another builder, use its subdirectory and skip seed.sh.",
+        "The null builder has no plugin, so it also skips step 3.",
         "",
         *base_step,
         "",
@@ -132,4 +134,6 @@ def _format_next_steps(directory: Path, base: _BaseBundle) -> list[str]:
         f"4. Edit {_VARIABLES_FILE}, then build the image:",
         f"  packer validate -var-file={_VARIABLES_FILE} .",
         f"  packer build -var-file={_VARIABLES_FILE} .",
+        "",
+        f"5. {CLONE_BUNDLE_HINT}",
     ]

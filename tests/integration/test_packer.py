@@ -53,7 +53,9 @@ def test_printed_steps_find_the_base_bundle_after_a_build(tmp_path: Path, state:
     content = bundle.read_bytes()
     steps = run_bundlegen(tmp_path, "packer").stdout
     [build] = re.findall(r"^  bundlegen (.*)", steps, re.MULTILINE)
-    run_bundlegen(tmp_path, *shlex.split(build))
+    for output in (steps, run_bundlegen(tmp_path, *shlex.split(build)).stdout):
+        assert "labeled BUNDLEGEN, or in /var/lib/bundlegen-firstboot" in output
+    assert "null builder has no plugin" in steps
     [folder] = re.findall(r'change_folder = "(.*)"', steps) or ["../../create"]
     assert (tmp_path / "out/prod/packer/qemu" / folder / "base.run").is_file()
     assert bundle.read_bytes() == content
