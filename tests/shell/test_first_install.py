@@ -70,3 +70,9 @@ def test_member_refuses_a_corrected_first_change_with_other_members(host):
     assert "history" in host.expect_refusal(corrected)
     # The refusal advises reverting the edit and amending again, which gives this bundle.
     host.expect_exit(0, Payload(conf={"CHANGE": "3-create", "CHANGE_NUMBER": "3"}))
+
+
+def test_bare_host_is_told_once_that_bundles_can_carry_the_binaries(host):
+    payload = Payload()
+    payload.conf.update(KUBELET_BINARY="/opt/kubelet", RUNTIME_ENDPOINT="unix:///run/missing.sock")
+    assert host.expect_exit(11, payload, "preflight").count("bundlegen build --amend create") == 1

@@ -5,7 +5,7 @@ HAS_RUNTIME_TIMED_OUT=no # whether check_runtime found the container runtime hun
 
 # Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
-  local version installed_minor bundle_minor load_state enabled_state
+  local version installed_minor bundle_minor load_state enabled_state hint
   get_kubelet_property LoadState load_state
   get_kubelet_state enabled enabled_state
   kubelet_version version
@@ -14,8 +14,13 @@ check_kubelet() {
   fi
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
   if ! read_minor_version "${version}" installed_minor; then
-    fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" \
-      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to its path and rebuild the bundle."
+    hint="Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to its path and rebuild the bundle."
+    if is_bare_host_without_binaries; then
+      hint+=$'\n'"Alternatively, the bundles can carry kubelet, kubeadm and containerd, if no host has run this change."
+      hint+=$'\n'"On the workstation, follow \"Bare hosts\" in the README: run \`bundlegen downloads\` and its script,"
+      hint+=$'\n'"then: bundlegen build --amend ${CONF[CHANGE]}"
+    fi
+    fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
   elif has_managed_binaries && [[ ${load_state} != @(loaded|masked) ]]; then
     pass_check_by_default kubelet "the bundle provides kubelet ${version#Kubernetes }"
   elif [[ ${load_state} != @(loaded|masked) ]]; then
@@ -27,6 +32,14 @@ check_kubelet() {
       "Install kubelet 1.${bundle_minor}."
   fi
   pass_check_by_default kubelet "kubelet ${version#Kubernetes } is installed"
+}
+
+# Tests whether this is a first change without binaries, on a host that has neither kubelet nor a container runtime.
+is_bare_host_without_binaries() {
+  if [[ ${CONF[OPERATION]} != create ]] || has_managed_binaries || has_wal; then
+    return 1
+  fi
+  [[ ! -e ${CONF[KUBELET_BINARY]} && ! -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]
 }
 
 # Checks that the installed kubelet supports the container runtime flags in the bundle's systemd drop-in.
@@ -112,7 +125,7 @@ check_kubeadm() {
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
       "Rebuild the bundle for the installed version."
   fi
-  pass_check_by_default kubeadm "kubeadm ${version} is installed"
+  pass_check_by_default kubeadm "kubeadm ${version} is available"
 }
 
 # Records whether a kubeadm that is too new for the bundle can generate the manifest of an existing cluster anyway.
