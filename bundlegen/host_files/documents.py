@@ -29,7 +29,7 @@ _KEY_OFFER: Final = re.compile(r'"proof"\s*:\s*"')
 _NON_ASCII: Final = re.compile(r"[^ -~]")
 
 
-class Document(NamedTuple):
+class HostDocument(NamedTuple):
     """A report's facts, a receipt or an enrollment.
 
     Attributes:
@@ -60,7 +60,7 @@ class _Heading(NamedTuple):
         return len(re.sub(r"(?<!\s)\s*+\d+", "0", self.prefix))
 
 
-def find_documents(text: str) -> list[Document]:
+def find_documents(text: str) -> list[HostDocument]:
     """Return the documents in a text, including damaged ones. Nothing that a report quotes counts as a document."""
     lines = [line.rstrip() for line in text.split("\n")]
     headings = [
@@ -78,7 +78,7 @@ def find_documents(text: str) -> list[Document]:
     return documents
 
 
-def _find_report(lines: Sequence[str], headings: Sequence[_Heading]) -> Iterator[Document]:
+def _find_report(lines: Sequence[str], headings: Sequence[_Heading]) -> Iterator[HostDocument]:
     """Yield the facts of the first report, and a problem for each further one.
 
     Logs can contain any text, even the end of this report and the start of another. Only the first section of a file
@@ -87,15 +87,15 @@ def _find_report(lines: Sequence[str], headings: Sequence[_Heading]) -> Iterator
     title_lines = [index + 1 for index, line in enumerate(lines) if line.endswith(REPORT_TITLE)]
     if not headings:
         if title_lines:
-            yield Document("report", title_lines[0], problem="is incomplete: it ends before its section Facts")
+            yield HostDocument("report", title_lines[0], problem="is incomplete: it ends before its section Facts")
         return
     first = headings[0]
     if first.title != "Facts" and title_lines and title_lines[0] <= first.position:
-        yield Document("report", 1, problem="has no section Facts, which hosts write since bundlegen 0.5")
+        yield HostDocument("report", 1, problem="has no section Facts, which hosts write since bundlegen 0.5")
         return
     # A line of a log has its time or an indentation in front, which the report's own headings lack.
     if first.title != "Facts" or any(heading.margin < first.margin for heading in headings):
-        yield Document("report", 1, problem="is incomplete: its beginning, with the section Facts, is missing")
+        yield HostDocument("report", 1, problem="is incomplete: its beginning, with the section Facts, is missing")
         return
     prefix = compile_prefix(first.prefix)
     section = lines[: headings[1].position] if len(headings) > 1 else lines
@@ -104,17 +104,17 @@ def _find_report(lines: Sequence[str], headings: Sequence[_Heading]) -> Iterator
     if line.lstrip().startswith("{"):
         yield _make_document("report", start, read_object(section, start, line, prefix), section)
     else:
-        yield Document("report", start + 1, problem=f"is incomplete: the facts are missing on line {start + 1}")
+        yield HostDocument("report", start + 1, problem=f"is incomplete: the facts are missing on line {start + 1}")
     for heading in headings[1:]:
         if heading.title == "Facts":
             problem = (
                 "starts another report in the same file, which cannot be told from text in the logs of the first; "
                 "save each report in a file of its own"
             )
-            yield Document("report", heading.position + 1, problem=problem, is_ambiguous=True)
+            yield HostDocument("report", heading.position + 1, problem=problem, is_ambiguous=True)
 
 
-def _find_json_documents(lines: Sequence[str]) -> Iterator[Document]:
+def _find_json_documents(lines: Sequence[str]) -> Iterator[HostDocument]:
     """Yield the receipts and enrollments, and one problem for what remains of each damaged one."""
     is_in_damaged_document = False
     interrupted: tuple[int, PastedObject] | None = None  # An object that broke off before it could be identified.
@@ -138,9 +138,11 @@ def _find_json_documents(lines: Sequence[str]) -> Iterator[Document]:
         if interrupted:
             yield _make_document(kind, *interrupted, lines)
         elif '\\"' in text:
-            yield Document(kind, start + 1, problem="has escaped quotation marks, as in the JSON output of a tool")
+            yield HostDocument(kind, start + 1, problem="has escaped quotation marks, as in the JSON output of a tool")
         else:
-            yield Document(kind, start + 1, problem=f"is incomplete: its beginning is missing above line {start + 1}")
+            yield HostDocument(
+                kind, start + 1, problem=f"is incomplete: its beginning is missing above line {start + 1}"
+            )
 
 
 def _scan_lines(lines: Sequence[str]) -> Iterator[tuple[int, PastedObject | str]]:
@@ -169,7 +171,7 @@ def _identify(pasted: PastedObject) -> Kind | None:
     return next((kind for kind, marker in _MARKERS.items() if marker.search(text)), None)
 
 
-def _make_document(kind: Kind, start: int, pasted: PastedObject, lines: Sequence[str]) -> Document:
+def _make_document(kind: Kind, start: int, pasted: PastedObject, lines: Sequence[str]) -> HostDocument:
     text, last = pasted.text, pasted.end[0]
     alteration = "its long lines were wrapped" if pasted.was_wrapped else ""
     if character := _NON_ASCII.search(text):
@@ -179,10 +181,10 @@ def _make_document(kind: Kind, start: int, pasted: PastedObject, lines: Sequence
         detail = "ends" if is_cut_off else "is interrupted by other text"
         where = "" if is_cut_off else f" on line {last + 1}"
         problem = f"is incomplete: the JSON that starts on line {start + 1} {detail}{where} before its closing brace"
-        return Document(kind, start + 1, problem=problem)
+        return HostDocument(kind, start + 1, problem=problem)
     try:
         json.loads(text)
     except (ValueError, RecursionError):
         problem = f"is damaged: text is missing from or was added to the JSON on lines {start + 1} to {last + 1}"
-        return Document(kind, start + 1, problem=problem)
-    return Document(kind, start + 1, restore_receipt(pasted.tokens) if kind == "receipt" else text, "", alteration)
+        return HostDocument(kind, start + 1, problem=problem)
+    return HostDocument(kind, start + 1, restore_receipt(pasted.tokens) if kind == "receipt" else text, "", alteration)

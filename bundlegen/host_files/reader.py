@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import UsageError
-from bundlegen.host_files.documents import Document, Kind, find_documents
+from bundlegen.host_files.documents import HostDocument, Kind, find_documents
 from bundlegen.host_files.pasted_text import clean_text
 from bundlegen.system.archives import ArchiveMember, unpack
 from bundlegen.system.file_types import diagnose_non_text
@@ -211,7 +211,7 @@ class _Reader:
                 found.append(HostFile(sanitize_line(name), path, document.text, document.alteration, has_several))
 
     def _classify_other_file(
-        self, member: ArchiveMember, text: str, documents: list[Document], *, is_expected: bool
+        self, member: ArchiveMember, text: str, documents: list[HostDocument], *, is_expected: bool
     ) -> None:
         singular = _KINDS[self.kind].singular
         other_kind = documents[0].kind if documents else None

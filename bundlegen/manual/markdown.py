@@ -15,7 +15,7 @@ _CELL_SEPARATOR: Final = re.compile(r"(?<!\\)\|")
 _FENCE: Final = "```"
 
 
-class Paragraph(NamedTuple):
+class PageParagraph(NamedTuple):
     """A paragraph or a list item, on one line. ``marker`` is the item's bullet or number, followed by a space."""
 
     indent: int
@@ -30,7 +30,7 @@ class CodeBlock(NamedTuple):
     lines: tuple[str, ...]
 
 
-class Table(NamedTuple):
+class PageTable(NamedTuple):
     """A table."""
 
     indent: int
@@ -38,7 +38,7 @@ class Table(NamedTuple):
     rows: tuple[tuple[str, ...], ...]
 
 
-Block: TypeAlias = Paragraph | CodeBlock | Table
+Block: TypeAlias = PageParagraph | CodeBlock | PageTable
 
 
 class Section(NamedTuple):
@@ -94,13 +94,13 @@ def _parse_blocks(lines: Sequence[str]) -> Iterator[Block]:
             while remaining and remaining[0].lstrip().startswith("|"):
                 rows.append(_split_cells(remaining.pop(0)))
             # The first of these rows only underlines the header.
-            yield Table(indent, _split_cells(text), tuple(rows[1:]))
+            yield PageTable(indent, _split_cells(text), tuple(rows[1:]))
         elif text:
             marker = match[0] if (match := _LIST_MARKER.match(text)) else ""
             parts = [text.removeprefix(marker)]
             while remaining and _is_continuation(remaining[0].lstrip()):
                 parts.append(remaining.pop(0).lstrip())
-            yield Paragraph(indent, marker, " ".join(part.removeprefix("> ") for part in parts))
+            yield PageParagraph(indent, marker, " ".join(part.removeprefix("> ") for part in parts))
 
 
 def _is_continuation(text: str) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Final
 
-from bundlegen.manual.markdown import Block, CodeBlock, Paragraph, Section, Table, remove_markup
+from bundlegen.manual.markdown import Block, CodeBlock, PageParagraph, PageTable, Section, remove_markup
 
 _STOP_WORDS: Final = frozenset(
     "a an and are can code do does exit how i is mean means my of status the to what where which why".split()  # noqa: SIM905
@@ -36,11 +36,11 @@ def find_passages(sections: Sequence[Section], phrase: str) -> list[Section]:
 
 def _select_blocks(section: Section, phrase: str) -> Iterator[Block]:
     for block in section.blocks:
-        if isinstance(block, Table):
+        if isinstance(block, PageTable):
             if rows := tuple(row for row in block.rows if _has(" ".join(row), phrase)):
-                yield Table(0, block.header, rows)
-        elif isinstance(block, Paragraph) and _has(block.text, phrase):
-            yield Paragraph(0, "", block.text)
+                yield PageTable(0, block.header, rows)
+        elif isinstance(block, PageParagraph) and _has(block.text, phrase):
+            yield PageParagraph(0, "", block.text)
         elif isinstance(block, CodeBlock) and any(_has(line, phrase) for line in block.lines):
             yield CodeBlock(0, block.lines)
 

@@ -7,7 +7,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from bundlegen.manual.markdown import LINK, Block, CodeBlock, Paragraph, Section, Table, remove_markup
+from bundlegen.manual.markdown import LINK, Block, CodeBlock, PageParagraph, PageTable, Section, remove_markup
 from bundlegen.system.text import format_table
 
 _INDENT: Final = 4
@@ -31,10 +31,10 @@ def _render_block(block: Block, page: str, width: int) -> str:
     if isinstance(block, CodeBlock):
         # A command is not indented further, because the end of a here-document must start its line.
         return "\n".join(block.lines) if _has_here_document(block) else _indent_code(block)
-    if isinstance(block, Paragraph):
+    if isinstance(block, PageParagraph):
         return _wrap(_render_inline(block.text, page), width, " " * block.indent + block.marker)
     rows = tuple(tuple(_render_inline(cell, page) for cell in row) for row in block.rows)
-    table = Table(block.indent, tuple(map(remove_markup, block.header)), rows)
+    table = PageTable(block.indent, tuple(map(remove_markup, block.header)), rows)
     columns = textwrap.indent(format_table(table.header, table.rows), " " * (block.indent + 2))
     if max(map(len, columns.splitlines())) <= width:
         return columns
@@ -53,7 +53,7 @@ def _indent_code(block: CodeBlock) -> str:
     )
 
 
-def _render_record(table: Table, row: tuple[str, ...], width: int) -> Iterator[str]:
+def _render_record(table: PageTable, row: tuple[str, ...], width: int) -> Iterator[str]:
     """Render a row of a table that is too wide for columns: its first cell, with the others indented below it."""
     yield _wrap(row[0], width, " " * (table.indent + 2))
     for title, cell in zip(table.header[1:], row[1:], strict=True):

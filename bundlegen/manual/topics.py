@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import takewhile
 from typing import Final
 
-from bundlegen.manual.markdown import Section, Table, make_anchor
+from bundlegen.manual.markdown import PageTable, Section, make_anchor
 
 _REFERENCE_COLUMNS: Final = {("checks", "Check"), ("fields", "Field"), ("commands", "Code")}
 """The tables in which each row is a topic, by their page and the title of their first column."""
@@ -37,7 +37,7 @@ def _find_reference_rows(sections: Sequence[Section], name: str) -> Iterator[Sec
     """Yield each section of the reference that has rows for ``name``, reduced to those and its first paragraph."""
     for section in sections:
         for block in section.blocks:
-            if isinstance(block, Table) and (section.page, block.header[0]) in _REFERENCE_COLUMNS:
+            if isinstance(block, PageTable) and (section.page, block.header[0]) in _REFERENCE_COLUMNS:
                 rows = tuple(row for row in block.rows if _is_row_for(row, name))
                 if rows:
                     yield section._replace(blocks=(block._replace(rows=rows), section.blocks[0]))

@@ -16,7 +16,8 @@ readonly -a METRIC_DESCRIPTIONS=(
 # Globals:
 #   Sets FILES_IN_PLACE.
 do_health() {
-  local started_at now exit_code
+  local started_at now exit_code wait_seconds
+  parse_number wait_seconds "${WAIT}" || true
   if [[ -n ${REPORT_FILE} ]]; then
     require_usable_report_file
   fi
@@ -34,7 +35,7 @@ do_health() {
     run_checks static-pods kubernetes-certs
     exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
     get_uptime_seconds now
-    if [[ ${exit_code} == 0 && ${HAS_PENDING_STEP} == no ]] || ((now - started_at >= WAIT)); then
+    if [[ ${exit_code} == 0 && ${HAS_PENDING_STEP} == no ]] || ((now - started_at >= wait_seconds)); then
       break
     fi
     sleep 2

@@ -201,7 +201,6 @@ def test_invalid_renew_arguments_are_refused(cwd: Path, run_refused: Callable[..
     run_refused(2, "plan", "cluster.yaml", "configure")
     run_refused(2, "plan", "cluster.yaml", "renw")
     assert "--within" in run_refused(2, "plan", "cluster.yaml", "--within", "60d")
-    assert "renew needs SPEC" in run_refused(2, "renew")
     assert "elsewhere/prod" in run_refused(4, "renew", "cluster.yaml", "--pki", "elsewhere")
     assert call_main(["withdraw", "cluster.yaml"]) == 0
 

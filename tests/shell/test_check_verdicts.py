@@ -41,6 +41,7 @@ RECORDS_VERDICT = re.compile(
     r"|fail_adoption_check|report_version_timeout|report_rejected_key_algorithm|report_unusable_snapshot"
     r"|report_data_from_other_snapshot)(?:[ ;]|$)"
 )
+RECORDS_ON_SUCCESS = re.compile(r"\bif (?:has_check_problem|report_noexec_mount) ")
 
 
 @pytest.mark.parametrize("scenario", mark_long_except_sample(SCENARIOS, 1))
@@ -60,7 +61,7 @@ def test_no_check_returns_early_without_a_verdict():
     silent_returns = []
     for name, body in checks:
         for previous_line, line in zip(["", *body.splitlines()], body.splitlines(), strict=False):
-            has_verdict = RECORDS_VERDICT.search(previous_line) or "if has_check_problem " in previous_line
+            has_verdict = RECORDS_VERDICT.search(previous_line) or RECORDS_ON_SUCCESS.search(previous_line)
             if re.search(r"(?:^ *|[|&;] )return\b", line) and not (has_verdict and line.strip() == "return 0"):
                 silent_returns.append(f"{name}: {line.strip()}")
     assert silent_returns == []

@@ -11,7 +11,7 @@ from bundlegen.cli import main
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 from bundlegen.commands.help import render_command_help
 from bundlegen.commands.reference import render_generated_pages
-from bundlegen.manual.markdown import Section, Table, parse_page
+from bundlegen.manual.markdown import PageTable, Section, parse_page
 from bundlegen.manual.pages import load_example_files, load_sections
 from bundlegen.manual.terminal import render_sections
 from bundlegen.manual.topics import find_topic
@@ -100,7 +100,7 @@ def test_every_check_field_and_exit_code_is_a_topic(sections: list[Section]) -> 
     assert len(names) > 200
     for name in (*names, "0", "4", "11", "14", "130"):
         blocks = [block for section in find_topic(sections, name) for block in section.blocks]
-        rows = [row for block in blocks if isinstance(block, Table) for row in block.rows]
+        rows = [row for block in blocks if isinstance(block, PageTable) for row in block.rows]
         assert name in [row[0].strip("`") for row in rows], name
 
 

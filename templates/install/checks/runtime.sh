@@ -94,8 +94,8 @@ check_kubelet_files() {
 }
 
 # Checks that kubeadm has a suitable version and accepts the bundle's configuration, if kubeadm generates the manifest.
-# Its minor version must be that of kubernetesVersion or the next. For an existing cluster of Kubernetes 1.31 or later, a
-# newer kubeadm causes only a warning, if it accepts the configuration and supports the etcd version.
+# Its minor version must be that of kubernetesVersion or the next. For an existing cluster of Kubernetes 1.31 or later,
+# a newer kubeadm causes only a warning, if it accepts the configuration and supports the etcd version.
 check_kubeadm() {
   local version installed_minor=0 bundle_minor config output
   if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then

@@ -70,7 +70,7 @@ connect_with_credentials() {
     read_text "${cert_file}" cert_pem
   fi
   # With -cert alone, openssl sends only the first certificate in the file.
-  if [[ ${cert_pem} == *'-----BEGIN CERTIFICATE'*'-----BEGIN CERTIFICATE'* ]]; then
+  if [[ ${cert_pem} == *'END CERTIFICATE'*'END CERTIFICATE'* ]]; then
     options+=(-cert_chain "${cert_file}")
   fi
   # Descriptor 9 holds the installer's lock. Close it, because openssl may outlive this run.

@@ -110,7 +110,7 @@ get_kubelet_minor_version() {
   read_minor_version "${_version}" "${_result}"
 }
 
-# Tests whether kubeadm is two or more minor versions newer than the bundle, and therefore refuses its kubernetesVersion.
+# Tests whether kubeadm is two or more minor versions newer than the bundle, and so refuses its kubernetesVersion.
 is_kubeadm_too_new() {
   local version installed_minor bundle_minor
   kubeadm_version version

@@ -61,7 +61,8 @@ def render_kubeadm_config(settings: dict[str, Any], etcd: dict[str, Any]) -> str
 def make_move_in_payload(settings: dict[str, Any] = SETTINGS, **conf: str) -> ControlPlanePayload:
     """Return the control plane's payload of a first change that is a restore."""
     conf = {
-        "OPERATION": "restore", "CHANGE": "1-restore", "MOVES_IN": "yes",
+        "OPERATION": "restore", "CHANGE": "1-restore",
+        "MOVES_IN": "yes" if conf.get("OPERATION", "restore") == "restore" else "no",
         "MEMBERS": f"etcd0={MEMBER_ADDRESS}",
         "KUBERNETES_VERSION": kubernetes.NEWEST, "LEAST_ETCD": "3.5.0",
     } | conf  # fmt: skip
