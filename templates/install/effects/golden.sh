@@ -84,7 +84,11 @@ run_bundle() {
   if demands_signature; then
     /bin/bash -p "${APPLY_COMMAND_PATH}" "${bundle}" "$@" < /dev/null
   else
-    sh "${bundle}" -- "$@" < /dev/null
+    # The stub reads the bundle with `tail | head`, and tail reports an error if it inherits an ignored SIGPIPE.
+    (
+      trap - PIPE
+      exec sh "${bundle}" -- "$@"
+    ) < /dev/null
   fi
 }
 
