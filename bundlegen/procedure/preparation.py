@@ -92,9 +92,10 @@ def _list_files(change: Outline, host: BundleHost) -> tuple[str, ...]:
 
 def _join_parts(change: Outline) -> list[Step]:
     """Return the steps that reassemble split or renamed files on the hosts."""
+    is_split = any(len(host.parts) > 1 for host in change.hosts)
     steps = do_on_hosts(
         [host for host in change.hosts if host.parts],
-        "Reassemble the bundle from its parts.",
+        "Reassemble the bundle from its parts." if is_split else "Restore the bundle's file name.",
         lambda host: _format_join_command(host.bundle, host.parts),
         kind="join-parts",
         parallel=True,
@@ -102,6 +103,8 @@ def _join_parts(change: Outline) -> list[Step]:
     if change.image_parts:
         command = _format_join_command(change.images_file, change.image_parts)
         description = "Reassemble the image archive from its parts."
+        if len(change.image_parts) == 1:
+            description = "Restore the image archive's file name."
         steps += do_on_hosts(change.hosts, description, command, kind="join-parts", parallel=True)
     return steps
 

@@ -87,7 +87,7 @@ check_restorer() {
   local tool
   tool=$(get_image_tool)
   if has_command "${tool}"; then
-    pass_check_by_default restorer "${tool} is installed"
+    pass_check_by_default restorer "${tool} is available"
   elif [[ ${CONF[OPERATION]} != restore ]] && has_wal; then
     pass_check_by_default restorer "${tool} is not needed, because this member is already initialized"
   else
