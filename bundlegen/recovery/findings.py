@@ -37,6 +37,9 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
             yield from _list_machine_findings(runbook, runbook.get_member_machine(member))
     for target in survey.former_members:
         yield Finding(target.name, "former-member", f"{target.name} was to be removed, but etcd still lists it.")
+    for entry in survey.phantom_members:
+        message = f"etcd lists a member at {entry.address} that bundlegen has not added, and that has never started."
+        yield Finding("", "unknown-member", message)
     for report in survey.strays:
         owner = report.installed.host if report.installed else "a member"
         yield Finding("", "clone", f"{report.label.capitalize()} has a copy of the data of {owner}.")
@@ -60,7 +63,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         names = ", ".join(truncate_list([change.name for change in missed]))
         yield Finding(name, "missed-change", f"{name} has not run {names}.")
     if report.installed and not report.has_payload:
-        yield Finding(name, "payload", f"{name} lacks a binary or a container image.")
+        yield Finding(name, "payload", f"{name} lacks a binary or an image, or its container runtime does not answer.")
     damage = [
         check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
     ]

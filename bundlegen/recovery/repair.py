@@ -47,9 +47,16 @@ def repair_cluster(runbook: Runbook) -> None:
 
     first = runbook.get_member_machine(startable[0])
     needs_quorum = len(startable) < len(survey.members) or survey.former_members or survey.is_database_full
+    needs_quorum = needs_quorum or survey.phantom_members
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         hosts.wait_for_quorum(runbook, first)
     with hosts.suspend_authentication(runbook):
+        for entry in survey.phantom_members:
+            description = f"Remove the member at {entry.address}, unless someone is about to start it."
+            runbook.add_host_step(
+                first, description, f"{layout.ETCDCTL_COMMAND} member remove {entry.id}", "It is removed."
+            )
+            runbook.mark_changed(first)
         if survey.is_database_full:
             hosts.reclaim_space(runbook, [*map(runbook.get_member_machine, startable)], is_complete=not broken)
         # New certificates from another CA reach a member only with a bundle.

@@ -120,6 +120,12 @@ class Survey:
         return tuple(Target(earlier[address], address) for address in unexpected if earlier[address] not in current)
 
     @cached_property
+    def phantom_members(self) -> tuple[ListedMember, ...]:
+        """The members that someone has added by hand, and that have never started. They count toward the quorum."""
+        unknown = (entry for address, entry in self.listed.items() if address not in self.site.host_by_address)
+        return tuple(entry for entry in unknown if not entry.has_started)
+
+    @cached_property
     def strays(self) -> tuple[Report, ...]:
         """The machines that are no member of the cluster but could start etcd on its data, such as clones."""
         unbuilt = self.assignment.by_host.keys() - self.timeline.current.members.keys()

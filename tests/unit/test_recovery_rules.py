@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Check, FailedRun
+from bundlegen.recovery.report import Check, FailedRun, ListedMember
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.model import Model
 from tests.support.recovery.observations import describe_site
@@ -276,6 +276,18 @@ def test_disk_is_put_in_its_place_before_anything_is_planned(fault, first_step):
     step = next(step for step in recovery.steps if step.place == "host")
     assert recovery.outcome == "needs-input"
     assert first_step in (step.command or step.description)
+
+
+def test_member_that_was_added_by_hand_and_never_started_is_named_and_removed():
+    rehearsal = break_site("member_stopped db3")
+    phantom = ListedMember(id="d", address="10.0.0.99", has_started=False)
+    for index, report in enumerate(rehearsal.reports):
+        etcd = report.etcd.model_copy(update={"members": (*report.etcd.members, phantom), "has_leader": False})
+        rehearsal.reports[index] = report.model_copy(update={"etcd": etcd, "peers": ()})
+    recovery = rehearsal.diagnose()
+    start, wait, remove, _ = list_commands(recovery)
+    assert "unknown-member" in list_kinds(recovery)
+    assert (start, "get health" in wait, remove.endswith("member remove d")) == ("systemctl start kubelet", True, True)
 
 
 def test_authentication_is_off_only_while_the_membership_changes():
