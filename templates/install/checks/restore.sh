@@ -3,6 +3,22 @@
 
 SNAPSHOT_FILE='' # The snapshot that check_snapshot found.
 
+readonly CLUSTER_ID_ATTEMPTS=15
+
+# Prints the result of get_cluster_id_at, after waiting for a member that does not report its cluster ID yet. A member
+# that is being restored at the same time opens its peer port before it answers there.
+# Arguments: the address.
+wait_for_cluster_id_at() {
+  local address=$1 cluster_id attempt
+  cluster_id=$(get_cluster_id_at "${address}")
+  for ((attempt = 1; attempt < CLUSTER_ID_ATTEMPTS; attempt++)); do
+    [[ ${cluster_id} == unknown ]] || break
+    sleep 1
+    cluster_id=$(get_cluster_id_at "${address}")
+  done
+  printf '%s' "${cluster_id}"
+}
+
 # Prints the members that are running but do not belong to the restored cluster, each as " NAME (ADDRESS)".
 list_running_old_members() {
   local member address cluster_id restored_cluster_id probed_addresses=' '
@@ -17,7 +33,7 @@ list_running_old_members() {
       continue
     fi
     probed_addresses+="${address} "
-    cluster_id=$(get_cluster_id_at "${address}")
+    cluster_id=$(wait_for_cluster_id_at "${address}")
     if [[ -n ${cluster_id} && ${cluster_id} != "${restored_cluster_id}" ]]; then
       printf ' %s (%s)' "${MEMBER_NAME[${member}]}" "${address}"
     fi
