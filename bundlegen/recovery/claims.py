@@ -30,12 +30,10 @@ class Gap(NamedTuple):
 
     Attributes:
         kept_index: The last Raft index of the data to keep.
-        committed_index: The last one that the witness has seen committed.
     """
 
     witness: Report
     kept_index: int
-    committed_index: int
 
 
 def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
@@ -51,8 +49,8 @@ def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
         # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
         committed = data.commit or data.index
         if committed > best.data.index and not any(_may_have_caught_up(survey, report, witness) for report in kept):
-            gaps.append(Gap(witness, best.data.index, committed))
-    return max(gaps, key=lambda gap: gap.committed_index, default=None)
+            gaps.append(Gap(witness, best.data.index))
+    return max(gaps, key=lambda gap: gap.witness.position[1], default=None)
 
 
 def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
@@ -83,10 +81,12 @@ def find_reverted_majority(survey: Survey) -> tuple[list[str], Gap] | None:
 
 def describe_gap(survey: Survey, gap: Gap) -> str:
     """Return a sentence that names the entries in a gap, and the report that shows them."""
-    count = gap.committed_index - gap.kept_index
+    # A member learns that an entry is committed only after the client has, so all of its entries count.
+    last_index = gap.witness.position[1]
     return (
-        f"{gap.witness.file} shows that {survey.name_machine(gap.witness)} had reached Raft index "
-        f"{gap.committed_index:,}, but the other data ends at {gap.kept_index:,}, so it lacks up to {count:,} writes."
+        f"{gap.witness.file} shows that {survey.name_machine(gap.witness)} had reached Raft index {last_index:,}, but "
+        f"the other data ends at {gap.kept_index:,}. It lacks the writes in these {last_index - gap.kept_index:,} "
+        "entries, and any later ones that no report shows."
     )
 
 
@@ -133,7 +133,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         text = (
             f"No WAL is usable, so the steps restore the database file (member/snap/db) of {name} as a last resort. It "
             "lacks the writes that were only in the WAL or on other members, which are usually those of the last "
-            "moment before that member stopped. The step that saves it prints its revision."
+            "moment before that member stopped. The step that saves it checks it, and prints its revision."
         )
         return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
     if gap is not None:
@@ -213,7 +213,8 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
         yield f"The data on {name} may be newer than that snapshot. To restore it instead, leave out --snapshot."
     if source.kind is SourceKind.WAL and source.report and (gap := find_gap(survey, [source.report])):
         own, other = survey.find_target(source.report).name, survey.find_target(gap.witness).name
-        if own and other not in survey.lost and any(gap.witness is report for report in survey.reports):
+        is_available = other not in survey.lost and any(gap.witness is report for report in survey.reports)
+        if own and is_available and _has_damaged_wal(gap.witness):
             yield (
                 f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
                 f"writes. To try it instead, add --lost {own}."
@@ -225,6 +226,12 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
             f"The newest snapshot is {snapshot.snapshot.path} on {survey.name_machine(snapshot.report)}, from "
             f"{taken_at}. If that is after the chosen member lost contact, fetch it and add --snapshot FILE."
         )
+
+
+def _has_damaged_wal(report: Report) -> bool:
+    """Return whether it is the WAL, and not the database, that keeps a member's data from being used."""
+    is_named = "wal" in report.etcd.fatal_error.lower() or bool(report.list_failed_runs("snapshot"))
+    return is_named or (report.data is not None and report.data.is_wal_damaged)
 
 
 def _describe_share(survey: Survey, names: Sequence[str]) -> str:

@@ -19,7 +19,7 @@ from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts_downtime: bool = False) -> None:
     """Stop kubelet and etcd on a machine, without changing any file."""
     words = ["stop", "--local", *(["--accept-downtime"] if accepts_downtime else []), *machine.guard]
-    _run(runbook, machine, words, description, "etcd has stopped. To start it again, run: systemctl start kubelet")
+    _run(runbook, machine, words, description, "kubelet and etcd are stopped until the next boot.")
 
 
 def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:

@@ -117,7 +117,7 @@ def test_reverted_majority_is_a_question_and_then_a_named_loss():
     rehearsal.model.lost.add("db1")
     recovery = rehearsal.diagnose()
     assert isinstance(recovery.loss, KnownLoss)
-    assert "db1 had reached Raft index 1,012" in recovery.loss.description
+    assert "db1 had reached Raft index 1,200" in recovery.loss.description
     assert [item.target.name for item in recovery.given_up] == ["db1"]
     assert "rejoin --accept-loss" in list_commands(recovery)[0]
 
@@ -127,6 +127,17 @@ def test_report_that_was_set_aside_still_proves_a_loss():
     recovery = break_site(*faults, lost=["db2", "db3"]).diagnose()
     assert len(recovery.unused_files) == 3
     assert isinstance(recovery.loss, KnownLoss)
+
+
+@pytest.mark.parametrize(("fault", "is_offered"), [("wal_damaged", True), ("database_damaged", False)])
+def test_loss_counts_every_entry_of_a_damaged_member_and_only_its_intact_database_is_offered(fault, is_offered):
+    rehearsal = break_site("member_stopped db3", "data_deleted db1", f"{fault} db2")
+    _, damaged, behind = (machine.data for machine in rehearsal.model.machines)
+    damaged.commit -= 1
+    rehearsal.collect_reports()
+    loss = rehearsal.diagnose().loss
+    assert f"these {len(damaged.log) - len(behind.log)} entries" in loss.description
+    assert ("--lost db3" in str(loss.basis)) == is_offered
 
 
 def test_claim_that_nothing_is_lost_states_its_evidence_and_its_assumption():
