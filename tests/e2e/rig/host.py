@@ -172,7 +172,9 @@ class Host:
             entries = tree.drop_copied_directories(entries, self._directory / "upper", self._layers)
         for directory in ("/run", "/run/lock", "/tmp", "/dev/shm"):
             for temporary in sorted(self.path(directory).iterdir()):
-                if any(word in temporary.name for word in ("bundlegen", "makeself", "selfgz")):
+                # The note of a refused run is meant to stay until the next boot, for the host's report.
+                is_note = temporary.name.startswith("bundlegen-failed-runs.")
+                if not is_note and any(word in temporary.name for word in ("bundlegen", "makeself", "selfgz")):
                     entries[f"{directory}/{temporary.name}"] = tree.Entry("left over", "", "", 0, "")
         return entries
 
