@@ -5,7 +5,7 @@ PYTEST := .venv/bin/python -m pytest
 DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 # With the default time limit, the slowest long test would count as hanging.
 LONG_PYTEST := $(DECLARED_ONLY) $(PYTEST) -o faulthandler_timeout=2700
-RECOVERY_TESTS := tests/e2e/test_diagnose.py
+RECOVERY_TESTS := tests/e2e/test_diagnose.py tests/e2e/test_diagnose_random.py
 SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
@@ -46,7 +46,7 @@ test-long-shell: ## run every test of the installer in the sandbox
 # miss their own time limits.
 test-long-hosts: ## run every end-to-end test except those of diagnose (needs root)
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder --ignore $(RECOVERY_TESTS) tests/e2e
+	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder $(RECOVERY_TESTS:%=--ignore=%) tests/e2e
 
 # Each worker sets up its own site, so these tests can run in any order.
 test-long-recovery: ## run the end-to-end tests of diagnose (needs root)
