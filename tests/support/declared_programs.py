@@ -18,6 +18,7 @@ import stat
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -99,9 +100,10 @@ def link_programs(programs: Mapping[str, Path], directory: Path) -> None:
     directory.mkdir(parents=True, exist_ok=True)
     for link in directory.iterdir():
         if programs.get(link.name) != link.readlink():
-            link.unlink()
+            link.unlink(missing_ok=True)
     for name, path in programs.items():
-        if not (directory / name).is_symlink():
+        # The end-to-end tests and the others start at the same time, and make the same links.
+        with suppress(FileExistsError):
             (directory / name).symlink_to(path)
 
 
