@@ -46,8 +46,8 @@ def repair_cluster(runbook: Runbook) -> None:
         hosts.reconnect_members(runbook, startable)
 
     first = runbook.get_member_machine(startable[0])
-    needs_quorum = len(startable) < len(survey.members) or survey.former_members or survey.is_database_full
-    needs_quorum = needs_quorum or survey.phantom_members
+    has_extra_members = bool(survey.former_members or survey.phantom_members)
+    needs_quorum = len(startable) < len(survey.members) or has_extra_members or survey.is_database_full
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         hosts.wait_for_quorum(runbook, first)
     with hosts.suspend_authentication(runbook):
