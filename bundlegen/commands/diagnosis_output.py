@@ -57,7 +57,7 @@ class DiagnosisStep(TypedDict):
 
 
 class DiagnosisClaim(TypedDict):
-    """What the steps lose, with the evidence and the assumptions of that claim."""
+    """The claim about lost writes, with its evidence and its assumptions."""
 
     loss: Literal["none", "some", "unknown"]
     basis: list[str]

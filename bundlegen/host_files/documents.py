@@ -93,7 +93,7 @@ def _find_report(lines: Sequence[str], headings: Sequence[_Heading]) -> Iterator
     if first.title != "Facts" and title_lines and title_lines[0] <= first.position:
         yield HostDocument("report", 1, problem="has no section Facts, which hosts write since bundlegen 0.5")
         return
-    # A line of a log has its time or an indentation in front, which the report's own headings lack.
+    # Log lines start with a timestamp or an indentation. The report's own headings do not.
     if first.title != "Facts" or any(heading.margin < first.margin for heading in headings):
         yield HostDocument("report", 1, problem="is incomplete: its beginning, with the section Facts, is missing")
         return

@@ -1,4 +1,4 @@
-"""What a recovery loses, and the evidence for that claim.
+"""The claim about the writes that a recovery loses, and its evidence.
 
 etcd acknowledges a write once it is in the WAL of a majority. Any other majority therefore includes a member that has
 it, unless a disk was reverted. A report cannot rule that out, but it can prove it: if it shows an entry as committed

@@ -23,7 +23,7 @@ _UNDATED: Final = datetime.fromtimestamp(0, UTC)
 
 
 class Doubt(Enum):
-    """Why a report is set aside."""
+    """The reason for setting a report aside."""
 
     FOREIGN = auto()
     SUPERSEDED = auto()

@@ -1,4 +1,4 @@
-"""What must happen before there can be a plan: more reports, a disk in its place, or a decision of the operator."""
+"""The prerequisites of a plan: current reports, disks that are in their place, and decisions of the operator."""
 
 from __future__ import annotations
 

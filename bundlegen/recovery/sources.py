@@ -14,7 +14,7 @@ _CLOCK_SKEW_SECONDS: Final = 60
 
 
 class SourceKind(Enum):
-    """Where the data comes from."""
+    """The origin of the data to restore."""
 
     WAL = auto()
     DATABASE = auto()
@@ -58,7 +58,7 @@ def has_usable_wal(report: Report) -> bool:
     """Return whether nothing shows that etcd cannot replay the machine's WAL."""
     if report.data is None or report.data.is_wal_damaged or report.etcd.is_data_damaged:
         return False
-    # The host suggests that option only if the WAL was the cause, and not a full disk, for example.
+    # A snapshot can also fail for other reasons, such as a full disk. Only a WAL error suggests --without-wal.
     return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))
 
 

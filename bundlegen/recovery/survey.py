@@ -40,8 +40,8 @@ class Survey:
     def members(self) -> tuple[Member, ...]:
         """The members of the current change.
 
-        One that does not start is suspect if its bundle has failed to start it. One that crashes with intact files is
-        suspect at once if the others have a quorum, because new data then costs nothing.
+        A member that is down becomes suspect once its bundle has failed to start it. If the other members have a
+        quorum, a member that crashes with intact files is suspect immediately, because re-creating it loses nothing.
         """
         members = self._assessed_members
         suspects = {member.name for member in members if self._has_failed_to_start(member)}

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The end of a WAL: its position, which shows which member has the most complete data, and whether it is damaged.
+# The position and the integrity of a WAL. The position shows which member has the most complete data.
 #
 # Only the last 2.5 MiB are read, because awk would need minutes for a whole WAL.
 
