@@ -49,6 +49,7 @@ def test_every_verb_refuses_a_serving_member_that_was_expected_to_be_down(member
         (CREATE, "stop --local", POSITION),
         (CREATE, "uninstall", "5:6"),
         (CREATE, "uninstall --local", POSITION),
+        (CREATE, "uninstall --local", IDENTITY),
         (CREATE, "rejoin", "none"),
         (CREATE, "snapshot", POSITION),
     ):

@@ -30,14 +30,20 @@ require_expected_data() {
   IFS=: read -r expected_cluster expected_member expected_position <<< "${EXPECTED_DATA}"
   if [[ ${found} != "$(printf '%x:%x' "0x${expected_cluster}" "0x${expected_member}")":* ]]; then
     refuse_unexpected_data "${found}" "${is_serving}"
+  elif [[ ${is_serving} == yes ]] && is_expected_to_be_down; then
+    refuse_unexpected_data "${found}" yes
   elif [[ -z ${expected_position} ]]; then
     return 0
-  elif [[ ${is_serving} == yes ]]; then
-    refuse_unexpected_data "${found}" yes
   elif [[ ${found#*:*:} != "${expected_position}" ]]; then
     refuse_unexpected_data "${found}" no \
       "If etcd keeps restarting, and so moves its position, stop it first: $(print_verb_command stop --local)"
   fi
+}
+
+# Tests whether --expect-data rules out a serving member. `uninstall --local` always does, because, unlike the other
+# verbs, it does not check whether the cluster can spare the member.
+is_expected_to_be_down() {
+  [[ ${EXPECTED_DATA} == @(none|*:*:*:*) ]] || is_local_uninstall
 }
 
 # Tests whether this run continues one that has passed the comparison already, and may have changed the data since.
@@ -76,7 +82,7 @@ is_data_dir_vacated() {
 refuse_unexpected_data() {
   local found=$1 is_serving=$2 hint=${3-} expected
   expected=$(describe_data_state "${EXPECTED_DATA}")
-  if [[ ${EXPECTED_DATA} == @(none|*:*:*:*) ]]; then
+  if is_expected_to_be_down; then
     expected+=', and etcd is not serving'
   fi
   found=$(describe_data_state "${found}")
