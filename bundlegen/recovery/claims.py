@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from bundlegen.recovery import sources
 from bundlegen.recovery.evidence import find_view, is_from_earlier_round
 from bundlegen.recovery.members import Condition
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.report import MemberData, Report
 from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, UnknownLoss
 from bundlegen.recovery.sources import Source, SourceKind
 from bundlegen.recovery.survey import Survey
@@ -29,10 +29,12 @@ class Gap(NamedTuple):
     """Entries that the ``witness`` shows as committed, and that the data to keep lacks.
 
     Attributes:
+        data: The witness's data that has these entries.
         kept_index: The last Raft index of the data to keep.
     """
 
     witness: Report
+    data: MemberData
     kept_index: int
 
 
@@ -43,14 +45,17 @@ def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
         return None
     gaps = []
     for witness in (*survey.reports, *(item.report for item in survey.set_aside)):
-        data = witness.data
-        if data is None or data.cluster_id != best.data.cluster_id or any(witness is report for report in kept):
+        if any(_may_have_caught_up(survey, report, witness) for report in kept):
             continue
-        # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
-        committed = data.commit or data.index
-        if committed > best.data.index and not any(_may_have_caught_up(survey, report, witness) for report in kept):
-            gaps.append(Gap(witness, best.data.index))
-    return max(gaps, key=lambda gap: gap.witness.position[1], default=None)
+        in_place = None if any(witness is report for report in kept) else witness.data
+        gaps += [
+            Gap(witness, data, best.data.index)
+            for data in (in_place, *witness.other_data)
+            if data is not None and data.cluster_id == best.data.cluster_id
+            # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
+            if (data.commit or data.index) > best.data.index
+        ]
+    return max(gaps, key=lambda gap: gap.data.index, default=None)
 
 
 def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
@@ -74,7 +79,7 @@ def find_reverted_majority(survey: Survey) -> tuple[list[str], Gap] | None:
     if len(behind) < survey.quorum or (gap := find_gap(survey, [report for _, report in behind])) is None:
         return None
     # Entries that were never committed, such as the last ones of a former leader, prove nothing.
-    if gap.witness.data is None or not gap.witness.data.commit:
+    if not gap.data.commit:
         return None
     return sorted(member.name for member, _ in behind), gap
 
@@ -82,11 +87,12 @@ def find_reverted_majority(survey: Survey) -> tuple[list[str], Gap] | None:
 def describe_gap(survey: Survey, gap: Gap) -> str:
     """Return a sentence that names the entries in a gap, and the report that shows them."""
     # A member learns that an entry is committed only after the client has, so all of its entries count.
-    last_index = gap.witness.position[1]
+    last_index, name = gap.data.index, survey.name_machine(gap.witness)
+    holder = name if gap.data is gap.witness.data else f"the data in {gap.data.path} on {name}"
     return (
-        f"{gap.witness.file} shows that {survey.name_machine(gap.witness)} had reached Raft index {last_index:,}, but "
-        f"the other data ends at {gap.kept_index:,}. It lacks the writes in these {last_index - gap.kept_index:,} "
-        "entries, and any later ones that no report shows."
+        f"{gap.witness.file} shows that {holder} had reached Raft index {last_index:,}, but the other data ends at "
+        f"{gap.kept_index:,}. It lacks the writes in these {last_index - gap.kept_index:,} entries, and any later ones "
+        "that no report shows."
     )
 
 
@@ -128,6 +134,14 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
             "snapshot, run diagnose again with --snapshot FILE."
         )
         return KnownLoss(text, basis)
+    if source.other_data is not None:
+        text = (
+            f"The steps restore the data in {source.other_data.path} on {name}, which is outside the data directory, "
+            f"because no other usable data goes as far (Raft index {source.other_data.index:,}). If it is only a copy, "
+            "the writes since it was made are lost. If the members have accepted other writes after they lost this "
+            "data, those are lost too. To rule this data out, rename its directory wal, and write a new report."
+        )
+        return UnknownLoss(text, basis)
     gap = find_gap(survey, [report])
     if source.kind is SourceKind.DATABASE:
         text = (
@@ -166,14 +180,14 @@ def assess_total_loss(survey: Survey) -> Loss:
     site = survey.site
     text = (
         "No data survives on any host that has reported, and none has an intact snapshot that ends in .db. If you have "
-        "one elsewhere, or a hook has compressed them, run diagnose again with --snapshot FILE. If a data directory "
-        "was renamed, or you can still read an old data disk, put it back on a host and write a new report there."
+        "one elsewhere, or a hook has compressed them, run diagnose again with --snapshot FILE. If you can still "
+        "read an old data disk, or a mount hides the data, put it back on a host and write a new report there."
     )
     if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
         text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."
     empty = [member.name for member in survey.members if member.report]
     gone = [member.name for member in survey.members if not member.report]
-    basis = [f"The reports of {_join(empty)} show no WAL and no database file."] if empty else []
+    basis = [f"The reports of {_join(empty)} show no WAL and no database file of this cluster."] if empty else []
     basis += [f"You have given up {_join(gone)} with --lost, so their disks were not examined."] if gone else []
     return KnownLoss(text, tuple(basis))
 
@@ -214,12 +228,12 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
     if source.kind is SourceKind.WAL and source.report and (gap := find_gap(survey, [source.report])):
         own, other = survey.find_target(source.report).name, survey.find_target(gap.witness).name
         is_available = other not in survey.lost and any(gap.witness is report for report in survey.reports)
-        if own and is_available and _has_damaged_wal(gap.witness):
+        if own and is_available and gap.data is gap.witness.data and _has_damaged_wal(gap.witness):
             yield (
                 f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
                 f"writes. To try it instead, add --lost {own}."
             )
-    is_on_disk = source.kind in (SourceKind.WAL, SourceKind.DATABASE)
+    is_on_disk = source.kind in (SourceKind.WAL, SourceKind.OTHER_DATA, SourceKind.DATABASE)
     if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):
         taken_at = format_timestamp(sources.get_snapshot_time(snapshot.snapshot))
         yield (

@@ -67,8 +67,12 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     damage = [
         check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
     ]
+    if remedies.has_foreign_certificates(report) or (report.data and not report.etcd.has_leader):
+        damage += [check for check in report.checks if check not in damage and check.edited_files]
     for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
-        yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".')
+        # The member's own finding quotes the error with which etcd has exited.
+        if check.name != "diagnosis" or not report.etcd.fatal_error:
+            yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".')
 
 
 def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator[Finding]:
@@ -164,6 +168,8 @@ def list_notes(survey: Survey) -> Iterator[str]:
             )
         if member.name in survey.lost and member.report is not None and member.report.installed is not None:
             yield f"The steps reuse the machine of {member.name}. If it is gone, delete {member.report.file} first."
+    for report in survey.strays:
+        yield f"If {report.label} no longer exists, delete {report.file}, and run diagnose again."
     if "--seal" in survey.site.carried_options:
         command = Command("unlock-codes", survey.site.cluster.name)
         yield f"The bundles ask for their unlock codes. To list them, run: {command}"
@@ -182,6 +188,12 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
         yield f"The clock of {name} or that of the workstation is wrong: {report.file} is dated {created_at}."
     elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
+    yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
+    for data in report.other_data:
+        yield (
+            f"{name} has etcd data outside its data directory, which no step changes: {data.path} (cluster "
+            f"{data.cluster_id}, up to Raft index {data.index:,})."
+        )
     if evidence.has_misread_position(site, report):
         yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
     if report.etcd.has_leader and report.unmounted:

@@ -32,9 +32,14 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         # What the other checks say about the data does not matter for a member that gets new data.
         if member.has_intact_data or check.name not in ("diagnosis", "data-dir"):
             description = f"Fix what the check {check.name} reports: {check.quotation}"
+            expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
             if check.name == "diagnosis":
-                description += f" If that does not help, run diagnose again with --lost {member.name}."
-            runbook.add_manual_step(machine, description, f"bundlegen-health no longer reports {check.name}.")
+                description = (
+                    f"Remove the cause of this error: {check.quotation} If the data itself is the cause, run diagnose "
+                    f"again with --lost {member.name}."
+                )
+                expected = "The cause is gone."
+            runbook.add_manual_step(machine, description, expected)
     survey = runbook.survey
     serving = (other for other in survey.serving_reports if not is_from_earlier_round(report, other, survey.site.now))
     views = [peer for other in serving for peer in report.peers if peer.address in other.machine.addresses]

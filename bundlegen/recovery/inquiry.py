@@ -163,7 +163,8 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
         behind, gap = reverted
         witness = survey.find_target(gap.witness).name
         # Otherwise there is nothing to choose, and the claim about the loss names the gap.
-        if witness not in (*survey.lost, "") and any(gap.witness is report for report in survey.reports):
+        is_available = gap.data is gap.witness.data and any(gap.witness is report for report in survey.reports)
+        if witness not in (*survey.lost, "") and is_available:
             yield Finding(
                 "",
                 "disputed-data",

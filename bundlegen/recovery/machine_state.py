@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -44,6 +45,8 @@ class Machine:
         has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
         has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
         has_new_install: Whether a step has run a bundle on it.
+        was_stopped: Whether a step has stopped its etcd.
+        foreign_certificates: The certificates and keys that are in the way, because no bundle overwrites such files.
         api_server: The API server, if the machine is a control plane that has one.
         files: The source of each file that has been copied to it, by name.
     """
@@ -60,6 +63,8 @@ class Machine:
     has_rescue_commands: bool = False
     has_used_enrollment: bool = False
     has_new_install: bool = False
+    was_stopped: bool = False
+    foreign_certificates: Sequence[str] = ()
     api_server: ApiServerState | None = None
     files: dict[str, Path] = field(default_factory=dict)
 
@@ -102,6 +107,8 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         expected_data=_format_expected_data(survey, target, report, is_restore=is_restore),
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier,
+        # A new store takes its CA from the hosts, whichever they have.
+        foreign_certificates=() if is_adopted else remedies.list_foreign_certificates(report),
         api_server=_describe_api_server(survey, target, report),
         has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),
         # An interrupted run may have installed only a part of its files.

@@ -98,7 +98,7 @@ def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     _require_outage(survey)
     source = sources.choose_source(survey)
     if source is None:
-        if holders := [report for report in survey.reports if report.data or report.database]:
+        if holders := [report for report in survey.reports if report.data or report.database or report.other_data]:
             raise NoPlanError(
                 f"No quorum can start, and the data on {', '.join(sorted(map(survey.name_machine, holders)))} is "
                 "unusable, foreign or given up. If you have a snapshot, run diagnose again with --snapshot FILE."

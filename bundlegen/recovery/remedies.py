@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime
 from typing import Final
 
+from bundlegen import layout
 from bundlegen.recovery.report import Check, Report
 from bundlegen.recovery.timeline import has_expired_certificates
 
@@ -26,12 +28,26 @@ _START_CONDITIONS: Final = frozenset(
     }
 )
 """The checks that bundlegen-health reports as warnings because they matter only when etcd has to start."""
+_CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
 _STORAGE_CHECKS: Final = frozenset({"data-dir", "disk"})
 
 
 def needs_bundle(report: Report) -> bool:
     """Return whether files, binaries or images differ from those of the installed bundle."""
-    return not report.has_payload or report.has_failed(*REPAIRABLE_CHECKS)
+    return not report.has_payload or report.has_failed(*REPAIRABLE_CHECKS) or has_foreign_certificates(report)
+
+
+def list_foreign_certificates(report: Report) -> list[str]:
+    """Return the certificates and keys that someone has replaced with files that the cluster's CA has not issued."""
+    paths = (path for check in report.checks for path in check.edited_files)
+    return [path for path in paths if _CERTIFICATE_FILE.fullmatch(path)]
+
+
+def has_foreign_certificates(report: Report) -> bool:
+    """Return whether a machine has such files and does not work. Otherwise, all hosts may have been changed by hand."""
+    has_failure = any(check.verdict == "failed" for check in report.checks)
+    is_waiting = report.etcd.is_running and not report.etcd.has_leader
+    return bool(list_foreign_certificates(report)) and (has_failure or is_waiting)
 
 
 def has_edited_files(report: Report) -> bool:
@@ -41,10 +57,15 @@ def has_edited_files(report: Report) -> bool:
 
 def list_obstacles(report: Report, now: datetime) -> list[Check]:
     """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
+    is_out_of_space = "no space left on device" in report.etcd.fatal_error
+    has_disk_remedy = is_out_of_space and any(check.name == "disk" and check.verdict != "ok" for check in report.checks)
 
     def is_obstacle(check: Check) -> bool:
         if check.name in _START_CONDITIONS:
             return check.verdict != "ok" and not report.etcd.has_leader
+        if check.name == "disk" and is_out_of_space:
+            # The check only warns about inodes, for example.
+            return check.verdict != "ok"
         if check.verdict != "failed":
             return False
         if check.name == "expiry":
@@ -52,10 +73,16 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
             return not needs_bundle(report) and not has_expired_certificates(report, now)
         if check.name == "diagnosis":
             is_explained = needs_bundle(report) or has_edited_files(report) or report.has_failed("data")
-            return bool(check.remedy) and not is_explained and not report.etcd.is_data_damaged
+            return bool(check.remedy) and not (is_explained or has_disk_remedy or report.etcd.is_data_damaged)
         return check.name in _STORAGE_CHECKS
 
     return [check for check in report.checks if is_obstacle(check)]
+
+
+def list_future_obstacles(report: Report) -> list[Check]:
+    """Return the problems of a serving member that may keep its etcd from starting the next time."""
+    checks = report.checks if report.etcd.has_leader else ()
+    return [check for check in checks if check.name in _START_CONDITIONS and check.verdict == "warning"]
 
 
 def list_side_failures(report: Report, now: datetime) -> list[Check]:

@@ -32,6 +32,8 @@ def repair_cluster(runbook: Runbook) -> None:
     startable = [member for member in survey.members if member.is_startable]
     broken = list_members_to_recreate(survey.members)
     can_rejoin = _can_rejoin(survey, broken)
+    for member in startable:
+        _hold_back_outdated_member(runbook, member)
     attended = [member for member in survey.members if hosts.remove_obstacles(runbook, member)]
     certificates.provide_certificates(
         runbook, _list_hosts_without_bundle(runbook, startable), issues_later=bool(broken) and not can_rejoin
@@ -71,6 +73,18 @@ def repair_cluster(runbook: Runbook) -> None:
         for member in survey.members:
             _catch_up(runbook, member)
     follower.follow_remaining_steps()
+
+
+def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
+    """Keep a member that has missed a change from starting as soon as its host's remedy works.
+
+    Its bundle starts a stopped member in any case, but restarts a serving one only while no other member is missing.
+    """
+    machine, report = runbook.get_member_machine(member), member.report
+    if member.condition is not Condition.DOWN or report is None or not report.is_kubelet_active:
+        return
+    if runbook.list_missed_changes(machine) and remedies.list_obstacles(report, runbook.site.now):
+        rescue.stop_member(runbook, machine, "Stop the member, so that it does not start before its bundle runs.")
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
@@ -130,6 +144,11 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
         return False
     if runbook.survey.has_current_installation(member) and remedies.list_obstacles(report, runbook.site.now):
         return False
+    if member.condition is Condition.WAITING and any(check.edited_files for check in report.checks):
+        # If enough members run to elect a leader, the edit is the only known reason why it has none.
+        running = [other for other in runbook.survey.members if other.condition in _RUNNING]
+        if runbook.survey.has_quorum(running):
+            return True
     return member.condition in (Condition.DOWN, Condition.NEW) or remedies.needs_bundle(report)
 
 

@@ -17,6 +17,7 @@ _EXIT_REFUSED: Final = 11
 _DIAGNOSE_POINTER: Final = re.compile(
     r"(To find out what to do|Otherwise|If [^,.]*), write a report for `bundlegen diagnose`: .*?\breport\b"
 )
+_EDITED_FILES: Final = re.compile(r"modified since the install:((?: /[A-Za-z0-9._@+/-]+)+)")
 
 _Name: TypeAlias = Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Address: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+$"), AfterValidator(lambda a: str(ip_address(a)))]
@@ -70,6 +71,7 @@ class MemberData(JsonModel):
         commit: The highest index that the member knew to be on a majority, or 0 if it is unknown.
         path: The ``member`` directory. Empty in the reports of 0.5.
         is_set_aside: Whether the data is not in the data directory, because an uninstall has moved it aside.
+        modified_at: When its database was last written, in seconds since the epoch, or 0 if that is unknown.
     """
 
     member_id: _Hex
@@ -82,6 +84,7 @@ class MemberData(JsonModel):
     is_set_aside: bool = False
     database_bytes: _Count = 0
     quota_bytes: _Count = 0
+    modified_at: _Seconds = 0
 
     @property
     def position(self) -> tuple[int, int]:
@@ -192,6 +195,12 @@ class Check(JsonModel):
         return _extract_remedy(self.hint)
 
     @property
+    def edited_files(self) -> list[str]:
+        """The files that the check ``files`` reports as modified. All releases list them in the same way."""
+        listing = _EDITED_FILES.search(self.text) if self.name == "files" else None
+        return listing[1].split() if listing else []
+
+    @property
     def quotation(self) -> str:
         """The text and the remedy, as one or two sentences."""
         return _quote(self.text, self.remedy)
@@ -247,6 +256,7 @@ class Report(JsonModel):
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
         missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
         recorded_data: The member that has run on the machine, according to bundlegen-guard's record.
+        other_data: The data that someone has moved or copied to another directory. A serving member does not search.
     """
 
     format: Annotated[int, Field(ge=1)]
@@ -269,6 +279,7 @@ class Report(JsonModel):
     data: MemberData | None = None
     database: DatabaseFile | None = None
     recorded_data: MemberData | None = None
+    other_data: tuple[MemberData, ...] = Field(default=(), max_length=_MAX_ITEMS)
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)

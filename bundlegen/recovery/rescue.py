@@ -12,6 +12,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.report import MemberData
 from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 
@@ -20,11 +21,15 @@ def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts
     """Stop kubelet and etcd on a machine, without changing any file."""
     words = ["stop", "--local", *(["--accept-downtime"] if accepts_downtime else []), *machine.guard]
     _run(runbook, machine, words, description, "kubelet and etcd are stopped until the next boot.")
+    machine.was_stopped = True
 
 
 def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     """Stop etcd on a machine, uninstall it and move its data aside, without any request to the cluster."""
     runbook.require_untried(machine, "uninstall")
+    if machine.report is not None and machine.report.etcd.has_leader and not machine.was_stopped:
+        stop_member(runbook, machine, "Stop the member, if the others can do without it.")
+    runbook.move_foreign_certificates_aside(machine)
     words = ["uninstall", "--local", *machine.guard]
     _run(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
@@ -54,10 +59,21 @@ def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = 
 def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, *, without_wal: bool) -> None:
     """Make a snapshot of the data on a machine's disk, and fetch it as ``file``."""
     runbook.require_untried(machine, "snapshot-without-wal" if without_wal else "snapshot")
-    path = f"{HOST_DIR}/{file.name}"
     has_identity = machine.report is not None and machine.report.data is not None
-    words = ["snapshot", *(["--without-wal"] if without_wal else []), "--output", path]
-    words += machine.guard if has_identity else []
+    options = [*(["--without-wal"] if without_wal else []), *(machine.guard if has_identity else [])]
+    _take_snapshot(runbook, machine, options, file, description)
+
+
+def save_other_data(runbook: Runbook, machine: Machine, data: MemberData, file: Path, description: str) -> None:
+    """Make a snapshot of data outside a machine's data directory, and fetch it as ``file``."""
+    runbook.require_untried(machine, "snapshot-elsewhere")
+    expected = f"{data.cluster_id}:{data.member_id}:{data.term}:{data.index}"
+    _take_snapshot(runbook, machine, ["--data-dir", data.path, "--expect-data", expected], file, description)
+
+
+def _take_snapshot(runbook: Runbook, machine: Machine, options: Sequence[str], file: Path, description: str) -> None:
+    path = f"{HOST_DIR}/{file.name}"
+    words = ["snapshot", *options, "--output", path]
     payload = runbook.list_payload_files(machine, runbook.changes[-1])
     _run(runbook, machine, words, description, f"Snapshot: {path}", copy=payload, fetch=[Fetch(path, file)])
     machine.files[file.name] = file

@@ -29,6 +29,7 @@ from bundlegen.system.invocation import SPEC, Command
 HOST_DIR: Final = "/root"
 EXIT_UNHEALTHY: Final = 14
 _MAX_ATTEMPTS: Final = 3
+_COMMANDS: Final = {"snapshot-without-wal": "snapshot --without-wal", "snapshot-elsewhere": "snapshot --data-dir"}
 
 
 class Runbook:
@@ -183,7 +184,7 @@ class Runbook:
             description = f"Remove the cause for which the next step has failed before: {failure.quotation}"
             self.add_manual_step(machine, description, "The cause is gone.")
             return
-        run = f"the bundle of {failure.change}" if verb == "install" else verb.replace("-without", " --without")
+        run = f"the bundle of {failure.change}" if verb == "install" else _COMMANDS.get(verb, verb)
         raise NoPlanError(
             f"The next step would be to run {run} on {machine.target.name or machine.target.address}, but that has "
             f"failed there: {failure.quotation} If you have removed the cause since, run it again yourself."
@@ -292,6 +293,7 @@ class Runbook:
         self, machine: Machine, change: Change, description: str, *options: str, copy: Sequence[Path] = ()
     ) -> None:
         """Run the machine's bundle of ``change``, after rolling back an interrupted run of any other bundle."""
+        self.move_foreign_certificates_aside(machine)
         self.require_untried(machine, "install", change.operation)
         self.roll_back_other_run(machine, change)
         if any(missed.operation == "upgrade" for missed in self.list_missed_changes(machine)):
@@ -333,6 +335,7 @@ class Runbook:
         fetch: Sequence[Fetch] = (),
     ) -> None:
         """Run the machine's bundle of ``change`` with a verb or options."""
+        self.move_foreign_certificates_aside(machine)
         host = machine.target.name
         file = self.site.output / change.name / layout.bundle_name(host)
         # bundlegen-apply takes a lower change number for a replay. Before 0.5, it also always required the address.
@@ -347,6 +350,19 @@ class Runbook:
             fetch=fetch,
             has_verifier=machine.has_verifier and is_accepted,
         )
+
+    def move_foreign_certificates_aside(self, machine: Machine) -> None:
+        """Add the step after which the machine's foreign certificates and keys are merely missing, if it has any."""
+        if machine.foreign_certificates:
+            suffix = f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
+            self.add_host_step(
+                machine,
+                "Move aside the files that the cluster's CA has not issued, because no bundle overwrites them.",
+                " && ".join(f"mv {path} {path}{suffix}" for path in machine.foreign_certificates),
+                "No output.",
+            )
+            machine.foreign_certificates = ()
+            self._attended.add(machine.target)
 
     def run_file(
         self,

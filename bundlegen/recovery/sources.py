@@ -1,13 +1,14 @@
-"""The choice of the data to restore: a WAL, or else a database file, or else a snapshot."""
+"""The choice of the data to restore: the most complete WAL, or else a database file, or else a snapshot."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from bundlegen.recovery.evidence import has_wrong_clock
-from bundlegen.recovery.report import Report, Snapshot
+from bundlegen.recovery.report import MemberData, Report, Snapshot
 from bundlegen.recovery.survey import Survey
 
 _CLOCK_SKEW_SECONDS: Final = 60
@@ -17,6 +18,8 @@ class SourceKind(Enum):
     """The origin of the data to restore."""
 
     WAL = auto()
+    OTHER_DATA = auto()
+    """A WAL and its database outside the data directory."""
     DATABASE = auto()
     """The file member/snap/db alone."""
     HOST_SNAPSHOT = auto()
@@ -29,6 +32,7 @@ class Source(NamedTuple):
     kind: SourceKind
     report: Report | None = None
     snapshot: Snapshot | None = None
+    other_data: MemberData | None = None
 
 
 def choose_source(survey: Survey) -> Source | None:
@@ -42,8 +46,38 @@ def choose_source(survey: Survey) -> Source | None:
 
 
 def choose_disk(survey: Survey) -> Source | None:
-    """Return the most complete data in a data directory. That of an earlier cluster is the last choice."""
+    """Return the most complete data on any disk, apart from snapshots."""
     usable = [report for report in survey.reports if _may_use(survey, report)]
+    in_place = _choose_data_dir(survey, usable)
+    elsewhere = [
+        (data, report)
+        for report in usable
+        for data in report.other_data
+        if not data.is_wal_damaged and not report.has_tried("snapshot-elsewhere") and _is_ahead(survey, data, in_place)
+    ]
+    if not elsewhere:
+        return in_place
+    data, report = max(elsewhere, key=lambda item: (_get_generation(survey, item[0].cluster_id), item[0].position))
+    return Source(SourceKind.OTHER_DATA, report, other_data=data)
+
+
+def _is_ahead(survey: Survey, data: MemberData, in_place: Source | None) -> bool:
+    """Return whether data outside a data directory is this cluster's, and goes further than the data in place."""
+    if data.cluster_id != survey.cluster_id and data.cluster_id not in survey.site.cluster_generations:
+        return False
+    if in_place is None or in_place.report is None:
+        return True
+    report = in_place.report
+    if _get_cluster_id(report) not in (data.cluster_id, ""):
+        return _get_generation(survey, data.cluster_id) > _get_generation(survey, _get_cluster_id(report))
+    if in_place.kind is SourceKind.DATABASE or report.position == (0, 0):
+        return report.database is not None and data.modified_at > report.database.modified_at
+    # A later term alone is not enough, because starting a copy with --force-new-cluster raises it too.
+    return data.term >= report.position[0] and data.index > report.position[1]
+
+
+def _choose_data_dir(survey: Survey, usable: Sequence[Report]) -> Source | None:
+    """Return the most complete data in a data directory. That of an earlier cluster is the last choice."""
     own = [report for report in usable if _get_cluster_id(report) in (survey.cluster_id, "")]
     earlier = [report for report in usable if _get_cluster_id(report) in survey.site.cluster_generations]
     for reports in (own, earlier):
@@ -111,6 +145,10 @@ def _get_cluster_id(report: Report) -> str:
     return "" if data is None else data.cluster_id
 
 
+def _get_generation(survey: Survey, cluster_id: str) -> int:
+    return survey.site.cluster_generations.get(cluster_id, 0)
+
+
 def _has_usable_database(report: Report) -> bool:
     return (report.database is not None or report.data is not None) and not report.has_tried("snapshot-without-wal")
 
@@ -120,7 +158,7 @@ def _rank(survey: Survey, report: Report) -> tuple[object, ...]:
     database = report.database
     is_in_use = report.data is not None or (database is not None and not database.is_set_aside)
     is_member = any(member.report is report and member.has_intact_data for member in survey.members)
-    generation = survey.site.cluster_generations.get(_get_cluster_id(report), 0)
+    generation = _get_generation(survey, _get_cluster_id(report))
     return generation, is_in_use, report.position, is_member, database.modified_at if database else 0
 
 
@@ -128,9 +166,9 @@ def _is_newer(survey: Survey, snapshot: Source, on_disk: Source) -> bool:
     """Return whether a snapshot was taken after the last write to a database, as on a member that was down for long."""
     if has_every_write(survey) or not (snapshot.snapshot and snapshot.report and on_disk.report):
         return False
-    database = on_disk.report.database
-    if database is None or any(has_wrong_clock(item, survey.site.now) for item in (snapshot.report, on_disk.report)):
+    stored = on_disk.other_data or on_disk.report.database
+    if stored is None or any(has_wrong_clock(item, survey.site.now) for item in (snapshot.report, on_disk.report)):
         return False
     # A member's own snapshot was made from its database, or from a later state of it that the disk has lost.
-    is_own_copy = snapshot.report is on_disk.report and not database.is_set_aside and on_disk.kind is SourceKind.WAL
-    return snapshot.snapshot.taken_at > database.modified_at + _CLOCK_SKEW_SECONDS and not is_own_copy
+    is_own_copy = snapshot.report is on_disk.report and not stored.is_set_aside and on_disk.kind is SourceKind.WAL
+    return snapshot.snapshot.taken_at > stored.modified_at + _CLOCK_SKEW_SECONDS and not is_own_copy

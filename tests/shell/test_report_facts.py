@@ -3,12 +3,16 @@
 import hashlib
 import json
 import os
+import shutil
 import struct
 
 import pytest
 
+from bundlegen.recovery.remedies import list_foreign_certificates
+from bundlegen.recovery.report import Report
 from tests.support.etcd_database import make_database
 from tests.support.shell.control_plane import ControlPlanePayload
+from tests.support.shell.member_data import write_member_data
 from tests.support.shell.members import stop_local_member
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, Payload
 
@@ -67,6 +71,31 @@ def test_report_describes_the_data_and_its_database(member):
     assert (facts["missingMount"], facts["missingMounts"]) == ("", ["/var/lib/containerd"])
     assert facts["installed"]["version"] == Payload().conf["BUNDLEGEN_VERSION"]
     assert (facts["requestedAt"], facts["failedRuns"]) == (None, [])
+
+
+def test_data_outside_the_data_directory_is_reported_unless_the_member_serves_or_has_given_it_up(member):
+    write_member_data(member, index=70)
+    for directory in ("/srv/old/member", "/var/lib/etcd/member.bundlegen-1", "/srv/$(id)/member"):
+        shutil.copytree(member.path(MEMBER_DIR), member.path(directory))
+    assert list_items(member, "list_other_data_facts") == []
+    stop_local_member(member)
+    (other,) = list_items(member, "list_other_data_facts")
+    assert (other["path"], other["index"]) == ("/srv/old/member", 70)
+
+
+def test_foreign_key_and_ca_are_listed_beside_a_missing_file_and_replaced_once_they_are_moved_aside(member):
+    foreign = [f"{PKI}/etcd/ca.crt", f"{PKI}/etcd/peer.key"]
+    for path in foreign:
+        member.path(path).write_text("another file")
+    member.path(f"{PKI}/etcd/server.crt").unlink()
+    stop_local_member(member)
+    member.run(INSTALLED, "health", "--report", "/root/report.txt")
+    report = Report.model_validate(read_facts(member.path("/root/report.txt")))
+    assert sorted(list_foreign_certificates(report)) == foreign
+    for path in foreign:
+        member.path(path).rename(member.path(f"{path}.bundlegen-1"))
+    member.expect_exit(0, Payload())
+    assert member.path(f"{foreign[1]}.bundlegen-1").read_text() != member.path(foreign[1]).read_text()
 
 
 def test_database_without_a_wal_is_the_current_one_or_else_the_newest_that_was_set_aside(host):

@@ -8,7 +8,7 @@ import pytest
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.report import Check, FailedRun, ListedMember
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
-from tests.support.recovery.model import Model
+from tests.support.recovery.model import Entry, Model
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
 from tests.support.recovery.rehearsal import Rehearsal
@@ -338,3 +338,67 @@ def test_change_that_the_real_planner_refuses_is_not_printed():
     recovery = plan_recovery(site, rehearsal.reports, rehearsal.model.lost)
     assert list_kinds(recovery)[-1] == "no-plan"
     assert "pki.caKeyHost" in recovery.findings[-1].message
+
+
+def test_restore_takes_data_outside_the_data_directory_only_if_it_goes_further():
+    recovery = break_site("member_stopped db1", "majority_moved_its_data_elsewhere").diagnose()
+    assert "--data-dir /mnt/old/member" in find_saving_step(recovery).command
+    assert isinstance(recovery.loss, UnknownLoss)
+    recovery = break_site("data_copied_elsewhere db2", "data_deleted db2", "data_deleted db3").diagnose()
+    assert find_saving_step(recovery).target.name == "db1"
+    assert any("/mnt/old/member" in note for note in recovery.notes)
+
+
+def test_copy_with_only_a_later_term_is_not_restored():
+    rehearsal = break_site("data_copied_elsewhere db2", "data_deleted db2", "data_deleted db3")
+    rehearsal.model.machines[1].other_data.log += (Entry(9),)
+    rehearsal.collect_reports()
+    assert find_saving_step(rehearsal.diagnose()).target.name == "db1"
+
+
+def test_newer_data_outside_the_data_directory_disproves_that_nothing_is_lost():
+    recovery = break_site("data_moved_elsewhere db1", members=1).diagnose()
+    assert recovery.strategy == "restore"
+    rehearsal = break_site("data_copied_elsewhere db1", "member_stopped db1", members=1)
+    rehearsal.model.machines[0].data.log = rehearsal.model.machines[0].data.log[:-5]
+    rehearsal.reports = []
+    rehearsal.collect_reports()
+    loss = rehearsal.diagnose().loss
+    assert isinstance(loss, KnownLoss)
+    assert "/mnt/old/member" in loss.description
+
+
+@pytest.mark.parametrize(
+    ("path", "is_moved"), [("/etc/kubernetes/pki/etcd/ca.crt", True), ("/etc/kubernetes/manifests/etcd.yaml", False)]
+)
+def test_running_member_without_a_leader_gets_its_bundle_again_if_a_file_was_edited(path, is_moved):
+    rehearsal = break_site("member_cut_off db2")
+    check = Check(name="files", verdict="warning", text=f"modified since the install: {path}")
+    rehearsal.reports = [
+        report.model_copy(update={"checks": (check,), "peers": ()}) if report.host == "db2" else report
+        for report in rehearsal.reports
+    ]
+    recovery = rehearsal.diagnose()
+    commands = list_commands(recovery)
+    assert any(path in finding.message for finding in recovery.findings)
+    assert "sh db2.run -- --ignore edits" in commands
+    assert any(command.startswith(f"mv {path} ") for command in commands) == is_moved
+
+
+def test_warning_about_the_disk_is_the_remedy_if_etcd_has_run_out_of_space():
+    rehearsal = break_site("crash_with_a_known_remedy db2")
+    (report,) = (report for report in rehearsal.reports if report.host == "db2")
+    check = Check(name="disk", verdict="warning", text="only 0 inodes are free", hint="Delete files.")
+    etcd = report.etcd.model_copy(update={"fatal_error": "open .touch: no space left on device"})
+    rehearsal.reports.remove(report)
+    rehearsal.reports.append(report.model_copy(update={"checks": (*report.checks, check), "etcd": etcd}))
+    (remedy,) = (step for step in rehearsal.diagnose().steps if step.command is None)
+    assert "0 inodes" in remedy.description
+
+
+def test_problem_that_would_keep_a_serving_member_from_restarting_is_a_note():
+    rehearsal = break_site()
+    edit_reports(rehearsal, checks=(Check(name="leftovers", verdict="warning", text="a second manifest"),))
+    recovery = rehearsal.diagnose()
+    assert recovery.outcome == "healthy"
+    assert sum("a second manifest" in note for note in recovery.notes) == 3

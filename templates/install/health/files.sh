@@ -4,9 +4,10 @@
 readonly EXPIRY_WARNING_DAYS=30
 
 # Records the "files" verdict: whether the installed files are present and unmodified, and other users cannot read the
-# keys. Certificates that kubeadm has renewed are accepted. Only the worst problem is reported.
+# keys. Certificates that kubeadm has renewed are accepted. Only the worst problem and any edits are
+# reported.
 report_installed_files() {
-  local index path mode change hint missing='' exposed='' reissued='' modified=''
+  local index path mode change hint missing='' exposed='' reissued='' modified='' edits
   local -a broken_binaries=()
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
@@ -37,14 +38,19 @@ report_installed_files() {
       modified+=" ${POD_MANIFEST}"
     fi
   fi
+  # `bundlegen diagnose` reads this list, so a worse problem must not hide it.
+  edits=${modified:+; modified since the install:${modified}}
+  if has_interrupted_transaction; then
+    edits=''
+  fi
   if ((${#broken_binaries[@]} > 0)); then
-    record_verdict files failed "these binaries are missing or were modified: ${broken_binaries[*]}" \
+    record_verdict files failed "these binaries are missing or were modified: ${broken_binaries[*]}${edits}" \
       "$(print_binary_repair_hint)"
   elif [[ -n ${missing} ]]; then
-    record_verdict files failed "missing files:${missing}" \
+    record_verdict files failed "missing files:${missing}${edits}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${exposed} ]]; then
-    record_verdict files failed "other users have access to these private keys:${exposed}" \
+    record_verdict files failed "other users have access to these private keys:${exposed}${edits}" \
       "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${modified} ]] && has_interrupted_transaction; then
     read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"

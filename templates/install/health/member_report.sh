@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The parts of a report that only an etcd host has: its data, its etcd process, and its view of the other members.
 
-readonly REPORT_SNAPSHOT_COUNT=5
+readonly REPORT_SNAPSHOT_COUNT=5 REPORT_OTHER_DATA_COUNT=5
 
 # Prints the fields of the facts that describe etcd, each followed by a comma. Call it in a subshell.
 # Globals: changes CONF and the member tables to those of the installed bundle, which the running etcd was started with.
@@ -22,6 +22,7 @@ print_role_facts() {
     json_printf '"uninstalledChange": %s,\n' "${LAST_UNINSTALLED_CHANGE}"
   fi
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
+  printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
     printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
@@ -45,16 +46,32 @@ has_role_images() {
 # Prints the identity and the position of the data on disk as a JSON object.
 # Returns: 1, without any output, if there is no data.
 print_data_facts() {
-  local size quota
+  local size quota modified_at
   read_data_position || return 1
   parse_number size "$(stat -c %s -- "${SOURCE_DIR}/snap/db")" || true
+  parse_number modified_at "$(stat -L -c %Y -- "${SOURCE_DIR}/snap/db")" || true
   parse_number quota "$(read_quota)" || true
   json_printf '{"memberId": %s, "clusterId": %s, "path": %s,\n' \
     "${DATA_POSITION[member_id]}" "${DATA_POSITION[cluster_id]}" "${SOURCE_DIR}"
   printf '  "term": %d, "index": %d, "commit": %d, "isWalDamaged": %s,\n' \
     "${DATA_POSITION[term]}" "${DATA_POSITION[index]}" "${DATA_POSITION[commit]}" "${DATA_POSITION[is_wal_damaged]}"
-  printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d}' \
-    "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}"
+  printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d, "modifiedAt": %d}' \
+    "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}" "${modified_at}"
+}
+
+# Prints one line of JSON for each member's data that someone has moved or copied elsewhere on this machine. A member
+# that has a leader has all data, so the search is skipped there.
+list_other_data_facts() {
+  local dir facts count=0
+  if is_local_member_serving; then
+    return 0
+  fi
+  while ((count < REPORT_OTHER_DATA_COUNT)) && IFS= read -r dir; do
+    if facts=$(DATA_DIR_OPTION=${dir} print_data_facts); then
+      printf '%s\n' "${facts//$'\n'/}"
+      count=$((count + 1))
+    fi
+  done < <(list_other_member_dirs)
 }
 
 # Prints the database file as a JSON object.

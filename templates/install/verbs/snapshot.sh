@@ -114,6 +114,8 @@ prepare_data_snapshot() {
   local _run_name=$1 _needed_kib=$2 _result=$3
   if is_reported_source; then
     watch_run "${_run_name}"
+  elif [[ -n ${EXPECTED_DATA} ]]; then
+    watch_run snapshot-elsewhere
   fi
   choose_snapshot_file "${SNAPSHOT_OUTPUT}" "${_result}"
   require_snapshot_space "${!_result%/*}/" _ "${_needed_kib}"

@@ -153,6 +153,30 @@ def data_deleted(model, host):
 
 
 @fault
+def data_moved_elsewhere(model, host):
+    if machine := find_member(model, host):
+        machine.data, machine.other_data = None, machine.data
+
+
+@fault
+def majority_moved_its_data_elsewhere(model, _):
+    for host in list_majority(model):
+        data_moved_elsewhere(model, host)
+
+
+@fault
+def data_copied_elsewhere(model, host):
+    if machine := find_member(model, host):
+        machine.other_data = replace(machine.data)
+
+
+@fault
+def key_overwritten(model, host):
+    if machine := find_member(model, host):
+        machine.is_damaged = machine.has_foreign_key = True
+
+
+@fault
 def rejoin_interrupted(model, host):
     if len(model.spec) > 2 and can_build(model):
         machine = find(model, host)

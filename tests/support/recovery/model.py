@@ -92,6 +92,8 @@ class Machine:
 
     Attributes:
         record: The cluster and member ID that bundlegen-guard expects.
+        other_data: Data that someone has moved or copied out of the data directory.
+        has_foreign_key: Whether someone has overwritten the peer key.
         unmounted: ``data`` or ``certificates`` if that disk is not mounted.
         obstacle: ``known`` if the health check has a remedy for what keeps etcd from starting, or ``unknown``.
         is_rejoining: Whether ``rejoin`` has taken it out of the cluster, and has yet to add it again.
@@ -102,7 +104,9 @@ class Machine:
     installed: Built | None = None
     settings: int = 0
     data: Data | None = None
+    other_data: Data | None = None
     record: tuple[str, str] | None = None
+    has_foreign_key: bool = False
     is_started: bool = False
     is_damaged: bool = False
     is_cut_off: bool = False
@@ -332,6 +336,7 @@ class Model:
             elif (machine.api_ca, machine.api_endpoints) != (latest.ca, set(self.listed)):
                 faults.append(f"{name} has another CA or other endpoints")
         copies = [m for m in self.machines if m not in serving and m.data and not m.data.is_set_aside]
+        copies = [m for m in copies if m.unmounted != "data"]
         return faults + [f"{m.address} has data that it could start" for m in copies if m.data.damage != "no-wal"]
 
 

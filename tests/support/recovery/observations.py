@@ -8,10 +8,12 @@ from pathlib import Path
 
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.site import BundleFacts, CaState, EnrollmentFile, Site, SourceText
-from tests.support.recovery.model import START, Machine, Model
+from tests.support.recovery.model import START, Data, Machine, Model
 
 FIRST_HOST_LINE = 10
 MOUNT_POINTS = {"data": "/var/lib/etcd", "certificates": "/etc/kubernetes/pki"}
+PEER_KEY = "/etc/kubernetes/pki/etcd/peer.key"
+OTHER_DATA_DIR = "/mnt/old/member"
 _POINTER = "To find out what to do, write a report for `bundlegen diagnose`: sh db1.run -- report"
 _ERRORS = {
     "wal": "walpb: crc mismatch",
@@ -29,6 +31,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
     if model.choices.keys == "host" and host:
         model.files[Path(f"reports/{machine.address}/{host}.enroll.json")] = (host, model.generate_keys(machine))
     lacks_files = machine.is_damaged or machine.is_rejoining or machine.unmounted == "certificates"
+    edits = f"modified since the install: {PEER_KEY}" if machine.has_foreign_key else ""
     facts = {
         "format": 1,
         "bundlegen_version": "0.6.0",
@@ -46,7 +49,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
         "is_kubelet_active": machine.is_started and not model.is_blocked(machine),
         "missing_mounts": [MOUNT_POINTS[machine.unmounted]] if machine.unmounted else [],
         "failed_runs": machine.failed_runs,
-        "checks": [{"name": "files", "verdict": "failed"}] if lacks_files else [],
+        "checks": [{"name": "files", "verdict": "failed", "text": edits}] if lacks_files else [],
         "snapshots": [
             {"path": path, "taken_at": _count_seconds(machine, snapshot.taken_at), "is_intact": snapshot.is_intact}
             for path, snapshot in machine.snapshots.items()
@@ -88,8 +91,15 @@ def _describe_disk(machine: Machine) -> dict[str, object]:
         facts["database"] = {"path": path, "modified_at": modified_at, "is_set_aside": data.is_set_aside}
     if data and data.damage != "no-wal":
         sizes = {"database_bytes": 1000 if data.is_full else 1, "quota_bytes": 1000}
-        facts["data"] = {**vars(data), **dict(zip(("term", "index"), data.position, strict=True)), **sizes}
+        facts["data"] = {**_describe_data(machine, data), **sizes}
+    if machine.other_data and machine.other_data.damage != "no-wal":
+        facts["other_data"] = [{**_describe_data(machine, machine.other_data), "path": OTHER_DATA_DIR}]
     return facts
+
+
+def _describe_data(machine: Machine, data: Data) -> dict[str, object]:
+    term, index = data.position
+    return {**vars(data), "term": term, "index": index, "modified_at": _count_seconds(machine, data.written_at)}
 
 
 def _describe_etcd(model: Model, machine: Machine, checks: list[dict[str, str]]) -> dict[str, object]:

@@ -15,7 +15,7 @@ from bundlegen.recovery.result import RecoveryStep
 from bundlegen.recovery.site import CaState
 from bundlegen.store.entries import Request
 from tests.support.recovery.model import Built, Data, Entry, Machine, Model, Snapshot
-from tests.support.recovery.observations import FIRST_HOST_LINE, MOUNT_POINTS
+from tests.support.recovery.observations import FIRST_HOST_LINE, MOUNT_POINTS, OTHER_DATA_DIR, PEER_KEY
 
 INSTALLED_COPY = "bash /var/lib/bundlegen/prod/bundle/install.sh "
 
@@ -210,6 +210,9 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         assert machine.address in model.control_planes.values()
     elif re.fullmatch(r"(systemctl daemon-reload;.*; )?systemctl (re)?start kubelet", command):
         machine.is_started = True
+    elif command.startswith(f"mv {PEER_KEY} "):
+        require(machine.installed, "no such file")
+        machine.is_damaged, machine.has_foreign_key = True, False
     elif command.startswith("mount "):
         require(command == f"mount {MOUNT_POINTS.get(machine.unmounted)}", "it is mounted already")
         machine.unmounted = ""
@@ -276,12 +279,14 @@ def _check_expected_data(model: Model, machine: Machine, words: list[str]) -> No
     if "--expect-data" not in words:
         return
     expected, data = words[words.index("--expect-data") + 1].split(":"), machine.data
+    data = machine.other_data if OTHER_DATA_DIR in words else data
     if data is None or data.damage == "no-wal" or machine.unmounted == "data":
         require(words[0] != "snapshot", "the data is gone")
         return
     actual = [data.cluster_id, data.member_id, *map(str, data.position)]
     require(expected == actual[: len(expected)], "the data has changed since the report")
-    require(len(expected) == 2 or machine not in model.list_serving(), "the member is serving")
+    may_serve = len(expected) == 2 and words[0] != "uninstall"
+    require(may_serve or machine not in model.list_serving(), "the member is serving")
 
 
 def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
@@ -312,9 +317,13 @@ def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
 
 def _save_data(model: Model, machine: Machine, words: list[str]) -> None:
     require(machine.has_payload or "payload.tar.gz" in machine.files or model.choices.software == "packages", "image")
-    require(machine.data and machine.unmounted != "data", "there is no data")
-    data = replace(machine.data)
-    if "--without-wal" in words:
+    is_elsewhere = OTHER_DATA_DIR in words
+    require(is_elsewhere or (machine.data and machine.unmounted != "data"), "there is no data")
+    data = replace(machine.other_data if is_elsewhere else machine.data)
+    if is_elsewhere:
+        if data.damage:
+            fail(machine, "snapshot-elsewhere")
+    elif "--without-wal" in words:
         if data.damage == "database":
             fail(machine, "snapshot-without-wal")
         data.log, data.damage = data.log[:-1], data.damage if data.damage == "unknown" else ""
@@ -386,6 +395,7 @@ def _run_file(model: Model, machine: Machine, name: str, words: list[str]) -> No
 
 def _install(model: Model, machine: Machine, name: str, built: Built, words: list[str]) -> None:
     change, is_complete, serving = built.change, True, model.list_serving()
+    require(not machine.has_foreign_key, "found files from another installation")
     if name in model.control_planes:
         require(serving and serving[0].installed.ca == built.ca, "etcd rejects the new certificate")
     elif change.operation == "restore" and not (machine.data and machine.data.cluster_id == change.cluster_id):

@@ -113,6 +113,7 @@ class Rehearsal:
         available = [machine for machine in model.machines if machine.host not in model.lost]
         if end == "no-data":
             assert not any(machine.data for machine in model.machines)
+            assert not any(machine.other_data and machine.other_data.damage != "no-wal" for machine in available)
             assert not any(snapshot.is_intact for machine in available for snapshot in machine.snapshots.values())
             return
         # Only a fault that no rung can repair may leave the operator without a plan.
@@ -192,6 +193,10 @@ class Rehearsal:
             self.transcript.append(f"  failed: {error}")
             if step.target and step.target.name and self.model.find_machine(step.target.address) is None:
                 self.model.lost.add(step.target.name)
+            for report in self.reports:
+                is_named = any(f"delete {report.file}," in note for note in self.diagnoses[-1].notes)
+                if is_named and self.model.find_machine(*report.machine.addresses) is None:
+                    self.reports = [other for other in self.reports if other.machine != report.machine]
             is_hidden = isinstance(error, HiddenFaultError) or any(map(has_hidden_fault, self.model.machines))
             if not is_excused and not is_hidden:
                 raise
