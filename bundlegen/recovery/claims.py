@@ -20,8 +20,8 @@ from bundlegen.recovery.survey import Survey
 from bundlegen.system.text import format_timestamp, truncate_list
 
 _NO_REVERT: Final = (
-    "This assumes that no disk was reverted to an earlier state, as by a snapshot of a virtual machine. No report "
-    "shows that, but a report cannot rule it out."
+    "This assumes that no disk was reverted to an earlier state, as by a snapshot of a virtual machine, and that no "
+    "member was started with --force-new-cluster. No report shows that, but a report cannot rule it out."
 )
 
 
@@ -115,6 +115,16 @@ def assess_repair(survey: Survey) -> Loss:
             f"Only {len(voters)} of {len(survey.voters)} members have data. If the others have run before, writes that "
             "only they had are lost."
         )
+    dropped = [
+        member.name
+        for member in survey.members
+        if member.address not in survey.voters and member.condition is not Condition.JOINING
+    ]
+    if len(voters) * 2 < len(survey.voters) + len(dropped):
+        return UnknownLoss(
+            f"etcd no longer lists {_join(dropped)}. If they were removed one at a time, nothing is lost. If "
+            f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
+        )
     evidence = f"{_describe_share(survey, voters)} keep their data, and every acknowledged write is on one of them."
     return NoLoss((evidence, _NO_REVERT))
 
@@ -145,9 +155,9 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     gap = find_gap(survey, [report])
     if source.kind is SourceKind.DATABASE:
         text = (
-            f"No WAL is usable, so the steps restore the database file (member/snap/db) of {name} as a last resort. It "
-            "lacks the writes that were only in the WAL or on other members, which are usually those of the last "
-            "moment before that member stopped. The step that saves it checks it, and prints its revision."
+            f"No usable WAL goes as far as the database file (member/snap/db) of {name}, so the steps restore that as "
+            "a last resort. It lacks the writes that were only in the WAL or on other members, which are usually those "
+            "of the last moment before that member stopped. The step that saves it checks it, and prints its revision."
         )
         return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
     if gap is not None:
@@ -232,6 +242,11 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
             yield (
                 f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
                 f"writes. To try it instead, add --lost {own}."
+            )
+        elif other in survey.lost and gap.data is gap.witness.data and sources.has_usable_wal(gap.witness):
+            yield (
+                f"You have given up the data of {other} with --lost. If you want these writes and its disk can still "
+                "be read, run bundlegen-snapshot there, fetch the file, and run diagnose again with --snapshot FILE."
             )
     is_on_disk = source.kind in (SourceKind.WAL, SourceKind.OTHER_DATA, SourceKind.DATABASE)
     if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):

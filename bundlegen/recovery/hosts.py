@@ -29,14 +29,14 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         description = f"Mount a new disk at {', '.join(report.unmounted)}, or remove that entry from /etc/fstab."
         runbook.add_manual_step(machine, description, "mount --all succeeds.")
     for check in remedies.list_obstacles(report, runbook.site.now):
-        # What the other checks say about the data does not matter for a member that gets new data.
-        if member.has_intact_data or check.name not in ("diagnosis", "data-dir"):
+        # Why etcd has exited on its old data does not matter for a member that gets new data.
+        if member.has_intact_data or check.name != "diagnosis":
             description = f"Fix what the check {check.name} reports: {check.quotation}"
             expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
             if check.name == "diagnosis":
                 description = (
-                    f"Remove the cause of this error: {check.quotation} If the data itself is the cause, run diagnose "
-                    f"again with --lost {member.name}."
+                    f"Remove the cause of this error: {check.quotation} Only if you cannot keep this member's data, "
+                    f"give it up: run diagnose again with --lost {member.name}."
                 )
                 expected = "The cause is gone."
             runbook.add_manual_step(machine, description, expected)

@@ -74,6 +74,11 @@ class Machine:
         return self.report is not None and remedies.has_edited_files(self.report)
 
     @property
+    def edits_notice(self) -> str:
+        """A sentence that explains ``--ignore edits``, with a space in front. Empty if no step needs that option."""
+        return " Any file that was edited by hand is saved and replaced." if self.has_edited_files else ""
+
+    @property
     def guard(self) -> list[str]:
         """The option with which the host refuses a step if its data is not the one that the plan has seen."""
         return ["--expect-data", self.expected_data] if self.expected_data else []

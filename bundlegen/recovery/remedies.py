@@ -59,6 +59,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
     """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
     is_out_of_space = "no space left on device" in report.etcd.fatal_error
     has_disk_remedy = is_out_of_space and any(check.name == "disk" and check.verdict != "ok" for check in report.checks)
+    has_disk_remedy |= report.has_failed("data-dir")
 
     def is_obstacle(check: Check) -> bool:
         if check.name in _START_CONDITIONS:
@@ -81,8 +82,8 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
 
 def list_future_obstacles(report: Report) -> list[Check]:
     """Return the problems of a serving member that may keep its etcd from starting the next time."""
-    checks = report.checks if report.etcd.has_leader else ()
-    return [check for check in checks if check.name in _START_CONDITIONS and check.verdict == "warning"]
+    warnings = (check for check in report.checks if check.verdict == "warning" and report.etcd.has_leader)
+    return [check for check in warnings if check.name in _START_CONDITIONS or check.edited_files]
 
 
 def list_side_failures(report: Report, now: datetime) -> list[Check]:

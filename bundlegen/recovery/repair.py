@@ -255,8 +255,7 @@ def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str)
     options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
     if machine.has_edited_files:
         options += ["--ignore", "edits"]
-        description += " A file that was edited by hand is saved and replaced."
-    runbook.install(machine, change, description, *options)
+    runbook.install(machine, change, description + machine.edits_notice, *options)
 
 
 def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Machine) -> None:

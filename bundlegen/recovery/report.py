@@ -93,10 +93,16 @@ class MemberData(JsonModel):
 
 
 class DatabaseFile(JsonModel):
-    """The file ``member/snap/db``, which may outlast the WAL. ``modified_at`` is in seconds since the epoch."""
+    """The file ``member/snap/db``, which may outlast the WAL.
+
+    Attributes:
+        applied_index: The Raft index of the last entry that it holds, or 0 if that is unknown.
+        modified_at: When it was last written, in seconds since the epoch.
+    """
 
     path: _Text
     revision: _Count = 0
+    applied_index: _Count = 0
     bytes: _Count = 0
     modified_at: _Seconds = 0
     is_set_aside: bool = False

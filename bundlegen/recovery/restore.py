@@ -61,7 +61,7 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
             _stop_old_member(runbook, change, by_target[machine.target], step)
         else:
             options = [*step.bundle_options, *_list_options(machine)]
-            runbook.install(machine, change, "Restore the member.", *options, copy=[snapshot])
+            runbook.install(machine, change, f"Restore the member.{machine.edits_notice}", *options, copy=[snapshot])
             runbook.give_up_data(machine)
 
     follower = Follower(runbook)
@@ -86,7 +86,7 @@ def _stop_old_member(runbook: Runbook, change: Change, member: Member, step: pro
             machine,
             change,
             shlex.join(["stop", *step.bundle_options, *_list_options(machine), *runbook.list_history_options(machine)]),
-            description="Stop the old member.",
+            description=f"Stop the old member.{machine.edits_notice}",
             expected=step.expected_result,
             copy=runbook.list_payload_files(machine, change),
         )

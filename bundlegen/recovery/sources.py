@@ -81,11 +81,27 @@ def _choose_data_dir(survey: Survey, usable: Sequence[Report]) -> Source | None:
     own = [report for report in usable if _get_cluster_id(report) in (survey.cluster_id, "")]
     earlier = [report for report in usable if _get_cluster_id(report) in survey.site.cluster_generations]
     for reports in (own, earlier):
-        if with_wal := [report for report in reports if has_usable_wal(report)]:
-            return Source(SourceKind.WAL, max(with_wal, key=lambda report: _rank(survey, report)))
-        if with_database := [report for report in reports if _has_usable_database(report)]:
+        with_wal = (report for report in reports if has_usable_wal(report))
+        best = max(with_wal, key=lambda report: _rank(survey, report), default=None)
+        with_database = [report for report in reports if _has_usable_database(report)]
+        if best is not None:
+            with_database = [report for report in with_database if _is_database_ahead(report, best)]
+            if not with_database:
+                return Source(SourceKind.WAL, best)
+        if with_database:
             return Source(SourceKind.DATABASE, max(with_database, key=lambda report: _rank(survey, report)))
     return None
+
+
+def _is_database_ahead(report: Report, best: Report) -> bool:
+    """Return whether a database that has lost its WAL holds entries beyond the end of the ``best`` usable WAL."""
+    database = report.database
+    if database is None or best.database is None or database.is_set_aside or best.position == (0, 0):
+        return False
+    has_lost_wal = report.data is None or report.data.is_wal_damaged
+    # A database from before a restore may have a higher index, but not a higher revision.
+    is_ahead = database.applied_index > best.position[1] and database.revision > best.database.revision
+    return has_lost_wal and is_ahead and _get_cluster_id(report) == _get_cluster_id(best)
 
 
 def has_usable_wal(report: Report) -> bool:
@@ -159,7 +175,10 @@ def _rank(survey: Survey, report: Report) -> tuple[object, ...]:
     is_in_use = report.data is not None or (database is not None and not database.is_set_aside)
     is_member = any(member.report is report and member.has_intact_data for member in survey.members)
     generation = _get_generation(survey, _get_cluster_id(report))
-    return generation, is_in_use, report.position, is_member, database.modified_at if database else 0
+    if database is None:
+        return generation, is_in_use, 0, report.position, is_member, 0
+    applied_index = 0 if has_usable_wal(report) else database.applied_index
+    return generation, is_in_use, applied_index, report.position, is_member, database.modified_at
 
 
 def _is_newer(survey: Survey, snapshot: Source, on_disk: Source) -> bool:

@@ -1,12 +1,13 @@
 """The health report and its metrics, on a host without etcdctl, crictl or curl."""
 
 import json
+import re
 
 import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import renew_payload
-from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, Payload
+from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 THREE_MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
 BASIC_CHECKS = ["files", "expiry", "kubelet", "container", "data", "member", "members"]
@@ -94,6 +95,11 @@ def _override_kubelet_config(host):
     host.set_stub("exec-start", "/usr/local/sbin/kubelet --config=/other")
 
 
+def _force_new_cluster(host):
+    manifest = host.path(POD_MANIFEST)
+    manifest.write_text(re.sub(r"(?m)^( *- )etcd$", r"\g<0>\n\1--force-new-cluster", manifest.read_text()))
+
+
 def _replace_ca(host):
     """Replace the host's CA with one that did not sign the server certificate."""
     host.write(f"{PKI}/etcd/ca.crt", Payload(ca="two").files[f"{PKI}/etcd/ca.crt"][1].decode())
@@ -115,6 +121,7 @@ def _replace_ca(host):
             _edit_kubelet_config, "files", "warning", f"modified since the install: {KUBELET_CONFIG}", marks=LONG
         ),
         (_override_kubelet_config, "kubelet", "failed", f"kubelet is not using {KUBELET_CONFIG}"),
+        (_force_new_cluster, "files", "failed", f"at every start; modified since the install: {POD_MANIFEST}"),
         (_replace_ca, "member", "failed", "verify error"),
     ],
 )

@@ -48,7 +48,8 @@ def make_revision(number):
 
 
 def write_database(host, path, revision, modified_at, *, is_snapshot=False):
-    content = make_database(key={make_revision(2): b"", make_revision(revision): b""})
+    meta = {b"consistent_index": struct.pack(">Q", 2 * revision)}
+    content = make_database(key={make_revision(2): b"", make_revision(revision): b""}, meta=meta)
     file = host.write(path)
     file.write_bytes(content + (hashlib.sha256(content).digest() if is_snapshot else b""))
     os.utime(file, (modified_at, modified_at))
@@ -66,6 +67,7 @@ def test_report_describes_the_data_and_its_database(member):
         "bytes": database.stat().st_size,
         "modifiedAt": 1700000000,
         "revision": 300,
+        "appliedIndex": 600,
         "isSetAside": False,
     }
     assert (facts["missingMount"], facts["missingMounts"]) == ("", ["/var/lib/containerd"])

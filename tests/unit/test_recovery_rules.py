@@ -402,3 +402,29 @@ def test_problem_that_would_keep_a_serving_member_from_restarting_is_a_note():
     recovery = rehearsal.diagnose()
     assert recovery.outcome == "healthy"
     assert sum("a second manifest" in note for note in recovery.notes) == 3
+
+
+def test_database_without_a_wal_is_restored_only_if_it_is_ahead_of_every_usable_wal():
+    ahead = break_site("member_stopped db1", "snapshot_taken db3", "wal_deleted db2", "data_deleted db3").diagnose()
+    step = find_saving_step(ahead)
+    assert (step.target.name, "--without-wal" in step.command, type(ahead.loss)) == ("db2", True, UnknownLoss)
+    behind = break_site("wal_deleted db2", "data_deleted db3").diagnose()
+    assert find_saving_step(behind).target.name == "db1"
+
+
+def test_restore_says_how_to_keep_newer_data_that_was_given_up():
+    faults = ("member_stopped db1", "crash_with_a_known_remedy db2", "data_deleted db3")
+    loss = break_site(*faults, lost=["db2"]).diagnose().loss
+    assert isinstance(loss, KnownLoss)
+    assert any("given up the data of db2" in line for line in loss.basis)
+
+
+def test_member_that_was_made_the_only_one_by_hand_may_lack_writes():
+    rehearsal = break_site("member_stopped db1", "member_stopped db2")
+    model = rehearsal.model
+    model.listed = {"10.0.0.3": model.listed["10.0.0.3"]}
+    model.replicate()
+    rehearsal.collect_reports()
+    loss = rehearsal.diagnose().loss
+    assert isinstance(loss, UnknownLoss)
+    assert "--force-new-cluster" in loss.description

@@ -147,6 +147,21 @@ print_database_revision() {
   printf '%d' "${newest}"
 }
 
+# Prints the Raft index of the last entry that was applied to a database, or 0 if it cannot be read.
+# It has 8 bytes in big-endian order (etcd server/storage/schema/cindex.go).
+# Arguments: file.
+print_database_index() {
+  local file=$1 location bytes=''
+  if location=$(find_database_value "${file}" meta consistent_index); then
+    bytes=$(od -An -v -tx1 -j "${location% *}" -N 8 -- "${file}" 2> /dev/null) || bytes=''
+  fi
+  if [[ ${bytes// /} =~ ^0[0-9a-f]{15}$ ]]; then
+    printf '%d' "0x${BASH_REMATCH[0]}"
+  else
+    printf 0
+  fi
+}
+
 # Prints the version of the cluster that wrote a database or snapshot, such as 3.5.0.
 # Arguments: file.
 # Returns: 1 if it cannot be read.

@@ -105,7 +105,7 @@ print_crash_remedy() {
         "${restart}"
       ;;
     disk)
-      printf 'The disk has failed or is read-only. Check the kernel log: journalctl -k -p err -n 50\n'
+      printf '%s\n' "$(print_failed_disk_hint)"
       print_diagnose_hint
       ;;
     access)

@@ -52,6 +52,9 @@ report_installed_files() {
   elif [[ -n ${exposed} ]]; then
     record_verdict files failed "other users have access to these private keys:${exposed}${edits}" \
       "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+  elif [[ ${modified} == *" ${POD_MANIFEST}"* ]] && has_force_new_cluster_flag; then
+    record_verdict files failed "--force-new-cluster makes etcd drop all other members at every start${edits}" \
+      "Remove that flag from ${POD_MANIFEST}. $(print_diagnose_hint 'If etcd has already started with it')"
   elif [[ -n ${modified} ]] && has_interrupted_transaction; then
     read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
     record_verdict files "${NEXT_START_VERDICT}" \
@@ -66,6 +69,11 @@ report_installed_files() {
       "No action is needed; etcd uses these files."
   fi
   pass_check_by_default files "all of the bundle's files are in place"
+}
+
+# Tests whether the Pod manifest has the flag with which operators revive a single member by hand.
+has_force_new_cluster_flag() {
+  [[ $'\n'$(list_pod_flags "${POD_MANIFEST}")$'\n' == *$'\n'--force-new-cluster?(=true)$'\n'* ]]
 }
 
 # Records the "expiry" verdict, which fails if an installed certificate has expired, and warns 30 days before that.

@@ -52,6 +52,13 @@ report_duplicate_manifests() {
   pass_check_by_default leftovers "no other manifest defines the etcd Pod"
 }
 
+# Prints the remedy for a data disk that is read-only or reports I/O errors.
+print_failed_disk_hint() {
+  printf 'The kernel remounts a file system read-only after an I/O error. Check its log: journalctl -k -p err -n 50\n'
+  printf 'Stop kubelet, and repair the file system. If the disk has failed, copy %s to a new disk' "${CONF[DATA_DIR]}"
+  printf ' with cp -a, as far as it can be read, and mount that disk in its place.'
+}
+
 # Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk.
 report_data_dir() {
   local directory
@@ -63,7 +70,7 @@ Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a
       return 0
     elif [[ -d ${directory} && ! -w ${directory} ]]; then
       fail_check "${directory} is read-only, so etcd cannot write its data" \
-        "The kernel remounts a file system read-only after an I/O error. Check its log: journalctl -k -p err -n 50"
+        "$(print_failed_disk_hint)"
       return 0
     fi
   done

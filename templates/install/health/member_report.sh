@@ -83,6 +83,7 @@ print_database_facts() {
   parse_number size "$(stat -L -c %s -- "${file}")" || true
   parse_number modified_at "$(stat -L -c %Y -- "${file}")" || true
   json_printf '{"path": %s, ' "${file}"
+  printf '"appliedIndex": %d, ' "$(print_database_index "${file}")"
   printf '"bytes": %d, "modifiedAt": %d, "revision": %d, "isSetAside": %s}' "${size}" "${modified_at}" \
     "$(print_database_revision "${file}")" "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")"
 }

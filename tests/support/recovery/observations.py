@@ -89,6 +89,8 @@ def _describe_disk(machine: Machine) -> dict[str, object]:
         modified_at = _count_seconds(machine, data.written_at)
         path = "/var/lib/etcd/member/snap/db"
         facts["database"] = {"path": path, "modified_at": modified_at, "is_set_aside": data.is_set_aside}
+        applied_index = max(0, min(data.commit, len(data.log) - 1))
+        facts["database"] |= {"applied_index": applied_index, "revision": len(data.restored) + applied_index}
     if data and data.damage != "no-wal":
         sizes = {"database_bytes": 1000 if data.is_full else 1, "quota_bytes": 1000}
         facts["data"] = {**_describe_data(machine, data), **sizes}
