@@ -65,6 +65,20 @@ def request_first_passphrase(spec: Cluster, store: Path) -> None:
         )
 
 
+def require_encryptable_ca(plan: Plan, spec: Cluster, store: Path) -> None:
+    """Raise UsageError if ``--encrypt-ca-key`` was given, but the CA is external or already has an unencrypted key."""
+    _reject_encrypting_external_ca(spec)
+    if not get_passphrases().encrypts_new_key or not os.path.lexists(store / STORE_JSON):
+        return
+    info = store_json.load_store_info(store / STORE_JSON, spec.name)
+    _, signer, _ = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas)
+    if signer is not None and not signer.is_encrypted:
+        raise UsageError(
+            f"--encrypt-ca-key applies only to a new CA, but {store} already has one",
+            hint=f"to encrypt its key, run: {Command('encrypt-ca-key', spec.name)}",
+        )
+
+
 def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
     """Decrypt the CA keys that the bundles of ``plan`` need, before anything is issued.
 
@@ -83,14 +97,9 @@ def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
     if not _involves_encrypted_key(spec, store):
         return
     passphrases = get_passphrases()
-    _reject_encrypting_external_ca(spec)
+    require_encryptable_ca(plan, spec, store)
     info = store_json.load_store_info(store / STORE_JSON, spec.name)
     trusted, signer, _ = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas)
-    if signer is not None and passphrases.encrypts_new_key and not signer.is_encrypted:
-        raise UsageError(
-            f"--encrypt-ca-key applies only to a new CA, but {store} already has one",
-            hint=f"to encrypt its key, run: {Command('encrypt-ca-key', spec.name)}",
-        )
     needed = [signer] if passphrases.file is not None else []
     key_host = plan.cluster.ca_key_host
     if key_host in plan.hosts and plan.outcome.name != "keep":

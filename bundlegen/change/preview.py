@@ -12,7 +12,7 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import correction, legacy_store, preparation, regeneration
+from bundlegen.change import ca_keys, correction, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
@@ -67,6 +67,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     history, store_warnings = legacy_store.migrate_for_preview(loaded, request, settings, history, now)
     plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
     request, history = amendment.request, amendment.history
+    ca_keys.require_encryptable_ca(plan, loaded.cluster, store)
     payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
     issuance_messages, certificate_warnings = _preview_certificates(plan, settings, store, now)
     store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))

@@ -201,6 +201,7 @@ COMMAND_DEFINITIONS: Final = {
             ),
             summarized_options=(
                 *("--change", "--now", "--snapshot", "--new", "--previous", "--require-signer", "--allowed-signers"),
+                "--encrypt-ca-key",
                 *_BUILD_OPTIONS,
             ),
         ),

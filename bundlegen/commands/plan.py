@@ -88,7 +88,7 @@ def run(arguments: Arguments, console: Console) -> int:
     _require_applicable_options(arguments)
     request = build_request(arguments, arguments.operation)
     try:
-        with use_passphrases(arguments.ca_passphrase_file, is_optional=True):
+        with use_passphrases(arguments.ca_passphrase_file, is_optional=True, encrypts_new_key=arguments.encrypt_ca_key):
             preview = preview_change(arguments.spec, request, build_settings(arguments))
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, arguments.operation, console)
@@ -109,10 +109,11 @@ def run(arguments: Arguments, console: Console) -> int:
 
 
 def _require_applicable_options(arguments: Arguments) -> None:
-    """Raise UsageError for an option that selects a change, but that the previewed command does not have."""
+    """Raise UsageError for an option that affects the change, but that the previewed command does not have."""
     previewed = COMMAND_DEFINITIONS.get(arguments.operation or "build")
-    for option in ("--change", "--now", "--snapshot", "--new", "--previous"):
-        if previewed and getattr(arguments, option.removeprefix("--")) and option not in list_options(previewed):
+    for option in ("--change", "--now", "--snapshot", "--new", "--previous", "--encrypt-ca-key"):
+        is_given = getattr(arguments, option.removeprefix("--").replace("-", "_"))
+        if previewed and is_given and option not in list_options(previewed):
             raise UsageError(f"{previewed.command} does not accept {option}", hint=f"remove {option}")
 
 

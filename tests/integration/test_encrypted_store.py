@@ -113,6 +113,17 @@ def test_options_that_would_leave_the_key_unencrypted_are_refused(workdir: Path)
     assert "too short" in run_refused(workdir, 2, *ENCRYPT)
 
 
+def test_plan_previews_the_encryption_of_a_new_ca_without_a_passphrase(workdir: Path) -> None:
+    assert "etcd/ca.key" in run_ok(workdir, "plan", "cluster.yaml", "--files")
+    assert "etcd/ca.key" not in run_ok(workdir, "plan", "cluster.yaml", "--files", "--encrypt-ca-key")
+    assert not (workdir / "pki").exists()
+
+    run_ok(workdir, "build", "cluster.yaml")
+    run_ok(workdir, "plan", "cluster.yaml", "rotate-ca", "--encrypt-ca-key")
+    assert "applies only to a new CA" in run_refused(workdir, 2, "plan", "cluster.yaml", "--encrypt-ca-key")
+    assert "renew does not accept" in run_refused(workdir, 2, "plan", "cluster.yaml", "renew", "--encrypt-ca-key")
+
+
 def run_on_terminal(directory: Path, args: list[str], answers: list[str]) -> tuple[int, str]:
     """Run bundlegen on a pseudo-terminal, answer each passphrase prompt, and return the exit code and the output."""
     terminal, child_terminal = pty.openpty()

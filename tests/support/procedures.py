@@ -73,7 +73,7 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
     # To save time, only these sites preview. A plan and a record find the control planes' files in different ways.
     if site.choices.control_planes or site.choices == PLAIN_SITE:
         operation = () if command == "build" else (command,)
-        plan = site.run("plan", *operation, *(word for word in words if word != "--encrypt-ca-key"))
+        plan = site.run("plan", *operation, *words)
     result = site.type(*site.complete(command, *words))
     assert (result.returncode, "Outcome: new" in result.stdout) == (0, True), result.stderr
     [directory] = re.findall(r"^The change is in (.*)$", result.stdout, re.MULTILINE)
