@@ -81,12 +81,13 @@ def _render_topic(sections: Sequence[Section], topic: str, width: int) -> str:
     """Render everything that has the name ``topic``. Return "" if nothing does."""
     named = find_topic(sections, topic)
     parts = [render_sections(named, width)] if named else []
-    if topic in COMMAND_DEFINITIONS:
-        parts.append(render_command_help(topic))
+    is_command = topic in COMMAND_DEFINITIONS
     shown = {section.topic for section in named}
     related = [section for section in find_headings(list_task_sections(sections), topic) if section.topic not in shown]
-    if parts and related:
-        parts.append(_render_pointers("See also:", related))
+    if related and (named or is_command):
+        parts.append(_render_pointers("See also:" if named else "In the manual:", related))
+    if is_command:
+        parts.append(render_command_help(topic))
     return "\n\n".join(parts)
 
 
@@ -96,7 +97,8 @@ def _render_search(sections: Sequence[Section], question: str, width: int) -> st
     if len(headings := find_headings(tasks, question)) == 1:
         return render_sections(find_topic(sections, headings[0].topic), width)
     parts = []
-    if 0 < len(passages := find_passages(sections, question)) <= _MAX_PASSAGES:
+    passages = find_passages(sections, question) or find_passages(sections, " ".join(list_keywords(question)))
+    if 0 < len(passages) <= _MAX_PASSAGES:
         titled = (section._replace(heading=f"{section.heading} [help {section.topic}]") for section in passages)
         parts.append(render_sections(titled, width))
     if best := rank_sections(tasks, question)[:_MAX_POINTERS]:

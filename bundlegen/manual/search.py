@@ -11,7 +11,8 @@ from typing import Final
 from bundlegen.manual.markdown import Block, CodeBlock, PageParagraph, PageTable, Section, remove_markup
 
 _STOP_WORDS: Final = frozenset(
-    "a an and are can code do does exit how i is mean means my of status the to what where which why".split()  # noqa: SIM905
+    "a an and are can code do does exit how i is mean means must my need of our should status the to we what when "  # noqa: SIM905
+    "where which why".split()
 )
 _HEADING_WEIGHT: Final = 4
 """How much more a keyword counts if it is the whole heading of a section than if it is in the text."""

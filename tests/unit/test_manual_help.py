@@ -119,6 +119,8 @@ def test_every_check_field_and_exit_code_is_a_topic(sections: list[Section]) -> 
         ("renew", "Run the bundles in any order.", "Rotate CA"),
         ("how do I retire a cluster", "This cannot be undone.", "Reclaim space"),
         ("database space exceeded", "[help recovery/", "Threat model"),
+        ("what does database space exceeded mean", '"alarm:NOSPACE" The database is full', "Threat model"),
+        ("what should I back up", "You do not need to back up", "match best"),
         ("exit code 13", "The run failed.", "etcd is unhealthy"),
         ("replace a dead host", "match best: Replace bundlegen help operations/replace", "Threat model"),
     ],
