@@ -35,7 +35,7 @@ PAGE_GROUPS: Final = {
     },
     "Look up": {
         "fields": "the fields of cluster.yaml",
-        "specification": "the rules for their values",
+        "specification": "what cannot change later, and which versions fit together",
         "command-reference": "every command and option",
         "commands": "exit codes, repeated commands and file formats",
         "checks": "the preflight and health checks",

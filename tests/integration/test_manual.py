@@ -81,8 +81,6 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         "make": "exit 0",  # The packaging tests cover the make targets.
         "xorriso": "exit 0",  # It is rarely installed.
     }
-    if shutil.which("packer") is None:
-        programs["packer"] = "exit 0"  # Debian 13 lacks Packer. test_packer_accepts.py runs the real one.
     (directory / "bin").mkdir()
     for name, script in programs.items():
         (directory / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
@@ -247,7 +245,7 @@ def run_commands(directory: Path, text: str) -> str:
             "GITHUB_STEP_SUMMARY": "summary",
         }
         mirrors = json.loads((directory / ENVIRONMENT_FILE).read_text())
-        env = make_environment(**(mirrors | overrides), CHECKPOINT_DISABLE="1", ARTIFACTS="artifacts")
+        env = make_environment(**(mirrors | overrides), ARTIFACTS="artifacts")
         result = subprocess.run(
             ["bash", "-euc", text], cwd=directory, env=env, capture_output=True, text=True, check=False
         )

@@ -115,6 +115,14 @@ def test_every_check_has_a_description() -> None:
     assert set(recorded) - {name for name, _ in rows} == set()
 
 
+def test_page_about_the_specification_names_every_immutable_field() -> None:
+    immutable = re.findall(r"^\| `(\S+)` .*Cannot be changed after", render_generated_pages()["fields"], re.MULTILINE)
+    section = text_of(Path("docs/specification.md")).partition("## What you cannot change later")[2].partition("##")[0]
+    named = re.findall(r"`(\S+)`", section)
+    assert immutable
+    assert [field for field in immutable if field not in named and field.partition(".")[0] not in named] == []
+
+
 def test_every_exit_code_is_documented() -> None:
     documented = set(map(int, re.findall(r"^\| (\d+) \|", text_of(Path("docs/commands.md")), re.MULTILINE)))
     workstation_codes = {kind.exit_code for kind in vars(errors).values() if hasattr(kind, "exit_code")}

@@ -73,8 +73,9 @@ def test_distribution_commands_replace_the_key_and_add_the_rpm_repository(host):
     for name, text in (STUB_COMMANDS | logging_stubs).items():
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
     key = host.write("/etc/apt/keyrings/kubernetes.gpg", "expired")
+    host.path("/etc/apt/sources.list.d").mkdir()
     host.path("/etc/yum.repos.d").mkdir()
-    printed = "".join(read_online_blocks("An expired signing key") + read_online_blocks("The RHEL family"))
+    printed = "".join(read_online_blocks("Debian and Ubuntu")[:1] + read_online_blocks("The RHEL family"))
     result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
     assert result.returncode == 0, result.stderr
     assert key.read_text() == "key\n"

@@ -54,14 +54,14 @@ def test_inline_commands_succeed(host, tmp_path):
     # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
     assert host.execute("/usr/bin/mount", "-o", "remount,size=3g", "/var").returncode == 0
     host.set_stub("snapshot", snapshot_response())
-    # The real pkill would not match the fake etcd, and the real swapoff would affect the machine that runs the tests.
-    for name, text in (("pkill", "kill $(cat /var/stub/etcd-pid)"), ("swapoff", "")):
-        host.write(f"/usr/local/sbin/{name}", f"#!/bin/sh\n{text}\n").chmod(0o755)
+    # The real pkill would not match the fake etcd.
+    host.write("/usr/local/sbin/pkill", "#!/bin/sh\nkill $(cat /var/stub/etcd-pid)\n").chmod(0o755)
     commands = (
         re.sub("|".join(PLACEHOLDERS), lambda name: PLACEHOLDERS[name[0]], command)
         for command in inline_commands_for("host", *LIVE_HOST_PAGES)
         # The fake etcd cannot grant the maintenance lock. tests/e2e/test_maintain.py runs this verb.
-        if not command.endswith("-- maintain")
+        # A single member cannot rejoin. tests/e2e/test_rejoin.py runs that verb from report.run.
+        if not command.endswith(("-- maintain", "-- rejoin"))
     )
     for command in dict.fromkeys(["sh infra0.run", *commands]):
         # The sandbox has a single member, whose reboot always causes downtime.

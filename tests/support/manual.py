@@ -34,11 +34,11 @@ INSTALL_PAGE = "install.md"  # tests/packaging/test_install_page.py, and the air
 
 # The contexts in which inline commands are tested, with the commands that belong to each.
 COMMANDS_BY_CONTEXT = {
-    "workstation": {"bundlegen", "chmod"},  # tests/integration/test_manual.py
+    "workstation": {"bundlegen"},  # tests/integration/test_manual.py
     # tests/shell/test_printed.py
     "host": {
         *("bash", "bundlegen-health", "bundlegen-snapshot", "containerd"),
-        *("findmnt", "journalctl", "sh", "swapoff", "systemctl"),
+        *("findmnt", "journalctl", "sh", "systemctl"),
     },
     "checkout": {".venv/bin/pytest", "PYTHON=python3.12", "make"},  # tests/packaging/test_checkout.py
     "known": {"etcdutl", "kubeadm", "kubectl", "kubelet"},  # tests/e2e/test_programs.py
