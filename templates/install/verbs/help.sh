@@ -106,7 +106,7 @@ Exit status:
   10  The bundle is for another host.
   11  A preflight check failed.
   12  The bundle is damaged.
-  13  The run failed and was rolled back.
+  13  The run failed. The host was rolled back unless the output reports otherwise.
   14  etcd is unhealthy.
   15  Another run is in progress.'
 
