@@ -125,7 +125,7 @@ def assess_repair(survey: Survey) -> Loss:
             f"etcd no longer lists {_join(dropped)}. If they were removed one at a time, nothing is lost. If "
             f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
         )
-    evidence = f"{_describe_share(survey, voters)} keep their data, and every acknowledged write is on one of them."
+    evidence = f"The data of {_describe_share(survey, voters)} is kept, and together it has every acknowledged write."
     return NoLoss((evidence, _NO_REVERT))
 
 
@@ -189,15 +189,16 @@ def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives on any host that has reported, and none has an intact snapshot that ends in .db. If you have "
-        "one elsewhere, or a hook has compressed them, run diagnose again with --snapshot FILE. If you can still "
-        "read an old data disk, or a mount hides the data, put it back on a host and write a new report there."
+        "No data survives on any host that has reported: none has an etcd database, or an intact snapshot that ends in "
+        ".db. If you have a snapshot elsewhere, or a hook has compressed them, run diagnose again with --snapshot "
+        "FILE. If you can still read an old data disk, or a mount hides the data, put it back on a host and write a "
+        "new report there."
     )
     if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
         text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."
     empty = [member.name for member in survey.members if member.report]
     gone = [member.name for member in survey.members if not member.report]
-    basis = [f"The reports of {_join(empty)} show no WAL and no database file of this cluster."] if empty else []
+    basis = [f"The reports of {_join(empty)} show no database file of this cluster."] if empty else []
     basis += [f"You have given up {_join(gone)} with --lost, so their disks were not examined."] if gone else []
     return KnownLoss(text, tuple(basis))
 

@@ -55,6 +55,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         # Whatever else the report shows may be the effect of that.
         yield from (Finding(name, "unmounted", f"{path} is not mounted on {name}.") for path in report.unmounted)
         return
+    yield from (Finding(name, "check", f"{unit} is masked on {name}.") for unit in report.masked_units)
     if has_expired_certificates(report, runbook.site.now):
         yield Finding(name, "expired", f"The certificates of {name} have expired.")
     if report.interrupted_change:
@@ -63,7 +64,9 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         names = ", ".join(truncate_list([change.name for change in missed]))
         yield Finding(name, "missed-change", f"{name} has not run {names}.")
     if report.installed and not report.has_payload:
-        yield Finding(name, "payload", f"{name} lacks a binary or an image, or its container runtime does not answer.")
+        is_runtime_down = any(check.name == "runtime" and check.verdict != "ok" for check in report.checks)
+        problem = "has a container runtime that does not answer" if is_runtime_down else "lacks a binary or an image"
+        yield Finding(name, "payload", f"{name} {problem}.")
     damage = [
         check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
     ]

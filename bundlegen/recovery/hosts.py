@@ -28,6 +28,17 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if member.name in runbook.survey.lost and report.unmounted:
         description = f"Mount a new disk at {', '.join(report.unmounted)}, or remove that entry from /etc/fstab."
         runbook.add_manual_step(machine, description, "mount --all succeeds.")
+    if report.masked_units:
+        command = f"systemctl unmask {' '.join(report.masked_units)}"
+        runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
+        runbook.mark_attended(machine)
+    runtime = next((check for check in report.checks if check.name == "runtime" and check.verdict != "ok"), None)
+    if runtime is not None and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
+        description = (
+            f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
+            "If it does not start, its log shows why: journalctl -u containerd -u crio -n 50"
+        )
+        runbook.add_manual_step(machine, description, "systemctl is-active reports the runtime as active.")
     for check in remedies.list_obstacles(report, runbook.site.now):
         # Why etcd has exited on its old data does not matter for a member that gets new data.
         if member.has_intact_data or check.name != "diagnosis":
@@ -61,18 +72,30 @@ def _describe_blocked(addresses: Sequence[str]) -> str:
     return f"It cannot connect to {', '.join(truncate_list(sorted(addresses)))}."
 
 
-def reconnect_members(runbook: Runbook, members: Sequence[Member]) -> None:
-    """Add a step for each member that has no leader although nothing is wrong with its files or with the majority.
+def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_steps: bool) -> None:
+    """Add a step for each running member that has no leader although no step deals with its machine.
+
+    Args:
+        runbook: The steps so far.
+        members: The members that can be started.
+        has_other_steps: Whether earlier steps repair other members, whose absence may be the only cause.
 
     Raises:
-        NoPlanError: No report shows why.
+        NoPlanError: There are no other steps, and no report shows a cause.
     """
-    step_count = len(runbook.steps)
-    waiting = [(member, member.report) for member in members if member.condition is Condition.WAITING and member.report]
+    step_count, visited = len(runbook.steps), {step.target for step in runbook.steps}
+    running = {member.address for member in members if member.is_running}
+    waiting = [
+        (member, member.report)
+        for member in members
+        if member.condition is Condition.WAITING and member.report
+        if not has_other_steps or member.target not in visited
+    ]
     for member, report in waiting:
-        machine, others = runbook.get_member_machine(member), {other.address for other in members} - {member.address}
+        machine, others = runbook.get_member_machine(member), running - {member.address}
         blocked = [peer.address for peer in report.peers if peer.address in others and not peer.is_reachable]
-        views = (peer for other in runbook.survey.reports for peer in other.peers if peer.address == member.address)
+        observers = (other for other in runbook.survey.reports if not has_other_steps or other.etcd.has_leader)
+        views = (peer for other in observers for peer in other.peers if peer.address == member.address)
         verdict = next(
             (check for check in report.checks if check.name == "network" and check.verdict == "failed"), None
         )
@@ -81,11 +104,11 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member]) -> None:
             start_kubelet(runbook, machine)
         elif blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
-        elif verdict:
+        elif verdict and not has_other_steps:
             _open_ports(runbook, machine, f"The check network reports: {verdict.quotation}")
         elif not all(view.is_reachable for view in views):
             _open_ports(runbook, machine, "Another member cannot connect to it.")
-    if waiting and len(runbook.steps) == step_count:
+    if waiting and not has_other_steps and len(runbook.steps) == step_count:
         names = ", ".join(truncate_list([member.name for member, _ in waiting]))
         raise NoPlanError(
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "

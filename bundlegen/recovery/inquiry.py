@@ -168,10 +168,11 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
             yield Finding(
                 "",
                 "disputed-data",
-                f"{', '.join(behind)} are a majority, but lack writes that the cluster has acknowledged, so their "
-                f"disks were probably reverted. {claims.describe_gap(survey, gap)} They may have accepted other writes "
-                f"since. To keep their data, run diagnose again with --lost {witness}. To keep that of {witness}, add "
-                f"{' '.join(f'--lost {name}' for name in behind)} instead. The other data is kept on disk.",
+                f"A majority of the voters ({', '.join(behind)}) lacks writes that the cluster has acknowledged, as "
+                f"after a reverted disk or --force-new-cluster. {claims.describe_gap(survey, gap)} That majority may "
+                f"have accepted other writes since. To keep its data, run diagnose again with --lost {witness}. To "
+                f"keep that of {witness}, add {' '.join(f'--lost {name}' for name in behind)} instead. The other data "
+                "is kept on disk.",
             )
     for member in survey.members:
         if not member.target.address and member.report is not None:

@@ -45,6 +45,7 @@ class Machine:
         has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
         has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
         has_new_install: Whether a step has run a bundle on it.
+        has_edited_files: Whether someone has edited installed files, or may have according to a report of 0.5.
         was_stopped: Whether a step has stopped its etcd.
         foreign_certificates: The certificates and keys that are in the way, because no bundle overwrites such files.
         api_server: The API server, if the machine is a control plane that has one.
@@ -63,20 +64,11 @@ class Machine:
     has_rescue_commands: bool = False
     has_used_enrollment: bool = False
     has_new_install: bool = False
+    has_edited_files: bool = False
     was_stopped: bool = False
     foreign_certificates: Sequence[str] = ()
     api_server: ApiServerState | None = None
     files: dict[str, Path] = field(default_factory=dict)
-
-    @property
-    def has_edited_files(self) -> bool:
-        """Whether its report shows installed files that differ from those of its bundle."""
-        return self.report is not None and remedies.has_edited_files(self.report)
-
-    @property
-    def edits_notice(self) -> str:
-        """A sentence that explains ``--ignore edits``, with a space in front. Empty if no step needs that option."""
-        return " Any file that was edited by hand is saved and replaced." if self.has_edited_files else ""
 
     @property
     def guard(self) -> list[str]:
@@ -112,6 +104,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         expected_data=_format_expected_data(survey, target, report, is_restore=is_restore),
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier,
+        has_edited_files=_has_edited_files(report),
         # A new store takes its CA from the hosts, whichever they have.
         foreign_certificates=() if is_adopted else remedies.list_foreign_certificates(report),
         api_server=_describe_api_server(survey, target, report),
@@ -121,6 +114,13 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         and has_release(installed.version, 0, 6)
         and not report.interrupted_change,
     )
+
+
+def _has_edited_files(report: Report) -> bool:
+    """Before 0.6, the health check reported only the worst problem, so a missing file could hide an edit."""
+    is_listed = any(check.edited_files for check in report.checks)
+    lists_all = report.installed is not None and has_release(report.installed.version, 0, 6)
+    return is_listed or (report.has_failed("files") and not lists_all)
 
 
 def _describe_api_server(survey: Survey, target: Target, report: Report | None) -> ApiServerState | None:

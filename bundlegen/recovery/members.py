@@ -64,6 +64,11 @@ class Member(NamedTuple):
         return self.condition in _STARTABLE
 
     @property
+    def is_running(self) -> bool:
+        """Whether its etcd runs on its own data, with or without a leader."""
+        return self.condition in (Condition.SERVING, Condition.UNREPORTED, Condition.WAITING)
+
+    @property
     def has_intact_data(self) -> bool:
         """Whether its report shows its own data, and no sign that the data is wrong."""
         is_trusted = self.is_startable or self.condition in (Condition.MOVED, Condition.SUSPECT)

@@ -20,7 +20,6 @@ from bundlegen.store.entries import Request
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
 _HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED)
-_RUNNING: Final = (*_HEALTHY, Condition.WAITING)
 
 
 def repair_cluster(runbook: Runbook) -> None:
@@ -44,8 +43,7 @@ def repair_cluster(runbook: Runbook) -> None:
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
     for member in sorted(startable, key=lambda member: not _can_install_in_place(runbook, member)):
         _start_member(runbook, member, has_remedy=member in attended)
-    if len(runbook.steps) == step_count and not attended:
-        hosts.reconnect_members(runbook, startable)
+    hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
 
     first = runbook.get_member_machine(startable[0])
     has_extra_members = bool(survey.former_members or survey.phantom_members)
@@ -146,7 +144,7 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
         return False
     if member.condition is Condition.WAITING and any(check.edited_files for check in report.checks):
         # If enough members run to elect a leader, the edit is the only known reason why it has none.
-        running = [other for other in runbook.survey.members if other.condition in _RUNNING]
+        running = [other for other in runbook.survey.members if other.is_running]
         if runbook.survey.has_quorum(running):
             return True
     return member.condition in (Condition.DOWN, Condition.NEW) or remedies.needs_bundle(report)
@@ -181,7 +179,7 @@ def _can_install_in_place(runbook: Runbook, member: Member) -> bool:
     """Return whether a running member's missed changes work without a quorum."""
     missed = runbook.list_missed_changes(runbook.get_member_machine(member))
     is_independent = all(change.operation == "renew" or change.ca_round in ("1", "now") for change in missed)
-    return member.condition in _RUNNING and is_independent and _can_run(runbook, member, missed)
+    return member.is_running and is_independent and _can_run(runbook, member, missed)
 
 
 def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None:
@@ -193,11 +191,11 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
         hosts.start_kubelet(runbook, machine)
     elif member.condition is Condition.DOWN and has_remedy and not missed and not _needs_repair(runbook, member):
         hosts.start_kubelet(runbook, machine, restart=True)
-    elif member.condition not in _RUNNING and machine.open_change in ("", runbook.get_newest_change(machine).name):
+    elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
         _install_newest_bundle(runbook, machine, "Bring the member back with its own data.")
     elif machine.open_change and machine.report and machine.report.has_payload and not (is_rejected or missed):
         # It may be needed for the quorum from here on, so its files are repaired when all members serve.
-        if member.condition not in _RUNNING:
+        if not member.is_running:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
     elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
         if _can_install_in_place(runbook, member):
@@ -253,9 +251,7 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
 def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str) -> None:
     change = runbook.get_newest_change(machine)
     options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
-    if machine.has_edited_files:
-        options += ["--ignore", "edits"]
-    runbook.install(machine, change, description + machine.edits_notice, *options)
+    runbook.install(machine, change, description, *options)
 
 
 def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Machine) -> None:

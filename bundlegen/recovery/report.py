@@ -280,6 +280,7 @@ class Report(JsonModel):
     key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
     has_payload: bool = False
     is_kubelet_active: bool = False
+    masked_units: tuple[Literal["containerd.service", "crio.service", "kubelet.service"], ...] = ()
     missing_mount: _Path = ""
     missing_mounts: tuple[_Path, ...] = Field(default=(), max_length=_MAX_ITEMS)
     data: MemberData | None = None

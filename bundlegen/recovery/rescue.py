@@ -34,7 +34,7 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     _run(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
     machine.change_number, machine.open_change = 0, ""
-    machine.has_payload = machine.has_verifier = machine.has_rescue_commands = False
+    machine.has_payload = machine.has_verifier = machine.has_rescue_commands = machine.has_edited_files = False
 
 
 def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = False, must_wait: bool = False) -> None:

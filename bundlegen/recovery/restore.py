@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 from typing import Final
 
@@ -60,8 +59,8 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
         elif step.bundle_verb == "stop":
             _stop_old_member(runbook, change, by_target[machine.target], step)
         else:
-            options = [*step.bundle_options, *_list_options(machine)]
-            runbook.install(machine, change, f"Restore the member.{machine.edits_notice}", *options, copy=[snapshot])
+            options = [*step.bundle_options, *machine.guard]
+            runbook.install(machine, change, "Restore the member.", *options, copy=[snapshot])
             runbook.give_up_data(machine)
 
     follower = Follower(runbook)
@@ -82,11 +81,11 @@ def _stop_old_member(runbook: Runbook, change: Change, member: Member, step: pro
     if hosts.needs_clearing(member):
         rescue.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can be restored.")
     elif member.report is not None and member.report.installed is not None:
-        runbook.run_bundle(
+        runbook.run_changing_bundle(
             machine,
             change,
-            shlex.join(["stop", *step.bundle_options, *_list_options(machine), *runbook.list_history_options(machine)]),
-            description=f"Stop the old member.{machine.edits_notice}",
+            ["stop", *step.bundle_options, *machine.guard],
+            description="Stop the old member.",
             expected=step.expected_result,
             copy=runbook.list_payload_files(machine, change),
         )
@@ -95,10 +94,6 @@ def _stop_old_member(runbook: Runbook, change: Change, member: Member, step: pro
 
 def _describe_new_member(survey: Survey, target: Target) -> Member:
     return Member(target.name, target.address, target, survey.assignment.by_host.get(target.name), Condition.NO_DATA)
-
-
-def _list_options(machine: Machine) -> list[str]:
-    return [*(["--ignore", "edits"] if machine.has_edited_files else []), *machine.guard]
 
 
 def _list_hosts_without_bundle(runbook: Runbook) -> list[Machine]:

@@ -151,6 +151,10 @@ class Runbook:
     def add_manual_step(self, machine: Machine, description: str, expected: str) -> None:
         """Add a step on a machine that only a person can do."""
         self.add_host_step(machine, description, None, expected)
+        self.mark_attended(machine)
+
+    def mark_attended(self, machine: Machine) -> None:
+        """Note that a step has removed a problem on a machine, so that a step that has failed there may work now."""
         self._attended.add(machine.target)
         self.mark_changed(machine)
 
@@ -163,8 +167,7 @@ class Runbook:
         if machine not in self.given_up:
             self.given_up.append(machine)
         machine.expected_data = ""
-        self._attended.add(machine.target)
-        self.mark_changed(machine)
+        self.mark_attended(machine)
 
     def require_untried(self, machine: Machine, verb: str, operation: str = "") -> None:
         """Allow a step that has failed on this machine only after another step has changed the circumstances.
@@ -298,10 +301,10 @@ class Runbook:
         self.roll_back_other_run(machine, change)
         if any(missed.operation == "upgrade" for missed in self.list_missed_changes(machine)):
             machine.has_payload = False
-        self.run_bundle(
+        self.run_changing_bundle(
             machine,
             change,
-            shlex.join([*options, *self.list_history_options(machine)]),
+            options,
             description=description,
             expected="Exit status 0.",
             copy=[*copy, *self.list_payload_files(machine, change)],
@@ -322,6 +325,24 @@ class Runbook:
                 exit_codes=(0, EXIT_UNHEALTHY),
             )
             machine.open_change = ""
+
+    def run_changing_bundle(
+        self,
+        machine: Machine,
+        change: Change,
+        words: Sequence[str],
+        *,
+        description: str,
+        expected: str,
+        copy: Sequence[Path],
+    ) -> None:
+        """Run a bundle that changes the machine, and let it pass the checks that its report shows it would fail."""
+        if machine.has_edited_files:
+            words = [*words, "--ignore", "edits"]
+            description += " Any file that was edited by hand is saved and replaced."
+        if machine.has_foreign_history:
+            words = [*words, "--ignore", "history"]
+        self.run_bundle(machine, change, shlex.join(words), description=description, expected=expected, copy=copy)
 
     def run_bundle(
         self,
@@ -362,7 +383,7 @@ class Runbook:
                 "No output.",
             )
             machine.foreign_certificates = ()
-            self._attended.add(machine.target)
+            self.mark_attended(machine)
 
     def run_file(
         self,
@@ -405,10 +426,6 @@ class Runbook:
             f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not.",
             exit_codes=(0, VerificationError.exit_code),
         )
-
-    def list_history_options(self, machine: Machine) -> list[str]:
-        """Return the options that let a bundle run on a machine whose change the store does not have."""
-        return ["--ignore", "history"] if machine.has_foreign_history else []
 
     def list_payload_files(self, machine: Machine, change: Change) -> list[Path]:
         """Return the file with the payload of ``change`` if the machine needs it, and add the steps that write it."""

@@ -18,7 +18,7 @@ from bundlegen.recovery.site import Change, Site
 from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
 
 _FULL_FRACTION: Final = 0.95
-_NO_DATA: Final = "has no etcd data in its data directory"
+_NO_DATA: Final = "has no etcd database in its data directory"
 
 
 @dataclass(frozen=True)
@@ -191,7 +191,7 @@ class Survey:
 
     def has_diverged(self, address: str, data: MemberData) -> bool:
         """Return whether a member's data differs from that of the largest group, or has raised the alarm CORRUPT."""
-        if self.data_groups:
+        if len(self.data_groups) > 1:
             return any(address in group for group in self.data_groups[1:])
         alarms = (alarm for report in self._observers for alarm in report.etcd.alarms)
         return any(alarm.type == "CORRUPT" and alarm.member_id == data.member_id for alarm in alarms)

@@ -59,8 +59,10 @@ def write_database(host, path, revision, modified_at, *, is_snapshot=False):
 def test_report_describes_the_data_and_its_database(member):
     database = write_database(member, f"{MEMBER_DIR}/snap/db", 300, 1700000000)
     member.write("/etc/fstab", "/dev/sdx /var/lib/containerd ext4 nofail 0 0\n/dev/sdy /srv/other ext4 nofail 0 0\n")
+    member.set_stub("enabled", "masked")
     member.run(INSTALLED, "health", "--report", "/root/report.txt")
     facts = read_facts(member.path("/root/report.txt"))
+    assert "kubelet.service" in facts["maskedUnits"]
     assert (facts["data"]["path"], facts["data"]["commit"], facts["data"]["isWalDamaged"]) == (MEMBER_DIR, 0, False)
     assert facts["database"] == {
         "path": f"{MEMBER_DIR}/snap/db",

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Check, FailedRun, ListedMember
+from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.model import Entry, Model
 from tests.support.recovery.observations import describe_site
@@ -428,3 +428,42 @@ def test_member_that_was_made_the_only_one_by_hand_may_lack_writes():
     loss = rehearsal.diagnose().loss
     assert isinstance(loss, UnknownLoss)
     assert "--force-new-cluster" in loss.description
+
+
+def edit_report(rehearsal, host, **changes):
+    reports = rehearsal.reports
+    rehearsal.reports = [report.model_copy(update=changes) if report.host == host else report for report in reports]
+
+
+def test_masked_runtime_of_a_package_is_unmasked_and_started_before_the_bundle_runs():
+    rehearsal = break_site("member_stopped db2")
+    check = Check(name="runtime", verdict="warning", text="it does not respond")
+    edit_report(rehearsal, "db2", masked_units=("containerd.service",), checks=(check,), has_payload=False)
+    unmask, start, bundle, _ = rehearsal.diagnose().steps
+    assert (unmask.command, bundle.command) == ("systemctl unmask containerd.service", "sh db2.run")
+    assert start.description.startswith("Start the container runtime")
+
+
+def test_member_that_hangs_is_restarted_although_another_one_needs_a_step_too():
+    rehearsal = break_site("member_stopped db1", "member_stopped db3")
+    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True))
+    steps = [step.command for step in rehearsal.diagnose().steps if step.target.name == "db2"]
+    assert ("stop --local" in steps[0], steps[1]) == (True, "systemctl start kubelet")
+
+
+def test_replacement_overwrites_a_file_that_was_edited_by_hand():
+    rehearsal = break_site("wal_damaged db2")
+    check = Check(
+        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/manifests/etcd.yaml"
+    )
+    edit_report(rehearsal, "db2", checks=(check,))
+    (step,) = (step for step in rehearsal.diagnose().steps if str(step.command).startswith("sh db2.run"))
+    assert (step.command.endswith("--ignore edits"), "saved and replaced" in step.description) == (True, True)
+
+
+def test_member_with_the_alarm_corrupt_rejoins_even_if_the_hashes_agree():
+    rehearsal = break_site()
+    alarm = Alarm(type="CORRUPT", member_id=rehearsal.model.listed["10.0.0.2"])
+    for report in list(rehearsal.reports):
+        edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
+    assert [step.target.name for step in rehearsal.diagnose().steps if " rejoin " in step.command] == ["db2"]

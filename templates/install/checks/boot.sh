@@ -131,15 +131,6 @@ is_address_in_network_config() {
     /run/{systemd/network,NetworkManager} /proc/cmdline
 }
 
-# Prints the systemd unit of the container runtime.
-print_runtime_unit() {
-  if is_runtime crio; then
-    printf crio.service
-  else
-    printf containerd.service
-  fi
-}
-
 # Records the "address" verdict, which warns that the member's address is not a static one.
 # This host cannot see a reservation on a DHCP server, so with --before-reboot the verdict has a name of its own, which
 # the operator can ignore without ignoring the whole `boot` check.

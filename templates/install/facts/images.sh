@@ -188,6 +188,15 @@ is_runtime() {
   [[ ${CONF[RUNTIME_ENDPOINT]} == *"${name}"* ]]
 }
 
+# Prints the systemd unit of the container runtime.
+print_runtime_unit() {
+  if is_runtime crio; then
+    printf crio.service
+  else
+    printf containerd.service
+  fi
+}
+
 # Prints the name of the tool that imports and runs images: podman for CRI-O, otherwise ctr.
 get_image_tool() {
   if is_runtime crio; then

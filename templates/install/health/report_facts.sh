@@ -23,6 +23,7 @@ print_report_facts() {
   json_printf '"interruptedChange": %s,\n' "${interrupted}"
   printf '"installed": %s,\n' "$(print_installation_facts || printf null)"
   printf '"isKubeletActive": %s,\n' "$(print_json_boolean systemctl is-active --quiet kubelet.service)"
+  printf '"maskedUnits": [%s],\n' "$(list_masked_unit_facts | join_json_items)"
   printf '"hasPayload": %s,\n' "$(print_json_boolean has_installed_payload)"
   printf '"keyIds": [\n%s\n],\n' "$(list_held_key_ids | sort -u | sed -E 's/.+/"&"/' | join_json_items)"
   mapfile -t missing_mounts < <(list_missing_host_mounts)
@@ -37,6 +38,16 @@ print_report_facts() {
 print_request_time() {
   [[ -z ${ENTRY_INDEX[${CA_FILE}]-} ]] || return 1
   json_printf %s "$(iso_time "${CONF[ISSUED_AT]}")"
+}
+
+# Prints each masked unit that a static Pod needs, as a JSON string. A mask of the unused runtime does not matter.
+list_masked_unit_facts() {
+  local unit
+  for unit in "$(print_runtime_unit)" kubelet.service; do
+    if [[ $(systemctl show -p LoadState -- "${unit}") == LoadState=masked ]]; then
+      printf '"%s"\n' "${unit}"
+    fi
+  done
 }
 
 # Prints one line of JSON for each run that has failed since the last successful one.
