@@ -40,6 +40,9 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     for entry in survey.phantom_members:
         message = f"etcd lists a member at {entry.address} that bundlegen has not added, and that has never started."
         yield Finding("", "unknown-member", message)
+    for member, entry in survey.wrong_peer_urls:
+        message = f"etcd lists {member.name} at {entry.peer_url} instead of {survey.format_peer_url(member)}."
+        yield Finding(member.name, "check", message)
     for report in survey.strays:
         owner = report.installed.host if report.installed else "a member"
         yield Finding("", "clone", f"{report.label.capitalize()} has a copy of the data of {owner}.")

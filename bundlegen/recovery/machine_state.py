@@ -105,8 +105,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier,
         has_edited_files=_has_edited_files(report),
-        # A new store takes its CA from the hosts, whichever they have.
-        foreign_certificates=() if is_adopted else remedies.list_foreign_certificates(report),
+        foreign_certificates=_list_certificates_in_the_way(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
         has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),
         # An interrupted run may have installed only a part of its files.
@@ -116,8 +115,14 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
     )
 
 
+def _list_certificates_in_the_way(report: Report, *, is_adopted: bool) -> list[str]:
+    """Return the foreign certificates and keys, unless a new store adopts the CA that has issued them."""
+    paths = remedies.list_foreign_certificates(report)
+    return [] if is_adopted and any(path.endswith("/ca.crt") for path in paths) else paths
+
+
 def _has_edited_files(report: Report) -> bool:
-    """Before 0.6, the health check reported only the worst problem, so a missing file could hide an edit."""
+    """Return whether a report shows an edit, or is from before 0.6 and shows a worse problem that may hide one."""
     is_listed = any(check.edited_files for check in report.checks)
     lists_all = report.installed is not None and has_release(report.installed.version, 0, 6)
     return is_listed or (report.has_failed("files") and not lists_all)

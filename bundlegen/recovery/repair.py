@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from typing import Final
 
@@ -46,17 +47,12 @@ def repair_cluster(runbook: Runbook) -> None:
     hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
 
     first = runbook.get_member_machine(startable[0])
-    has_extra_members = bool(survey.former_members or survey.phantom_members)
-    needs_quorum = len(startable) < len(survey.members) or has_extra_members or survey.is_database_full
+    has_wrong_list = bool(survey.former_members or survey.phantom_members or survey.wrong_peer_urls)
+    needs_quorum = len(startable) < len(survey.members) or has_wrong_list or survey.is_database_full
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         hosts.wait_for_quorum(runbook, first)
     with hosts.suspend_authentication(runbook):
-        for entry in survey.phantom_members:
-            description = f"Remove the member at {entry.address}, unless someone is about to start it."
-            runbook.add_host_step(
-                first, description, f"{layout.ETCDCTL_COMMAND} member remove {entry.id}", "It is removed."
-            )
-            runbook.mark_changed(first)
+        _correct_member_list(runbook, first)
         if survey.is_database_full:
             hosts.reclaim_space(runbook, [*map(runbook.get_member_machine, startable)], is_complete=not broken)
         # New certificates from another CA reach a member only with a bundle.
@@ -71,6 +67,21 @@ def repair_cluster(runbook: Runbook) -> None:
         for member in survey.members:
             _catch_up(runbook, member)
     follower.follow_remaining_steps()
+
+
+def _correct_member_list(runbook: Runbook, machine: Machine) -> None:
+    """Undo the changes to etcd's member list that were made by hand, and that would keep a member from joining."""
+    survey = runbook.survey
+    for entry in survey.phantom_members:
+        description = f"Remove the member at {entry.address}, unless someone is about to start it."
+        command = f"{layout.ETCDCTL_COMMAND} member remove {entry.id}"
+        runbook.add_host_step(machine, description, command, "It is removed.")
+        runbook.mark_changed(machine)
+    for member, entry in survey.wrong_peer_urls:
+        url = shlex.quote(survey.format_peer_url(member))
+        command = f"{layout.ETCDCTL_COMMAND} member update {entry.id} --peer-urls={url}"
+        runbook.add_host_step(machine, f"Correct the peer URL of {member.name}.", command, "It is updated.")
+        runbook.mark_changed(machine)
 
 
 def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
@@ -261,7 +272,7 @@ def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Mach
     if not broken:
         for member in survey.members:
             if member.condition is Condition.JOINING:
-                _install_newest_bundle(runbook, runbook.get_member_machine(member), "Let the member join.")
+                _let_join(runbook, member)
     machines = [*map(runbook.get_member_machine, broken)]
     for member in broken:
         hosts.prepare_for_new_member(runbook, member, can_move=len(broken) == 1 and not former)
@@ -275,6 +286,14 @@ def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Mach
         runbook.build_change(f"Build the replacement of {name}.", Request(operation="replace", hosts=(name,)))
     elif broken or former:
         _remove_and_add(runbook, machines, healthy)
+
+
+def _let_join(runbook: Runbook, member: Member) -> None:
+    machine = runbook.get_member_machine(member)
+    is_resumed = bool(machine.open_change) or machine.change_number == runbook.get_newest_change(machine).number
+    _install_newest_bundle(runbook, machine, "Let the member join.")
+    if not is_resumed:
+        runbook.give_up_data(machine)
 
 
 def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Machine) -> None:

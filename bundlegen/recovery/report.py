@@ -109,10 +109,11 @@ class DatabaseFile(JsonModel):
 
 
 class ListedMember(JsonModel):
-    """An entry in etcd's member list."""
+    """An entry in etcd's member list. ``peer_url`` is empty in the reports of 0.5."""
 
     id: _Hex
     address: _Address
+    peer_url: _Text = ""
     has_started: bool = True
     is_learner: bool = False
 

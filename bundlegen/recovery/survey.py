@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+from bundlegen.addresses import format_url_host
 from bundlegen.recovery import remedies
 from bundlegen.recovery.evidence import Doubt, SetAside, is_from_earlier_round, weigh_reports
 from bundlegen.recovery.machines import Assignment, assign_reports
@@ -91,9 +92,39 @@ class Survey:
 
     @cached_property
     def listed(self) -> Mapping[str, ListedMember]:
-        """The entries of etcd's member list by address. Empty if no member of the cluster runs."""
+        """The entries of etcd's member list by address. Empty if no member of the cluster runs.
+
+        An entry that someone has changed to an unknown address counts for the member that has its ID.
+        """
         own = [report for report in self.reports if self.has_own_data(report)]
-        return {member.address: member for member in find_member_list(own)}
+        addresses = {
+            report.data.member_id: address
+            for name, address in self.timeline.current.members.items()
+            if (report := self.assignment.by_host.get(name)) and report.data and self.has_own_data(report)
+        }
+        entries = find_member_list(own)
+        listed = {entry.address: entry for entry in entries}
+        for entry in entries:
+            if entry.address not in self.site.host_by_address and addresses.get(entry.id, entry.address) not in listed:
+                listed[addresses[entry.id]] = listed.pop(entry.address)
+        return listed
+
+    @cached_property
+    def wrong_peer_urls(self) -> Sequence[tuple[Member, ListedMember]]:
+        """The members that keep their data and that etcd lists with another peer URL, with their entries."""
+        # If no entry has the specified port, it is the specification that is wrong.
+        if not any(entry.peer_url.endswith(f":{self.site.cluster.ports.peer}") for entry in self.listed.values()):
+            return []
+        entries = ((member, self.listed.get(member.address)) for member in self.members if member.is_startable)
+        return [
+            (member, entry)
+            for member, entry in entries
+            if entry is not None and entry.peer_url not in ("", self.format_peer_url(member))
+        ]
+
+    def format_peer_url(self, member: Member) -> str:
+        """Return the peer URL that a member should have."""
+        return f"https://{format_url_host(member.address)}:{self.site.cluster.ports.peer}"
 
     @cached_property
     def voters(self) -> frozenset[str]:
@@ -324,6 +355,8 @@ class Survey:
         is_unrecorded &= record is not None and record.member_id != data.member_id
         if (is_unlisted or is_unrecorded) and not report.etcd.has_leader:
             owner = self.find_owner(data)
+            if entry is None and owner == name and not is_unrecorded:
+                return Condition.FOREIGN_DATA, "is no longer in etcd's member list"
             whose = owner if owner not in ("", name) else "a member that the cluster does not have at its address"
             return Condition.FOREIGN_DATA, f"has the data of {whose}"
         if report.etcd.is_data_damaged:

@@ -7,6 +7,8 @@ import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import renew_payload
+from tests.support.shell.member_data import write_member_data
+from tests.support.shell.members import LOCAL_MEMBER_ID, member_list_json
 from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 THREE_MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
@@ -100,6 +102,12 @@ def _force_new_cluster(host):
     manifest.write_text(re.sub(r"(?m)^( *- )etcd$", r"\g<0>\n\1--force-new-cluster", manifest.read_text()))
 
 
+def _change_peer_url(host):
+    write_member_data(host)
+    entry = {"ID": LOCAL_MEMBER_ID, "name": "infra0", "peerURLs": ["https://10.0.0.6:2379"], "clientURLs": ["x"]}
+    host.set_stub("members", member_list_json(entry))
+
+
 def _replace_ca(host):
     """Replace the host's CA with one that did not sign the server certificate."""
     host.write(f"{PKI}/etcd/ca.crt", Payload(ca="two").files[f"{PKI}/etcd/ca.crt"][1].decode())
@@ -122,6 +130,7 @@ def _replace_ca(host):
         ),
         (_override_kubelet_config, "kubelet", "failed", f"kubelet is not using {KUBELET_CONFIG}"),
         (_force_new_cluster, "files", "failed", f"at every start; modified since the install: {POD_MANIFEST}"),
+        (_change_peer_url, "member-list", "failed", "with the peer URL https://10.0.0.6:2379 instead of"),
         (_replace_ca, "member", "failed", "verify error"),
     ],
 )

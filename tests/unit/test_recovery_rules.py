@@ -467,3 +467,21 @@ def test_member_with_the_alarm_corrupt_rejoins_even_if_the_hashes_agree():
     for report in list(rehearsal.reports):
         edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
     assert [step.target.name for step in rehearsal.diagnose().steps if " rejoin " in step.command] == ["db2"]
+
+
+@pytest.mark.parametrize(("address", "port"), [("10.0.0.2", 2379), ("10.9.9.9", 2380)])
+def test_wrong_peer_url_is_corrected_before_a_removed_member_rejoins(address, port):
+    rehearsal = break_site("member_stopped db3")
+    first, second, _ = rehearsal.model.listed.values()
+    members = (
+        ListedMember(id=first, address="10.0.0.1", peer_url="https://10.0.0.1:2380"),
+        ListedMember(id=second, address=address, peer_url=f"https://{address}:{port}"),
+    )
+    for report in list(rehearsal.reports):
+        if report.etcd.has_leader:
+            edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"members": members}))
+    recovery = rehearsal.diagnose()
+    update, rejoin, _ = recovery.steps
+    assert update.command.endswith(f"member update {second} --peer-urls=https://10.0.0.2:2380")
+    assert (rejoin.target.name, " rejoin " in rejoin.command) == ("db3", True)
+    assert "db3 is no longer in etcd's member list." in [finding.message for finding in recovery.findings]

@@ -140,7 +140,8 @@ print_listed_member_facts() {
   if [[ ${MEMBER_ROLE_BY_ID[${id}]} == learner ]]; then
     is_learner=true
   fi
-  printf '{"id": "%x", "address": "%s", "hasStarted": %s, "isLearner": %s}\n' \
+  json_printf '{"peerUrl": %s, ' "${PEER_URL_BY_ID[${id}]}"
+  printf '"id": "%x", "address": "%s", "hasStarted": %s, "isLearner": %s}\n' \
     "${id}" "${address}" "${has_started}" "${is_learner}"
 }
 

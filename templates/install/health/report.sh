@@ -73,6 +73,12 @@ report_member_list() {
   if ! fetch_member_list "${CONF[ADDRESS]}" local; then
     record_verdict member-list warning "cannot read the etcd member list over HTTP$(describe_refusal)" \
       "Read it with etcdctl instead: $(print_tool_command etcdctl member list)"
+  elif ! find_member_id "${LOCAL_PEER_URL}" local_id && find_own_member_id local_id; then
+    hint=$(print_etcdctl_command "${CONF[ADDRESS]}" member update "$(printf '%x' "${local_id}")" \
+      "--peer-urls=${LOCAL_PEER_URL}")
+    record_verdict member-list failed \
+      "etcd lists this member with the peer URL ${PEER_URL_BY_ID[${local_id}]} instead of ${LOCAL_PEER_URL}" \
+      "To correct it, run: ${hint}"
   elif ! find_member_id "${LOCAL_PEER_URL}" local_id; then
     record_verdict member-list failed "this member is not in the etcd member list" \
       "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"$'\n'"$(print_diagnose_hint Otherwise)"

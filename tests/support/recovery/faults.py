@@ -306,6 +306,7 @@ def all_members_uninstalled(model, _):
             machine.uninstalled_change = machine.installed.name
             machine.installed, machine.open_change, machine.data.is_set_aside = None, "", True
             machine.has_payload, machine.is_started, machine.record = False, False, None
+            machine.has_foreign_key = False
 
 
 @fault

@@ -307,7 +307,7 @@ def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
         model.moved_aside |= {machine.address} if machine.data else set()
         machine.installed, machine.open_change, machine.has_payload = None, "", False
         machine.data, machine.record, machine.failed_runs = None, None, []
-        machine.is_started = machine.is_rejoining = False
+        machine.is_started = machine.is_rejoining = machine.has_foreign_key = False
     elif words[0] == "snapshot":
         _save_data(model, machine, words)
     else:

@@ -194,10 +194,14 @@ class Rehearsal:
             if step.target and step.target.name and self.model.find_machine(step.target.address) is None:
                 self.model.lost.add(step.target.name)
             for report in self.reports:
-                is_named = any(f"delete {report.file}," in note for note in self.diagnoses[-1].notes)
+                is_named = any(f"delete {report.file}" in note for note in self.diagnoses[-1].notes)
                 if is_named and self.model.find_machine(*report.machine.addresses) is None:
                     self.reports = [other for other in self.reports if other.machine != report.machine]
             is_hidden = isinstance(error, HiddenFaultError) or any(map(has_hidden_fault, self.model.machines))
+            # Only a member that serves can show that authentication is enabled.
+            is_hidden |= self.model.has_authentication and "authentication is enabled" not in str(
+                self.diagnoses[-1].notes
+            )
             if not is_excused and not is_hidden:
                 raise
             return False
