@@ -13,7 +13,7 @@ from bundlegen.commands.reference import render_generated_pages
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.manual.markdown import Section, remove_markup
 from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
-from bundlegen.manual.search import find_headings, find_passages, list_keywords, rank_sections
+from bundlegen.manual.search import find_headings, list_keywords, search_sections
 from bundlegen.manual.terminal import render_sections
 from bundlegen.manual.topics import find_topic, list_task_sections
 from bundlegen.spec.finding import did_you_mean
@@ -22,11 +22,10 @@ from bundlegen.system.pager import show_text
 
 _MIN_WIDTH: Final = 40
 _MAX_WIDTH: Final = 100
-_MAX_PASSAGES: Final = 3
 _MAX_POINTERS: Final = 5
 _OTHER_TOPICS: Final = """\
-A topic can also be a command, a check, a field, an exit code, or any words to
-search for:
+A topic can also be a command, a check, a field, an exit code, or any words or
+options to search for:
   bundlegen help renew
   bundlegen help cgroup-driver
   bundlegen help pki.keys
@@ -37,12 +36,12 @@ In the manual, [help TOPIC] stands for the command: bundlegen help TOPIC"""
 
 
 def show_help(words: Sequence[str], console: Console) -> int:
-    """Show the list of topics, or the topic that ``words`` name. Options are ignored.
+    """Show the list of topics, or the topic that ``words`` name.
 
     Raises:
         UsageError: The manual has nothing about the topic.
     """
-    topic = " ".join(word for word in words if not word.startswith("-")).strip()
+    topic = " ".join(word for word in words if word not in ("--help", "-h", "--")).strip()
     files = load_example_files()
     file_names = [name for name in files if topic.removeprefix("examples/") in (name, PurePosixPath(name).name)]
     if file_names:
@@ -65,8 +64,10 @@ def _render_answer(question: str) -> str:
     """Render the topic that ``question`` or its keywords name, or else the results of a search for it."""
     width = max(_MIN_WIDTH, min(shutil.get_terminal_size().columns, _MAX_WIDTH))
     sections = load_sections(render_generated_pages())
+    # The help of a command describes its options, so "rotate-ca --now" needs no search.
+    command = " ".join(word for word in question.split() if not word.startswith("-"))
     answer = (
-        _render_topic(sections, question, width)
+        _render_topic(sections, command if command in COMMAND_DEFINITIONS else question, width)
         or _render_topic(sections, " ".join(list_keywords(question)), width)
         or _render_search(sections, question, width)
     )
@@ -92,18 +93,26 @@ def _render_topic(sections: Sequence[Section], topic: str, width: int) -> str:
 
 
 def _render_search(sections: Sequence[Section], question: str, width: int) -> str:
-    """Render the only section whose heading matches, or else the best sections and a few literal matches."""
-    tasks = list_task_sections(sections)
-    if len(headings := find_headings(tasks, question)) == 1:
-        return render_sections(find_topic(sections, headings[0].topic), width)
-    parts = []
-    passages = find_passages(sections, question) or find_passages(sections, " ".join(list_keywords(question)))
-    if 0 < len(passages) <= _MAX_PASSAGES:
-        titled = (section._replace(heading=f"{section.heading} [help {section.topic}]") for section in passages)
-        parts.append(render_sections(titled, width))
-    if best := rank_sections(tasks, question)[:_MAX_POINTERS]:
-        parts.append(_render_pointers("These sections match best:", best))
+    """Render the best result if it has every keyword, followed by pointers to the next ones."""
+    results = search_sections(sections, question)
+    if not results:
+        return ""
+    best = results[0].section
+    if not results[0].has_all_keywords:
+        return _render_pointers("These sections match best:", _list_best([result.section for result in results]))
+    # A section comes with its subsections, but neither the start of a page nor a single row does.
+    is_complete_section = best.level > 1 and best in sections
+    subsections = find_topic(sections, best.topic)[1:] if is_complete_section else []
+    parts = [render_sections([best._replace(heading=f"{best.heading} [help {best.topic}]"), *subsections], width)]
+    shown = {section.topic for section in (best, *subsections)}
+    if others := [section for section, has_all_keywords in results if has_all_keywords and section.topic not in shown]:
+        parts.append(_render_pointers("See also:", _list_best(others)))
     return "\n\n".join(parts)
+
+
+def _list_best(sections: Sequence[Section]) -> list[Section]:
+    """Return the first few sections, counting the rows of one section only once."""
+    return list({section.topic: section for section in sections}.values())[:_MAX_POINTERS]
 
 
 def _render_pointers(title: str, sections: Sequence[Section]) -> str:

@@ -118,11 +118,14 @@ def test_every_check_field_and_exit_code_is_a_topic(sections: list[Section]) -> 
         ("ports", "`ports.peer`", "`pki`"),
         ("renew", "Run the bundles in any order.", "Rotate CA"),
         ("how do I retire a cluster", "This cannot be undone.", "Reclaim space"),
-        ("database space exceeded", "[help recovery/", "Threat model"),
-        ("what does database space exceeded mean", '"alarm:NOSPACE" The database is full', "Threat model"),
         ("what should I back up", "You do not need to back up", "match best"),
         ("exit code 13", "The run failed.", "etcd is unhealthy"),
-        ("replace a dead host", "match best: Replace bundlegen help operations/replace", "Threat model"),
+        ("3", "specification", "Run the bundles"),
+        ("3", "specification", "Upgrading from 0.3"),
+        ("renew zebra", "match best: Renew bundlegen help operations/renew", "Run the bundles"),
+        ("rotate-ca --now", "Build round 1", "match best"),
+        ("--help", "recovery end an outage", "Exit codes"),
+        ("walpb: crc mismatch", "This member's data is damaged.", "clock drift"),
     ],
 )
 def test_topic_shows_only_its_part_of_the_manual(
@@ -131,6 +134,32 @@ def test_topic_shows_only_its_part_of_the_manual(
     output = show(capsys, *words.split())
     assert expected in output
     assert unexpected not in output
+
+
+@pytest.mark.parametrize(
+    ("question", "topic", "answer"),
+    [
+        ("lost passphrase", "certificates/a-lost-or-forgotten-passphrase", "--now --encrypt-ca-key"),
+        ("forgot passphrase", "certificates/a-lost-or-forgotten-passphrase", "The Kubernetes API is down until"),
+        ("--lost-passphrase", "command-reference/options", "`--lost-passphrase`"),
+        ("--replace", "command-reference/options", "`--replace`"),
+        ("renew the certificates", "operations/renew", "bundlegen renew cluster.yaml"),
+        ("database space exceeded", "recovery/the-database-is-full", "/usr/local/sbin/bundlegen-maintain"),
+        ("what does database space exceeded mean", "recovery/the-database-is-full", "Raise the quota"),
+        ("connection refused", "recovery/a-host-is-down", "If they do not, or you are unsure, diagnose"),
+        ("replace a dead host", "operations/replace", "If they do not, or you are unsure, diagnose"),
+        ("replace a dead host", "operations/replace", "[help control-plane/after-each-operation]"),
+        ("upgrade etcd", "operations/upgrade", "etcd 3.7 etcd 3.6.11 or later"),
+        ("upgrade etcd", "operations/upgrade", "run the bundles, one host at a time"),
+        ("downgrade", "operations/roll-back-an-upgrade", "sh HOST.run -- rollback"),
+    ],
+)
+def test_search_starts_with_the_section_that_answers(
+    capsys: pytest.CaptureFixture[str], question: str, topic: str, answer: str
+) -> None:
+    output = show(capsys, *question.split()).partition("See also:")[0]
+    assert re.findall(r"\[help (\S+)\]", output)[0] == topic
+    assert answer in output
 
 
 def test_topic_of_a_command_includes_its_options(capsys: pytest.CaptureFixture[str]) -> None:
@@ -147,7 +176,12 @@ def test_file_is_written_out_unchanged(capsys: pytest.CaptureFixture[str], name:
 
 @pytest.mark.parametrize(
     ("topic", "hint"),
-    [("biuld", "did you mean build?"), ("recovry", "did you mean recovery?"), ("../../(", "run: bundlegen help")],
+    [
+        ("biuld", "did you mean build?"),
+        ("recovry", "did you mean recovery?"),
+        ("../../(", "run: bundlegen help"),
+        ("--lost-keys", "nothing about '--lost-keys'"),
+    ],
 )
 def test_unknown_topic_is_a_usage_error(capsys: pytest.CaptureFixture[str], topic: str, hint: str) -> None:
     assert main(["help", topic]) == 2
