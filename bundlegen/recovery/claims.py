@@ -176,8 +176,8 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         return UnknownLoss(text, basis)
     term, index = report.position
     evidence = (
-        f"Every acknowledged write is on one of {_describe_share(survey, compared)}, and no log of theirs goes further "
-        f"than that of {name} (Raft term {term}, index {index:,})."
+        f"The data of {_describe_share(survey, compared)} together has every acknowledged write. The log of {name} "
+        f"goes furthest (Raft term {term}, index {index:,})."
     )
     assumptions = [_NO_REVERT]
     if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:

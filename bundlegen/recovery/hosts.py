@@ -45,11 +45,12 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
             description = f"Fix what the check {check.name} reports: {check.quotation}"
             expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
             if check.name == "diagnosis":
-                description = (
-                    f"Remove the cause of this error: {check.quotation} Only if you cannot keep this member's data, "
-                    f"give it up: run diagnose again with --lost {member.name}."
+                description, expected = f"Remove the cause of this error: {check.quotation}", "The cause is gone."
+            if check.name == "diagnosis" and report.etcd.fatal_error:
+                description += (
+                    f" Only if you cannot keep this member's data, give it up: run diagnose again with --lost "
+                    f"{member.name}."
                 )
-                expected = "The cause is gone."
             runbook.add_manual_step(machine, description, expected)
     survey = runbook.survey
     serving = (other for other in survey.serving_reports if not is_from_earlier_round(report, other, survey.site.now))
@@ -63,7 +64,7 @@ def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
     ports = runbook.site.cluster.ports
     description = (
         f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both directions. "
-        f"{evidence}"
+        f"{evidence} If no firewall is in the way, check the routes (ip route get ADDRESS), the link and its MTU."
     )
     runbook.add_manual_step(machine, description, "The members can connect to each other.")
 
@@ -116,9 +117,9 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         )
 
 
-def start_kubelet(runbook: Runbook, machine: Machine, *, restart: bool = False) -> None:
-    """Add the step that starts a member whose files are intact."""
-    command = f"systemctl {'restart' if restart else 'start'} kubelet"
+def start_kubelet(runbook: Runbook, machine: Machine, *, has_remedy: bool = False) -> None:
+    """Add the step that starts a member whose files are intact. A remedy may have changed its systemd units."""
+    command = "systemctl daemon-reload; systemctl restart kubelet" if has_remedy else "systemctl start kubelet"
     runbook.add_host_step(machine, "Start the member.", command, "No output.")
     runbook.mark_changed(machine)
 

@@ -199,9 +199,9 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     missed = runbook.list_missed_changes(machine)
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
     if member.condition is Condition.STOPPED and not missed:
-        hosts.start_kubelet(runbook, machine)
+        hosts.start_kubelet(runbook, machine, has_remedy=has_remedy)
     elif member.condition is Condition.DOWN and has_remedy and not missed and not _needs_repair(runbook, member):
-        hosts.start_kubelet(runbook, machine, restart=True)
+        hosts.start_kubelet(runbook, machine, has_remedy=True)
     elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
         _install_newest_bundle(runbook, machine, "Bring the member back with its own data.")
     elif machine.open_change and machine.report and machine.report.has_payload and not (is_rejected or missed):

@@ -276,7 +276,7 @@ class Survey:
 
     def _has_failed_to_start(self, member: Member) -> bool:
         change, report = self.timeline.find_newest_change(member.name), member.report
-        if member.condition is not Condition.DOWN or report is None or change is None:
+        if member.condition not in (Condition.DOWN, Condition.STOPPED) or report is None or change is None:
             return False
         return report.has_tried("install", change.operation) and not remedies.list_obstacles(report, self.site.now)
 

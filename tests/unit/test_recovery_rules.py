@@ -263,7 +263,7 @@ def test_refused_step_follows_the_remedy_of_its_host_once():
 def test_remedy_of_the_host_replaces_the_bundle_and_new_data():
     remedy, start, _ = break_site("crash_with_a_known_remedy db2").diagnose().steps
     assert "lsattr" in remedy.description
-    assert start.command == "systemctl restart kubelet"
+    assert start.command == "systemctl daemon-reload; systemctl restart kubelet"
 
 
 @pytest.mark.parametrize("opening", ["If it is correct", "To find out what to do", "Otherwise"])

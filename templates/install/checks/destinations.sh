@@ -130,7 +130,7 @@ check_drop_ins() {
   done
   if [[ -n ${overriding} ]]; then
     fail_check "these systemd drop-ins would override the bundle's kubelet command line:${overriding}" \
-      "Remove them, or rename them so that they sort before ${own_name}."
+      "Remove them, or rename them so that they sort before ${own_name}. Then run: systemctl daemon-reload"
   fi
   pass_check_by_default drop-ins "no other drop-in overrides ${own_name}"
 }

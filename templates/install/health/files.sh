@@ -61,8 +61,8 @@ report_installed_files() {
       "the install of ${change:-create} was interrupted after it modified:${modified}" \
       "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
   elif [[ -n ${modified} ]]; then
-    hint="If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
-    hint+=$'\n'"The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
+    hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
+    hint+=$'\n'"If the edit was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     record_verdict files "${NEXT_START_VERDICT}" "modified since the install:${modified}" "${hint}"
   elif [[ -n ${reissued} ]]; then
     record_verdict files warning "these certificates were reissued outside bundlegen by this cluster's CA:${reissued}" \

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import timedelta
 
 from bundlegen.recovery.planner import plan_recovery
@@ -143,13 +144,16 @@ class Rehearsal:
                     model.lost.add(step.target.name)
                 else:
                     machines.append(machine)
-            elif "allowed_signers" not in str(step.command) and not self._try(step, is_excused=True):
+            elif step.description.startswith("Name the trusted"):
+                with suppress(StepError):
+                    carry_out(model, step)
+            elif not self._try(step, is_excused=True):
                 self.collect_reports()
                 return
         was_current = self.is_current
         self.collect_reports(machines)
-        commands = [str(step.command) for step in recovery.steps[:-1]]
-        self.is_current = was_current and all(re.search("report|allowed_signers", command) for command in commands)
+        reporting = ("Write a report", "Write the script", "Name the trusted")
+        self.is_current = was_current and all(step.description.startswith(reporting) for step in recovery.steps[:-1])
 
     def _follow(self, recovery: Recovery) -> None:
         model, is_excused = self.model, not self.is_current
