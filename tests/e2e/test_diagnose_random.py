@@ -1,7 +1,7 @@
 """The faults of the recovery model, composed at random on real hosts under a writer.
 
 The operator only executes what ``diagnose --json`` prints, and never deletes a report. Run pytest with -s to see the
-faults and the steps.
+faults and the steps. The seeds share one site for as long as each leaves it healthy.
 """
 
 from __future__ import annotations
@@ -9,8 +9,7 @@ from __future__ import annotations
 import random
 import re
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import pytest
@@ -22,6 +21,7 @@ from tests.support.recovery import faults as model_faults
 pytestmark = pytest.mark.long("tests/unit/test_recovery_model.py composes the same faults on the model")
 
 MEMBER_DIR = "/var/lib/etcd/member"
+PEER_KEY = "/etc/kubernetes/pki/etcd/peer.key"
 KILL_ETCD = "systemctl stop kubelet; pkill -9 -x etcd; while pgrep -x etcd > /dev/null; do sleep 0.2; done"
 MAX_DIAGNOSES = 6
 
@@ -67,6 +67,8 @@ FAULTS: dict[str, Callable[[DiagnosedSite, str], object]] = {
     # The byte is the protobuf tag in front of the key.
     "unknown_crash_in_the_data": edit_data(overwrite(f"{MEMBER_DIR}/snap/db", "the-marker", -2, r"\377")),
     "data_deleted": edit_data(f"rm -rf {MEMBER_DIR}"),
+    "data_moved_elsewhere": edit_data(f"rm -rf /srv/old; mkdir -p /srv/old; mv {MEMBER_DIR} /srv/old/"),
+    "key_overwritten": edit_data(f"openssl ecparam -name prime256v1 -genkey -noout > {PEER_KEY}"),
     "disk_reverted": edit_data(f"rm -rf {MEMBER_DIR}; tar -C / -xf /root/earlier.tar"),
     "disks_swapped": swap_disks,
     "snapshot_taken": lambda site, host: site.on(host, f"bash {STATE_DIR}/bundle/install.sh snapshot"),
@@ -99,9 +101,11 @@ def recover(site: DiagnosedSite) -> list[dict[str, Any]]:
         steps = [step for step in diagnosis["steps"] if not re.match("Write a report|Diagnose", step["description"])]
         steps = [step for step in steps if step["host"] in (None, *site.machines) or diagnosis["claim"]]
         done: set[str] = set()
-        # "If a result differs, write new reports."
-        with suppress(AssertionError):
+        try:
             site.follow({**diagnosis, "steps": steps}, lambda step, done=done: do_by_hand(site, step, done))
+        except AssertionError as error:
+            # "If a result differs, write new reports."
+            print(f"a step has failed: {error}")
         lost -= site.machines.keys()
     pytest.fail(f"the recovery does not end: {diagnoses[-1]}")
 
@@ -110,11 +114,29 @@ def test_model_has_the_same_faults():
     assert FAULTS.keys() <= model_faults.FAULTS.keys()
 
 
+@pytest.fixture(scope="module")
+def healthy_sites() -> list[DiagnosedSite]:
+    return []
+
+
+@pytest.fixture
+def site(healthy_sites, session, binaries, tmp_path_factory) -> Iterator[DiagnosedSite]:
+    if healthy_sites:
+        site = healthy_sites.pop()
+    else:
+        session.discard(session.hosts)
+        site = DiagnosedSite.create(tmp_path_factory.mktemp("site"), session, binaries, has_control_plane=False)
+    site.has_recovered = False
+    yield site
+    if site.has_recovered:
+        for machine in site.machines.values():
+            machine.set_clock("+0")
+        healthy_sites.append(site)
+
+
 @pytest.mark.parametrize("seed", range(8))
-def test_random_faults_are_recovered_without_a_false_claim(seed, session, binaries, tmp_path):
-    session.discard(session.hosts)
-    site = DiagnosedSite.create(tmp_path, session, binaries, has_control_plane=False)
-    site.on("db1", f"{ETCDCTL} put the-marker 1 && sleep 1")
+def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, tmp_path):
+    site.on("db1", f"{ETCDCTL} put the-marker {seed} && sleep 1")
     # A copy of a running member's files is what a snapshot of its virtual machine would hold.
     site.on_members("pkill -STOP -x etcd; tar -S -C / -cf earlier.tar var/lib/etcd; pkill -CONT -x etcd")
     chance, credentials = random.Random(seed), keys_of(site.machines["db1"], tmp_path / "client")
@@ -135,4 +157,5 @@ def test_random_faults_are_recovered_without_a_false_claim(seed, session, binari
     assert writer.report.acknowledged > 0
     assert writer.report.lost == [] or claims - {"none"}
     for name in MEMBERS:
-        assert site.on(name, f"{ETCDCTL} get the-marker --print-value-only").strip() == "1"
+        assert site.on(name, f"{ETCDCTL} get the-marker --print-value-only").strip() == str(seed)
+    site.has_recovered = True
