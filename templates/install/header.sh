@@ -22,6 +22,7 @@
 #
 # To avoid starting a subshell, many functions return a value by assigning it to a "result variable" whose name the
 # caller passes. Their own local variables start with an underscore so that they cannot hide the caller's variable.
+# Because of the ERR trap, `$(command)` forks twice. Frequent calls are written as `$(exec command)`, which forks once.
 #
 # Predicates are called in conditions, where errexit is deliberately inactive, so these warnings do not apply:
 # shellcheck disable=SC2310,SC2311,SC2312

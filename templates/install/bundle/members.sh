@@ -36,7 +36,7 @@ load_members() {
   local member_list=$1 name member
   local -a names
   local -A addresses=()
-  LOCAL_PEER_URL=$(peer_url "${CONF[ADDRESS]}")
+  get_peer_url "${CONF[ADDRESS]}" LOCAL_PEER_URL
   OTHER_MEMBERS=() PREVIOUS_MEMBERS=()
   parse_host_list "${member_list}" MEMBERS addresses
   for name in "${MEMBERS[@]}"; do
@@ -68,10 +68,11 @@ register_member() {
 # Stores one member in the tables.
 # Arguments: key, name, address.
 set_member() {
-  local member=$1 name=$2 address=$3
+  local member=$1 name=$2 address=$3 url
+  get_peer_url "${address}" url
   MEMBER_NAME[${member}]=${name}
   MEMBER_ADDRESS[${member}]=${address}
-  MEMBER_PEER_URL[${member}]=$(peer_url "${address}")
+  MEMBER_PEER_URL[${member}]=${url}
 }
 
 # Prints a member as "NAME (ADDRESS)", for use in messages.
@@ -81,10 +82,18 @@ format_member() {
   printf '%s (%s)' "${MEMBER_NAME[${member}]}" "${MEMBER_ADDRESS[${member}]}"
 }
 
+# Gets the peer URL for an address.
+# Arguments: address, result variable.
+get_peer_url() {
+  local _address=$1 _result=$2 _host_port
+  format_host_port "${_address}" "${CONF[PEER_PORT]}" _host_port
+  printf -v "${_result}" 'https://%s' "${_host_port}"
+}
+
 # Prints the peer URL for an address.
 # Arguments: address.
 peer_url() {
-  local address=$1 host_port
-  format_host_port "${address}" "${CONF[PEER_PORT]}" host_port
-  printf 'https://%s' "${host_port}"
+  local address=$1 url
+  get_peer_url "${address}" url
+  printf '%s' "${url}"
 }

@@ -163,7 +163,7 @@ check_boot() {
     warn_about_next_start "${mount_point} holds the etcd data but would not be mounted at boot" "${hint}"
   fi
 
-  address_info=$(ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
+  address_info=$(exec ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
   if [[ -z ${address_info} ]] && clone=$(describe_clone); then
     fail_check "${clone}" "$(print_clone_hint)"
   elif [[ -z ${address_info} ]]; then

@@ -109,7 +109,7 @@ is_existing_member() {
 get_mount_info() {
   local directory=$1 columns=$2 existing_dir mounts
   find_nearest_existing_dir "${directory}" existing_dir
-  mounts=$(findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
+  mounts=$(exec findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
   # If several file systems are mounted at the same place, the last one is visible.
   printf '%s\n' "${mounts##*$'\n'}"
 }

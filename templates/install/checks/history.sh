@@ -44,7 +44,7 @@ has_started_from_withdrawn_change() {
     return 1
   fi
   for key in INITIAL_CLUSTER CLIENT_PORT DATA_DIR WAL_DIR ETCD_IMAGE; do
-    if [[ $(installed_conf_value "${key}") != "${CONF[${key}]}" ]]; then
+    if ! is_same_setting_installed "${key}"; then
       return 0
     fi
   done

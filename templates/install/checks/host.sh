@@ -118,7 +118,7 @@ check_disk() {
     find_nearest_existing_dir "${ROOT}${path}" existing_dir
     existing_dirs+=("${existing_dir}")
   done
-  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${existing_dirs[@]}")
+  mapfile -t df_lines < <(exec df --block-size=1K --output=avail -- "${existing_dirs[@]}")
   for index in "${!paths[@]}"; do
     required_kib=${sizes_kib[index]}
     # The first line of df's output is a header.

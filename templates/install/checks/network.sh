@@ -76,7 +76,7 @@ check_source() {
   local member route source_address certificate result mismatches=''
   get_payload_path "${CONF[PKI_DIR]}/etcd/peer.crt" certificate
   for member in "${OTHER_MEMBERS[@]}"; do
-    route=$(ip -oneline route get "${MEMBER_ADDRESS[${member}]}" 2> /dev/null) || continue
+    route=$(exec ip -oneline route get "${MEMBER_ADDRESS[${member}]}" 2> /dev/null) || continue
     [[ ${route} =~ \ src\ ([0-9a-f.:]+) ]] || continue
     source_address=${BASH_REMATCH[1]}
     if [[ ${source_address} == "${CONF[ADDRESS]}" || ${source_address} == "${MEMBER_ADDRESS[${member}]}" ]]; then

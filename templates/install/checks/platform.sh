@@ -69,7 +69,7 @@ check_tools() {
 # Checks that the bundled images and binaries, if any, were built for this host's CPU architecture.
 check_architecture() {
   local architecture contents=images
-  architecture=$(uname -m)
+  architecture=$(exec uname -m)
   if [[ -n ${CONF[ARCHITECTURE]-} && ${CONF[ARCHITECTURE]} != "${architecture}" ]]; then
     if has_managed_binaries; then
       contents='binaries and images'

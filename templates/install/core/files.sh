@@ -27,12 +27,12 @@ cache_file_attributes() {
   ((${#files[@]} > 0)) || return 0
   # The records end with NUL because a file name may contain any other character.
   if ((${#small_files[@]} > 0)); then
-    mapfile -d '' -t records < <(sha256sum --zero -- "${small_files[@]}" 2> /dev/null)
+    mapfile -d '' -t records < <(exec sha256sum --zero -- "${small_files[@]}" 2> /dev/null)
   fi
   for record in "${records[@]}"; do
     checksums[${record:66}]=${record:0:64}
   done
-  mapfile -d '' -t records < <(stat --printf '%04a %U:%G %n\0' -- "${files[@]}" 2> /dev/null)
+  mapfile -d '' -t records < <(exec stat --printf '%04a %U:%G %n\0' -- "${files[@]}" 2> /dev/null)
   for record in "${records[@]}"; do
     path=${record#* * }
     if [[ -n ${checksums[${path}]-} ]]; then
@@ -70,7 +70,7 @@ read_text() {
 # Returns: 1 if the file cannot be read.
 sha256() {
   local file=$1 line
-  line=$(sha256sum -- "${file}" 2> /dev/null) || return 1
+  line=$(exec sha256sum -- "${file}" 2> /dev/null) || return 1
   # coreutils starts the line with a backslash if it had to escape the file name.
   line=${line#\\}
   printf '%s' "${line:0:64}"

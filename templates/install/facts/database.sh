@@ -11,7 +11,7 @@ readonly DATABASE_MAGIC=3977042669 # 0xED0CDAED
 # Returns: 1 if the file ends before it, or if it is implausibly large.
 read_file_integer() {
   local _result=$1 _file=$2 _offset=$3 _size=$4 _text
-  _text=$(od -An -v "-tu${_size}" -j "${_offset}" -N "${_size}" -- "${_file}" 2> /dev/null) || return 1
+  _text=$(exec od -An -v "-tu${_size}" -j "${_offset}" -N "${_size}" -- "${_file}" 2> /dev/null) || return 1
   parse_number "${_result}" "${_text//[[:space:]]/}"
 }
 
@@ -139,7 +139,7 @@ print_database_revision() {
   for location in "$(find_last_database_key "${file}" key || true)" \
     "$(find_database_value "${file}" meta finishedCompactRev || true)"; do
     [[ -n ${location} ]] || continue
-    bytes=$(od -An -v -tx1 -j "${location% *}" -N 9 -- "${file}" 2> /dev/null) || continue
+    bytes=$(exec od -An -v -tx1 -j "${location% *}" -N 9 -- "${file}" 2> /dev/null) || continue
     [[ ${bytes// /} =~ ^(0[0-9a-f]{15})5f$ ]] || continue
     printf -v revision '%d' "0x${BASH_REMATCH[1]}"
     newest=$((revision > newest ? revision : newest))

@@ -22,7 +22,7 @@ readonly READ_TIMEOUT_FAULT='READ TIMEOUT' # etcd runs and knows a leader, but c
 # Globals: HEALTH_REASON, ETCD_REPORTED_FAULT
 # Returns: 0 if it is serving, 1 if it has no leader, 2 if it reports an alarm or other fault, 3 if it does not respond.
 probe_local_member() {
-  local MAX_RESPONSE_BYTES=1048576 fault
+  local MAX_RESPONSE_BYTES=1048576 fault url
   ETCD_REPORTED_FAULT=''
   if ! request_metrics_port /health; then
     fault=${READ_TIMEOUT_FAULT}
@@ -42,7 +42,8 @@ probe_local_member() {
     request_metrics_port /metrics || true
   fi
   if [[ ${fault} == "${READ_TIMEOUT_FAULT}" && -z ${HTTP_STATUS} ]]; then
-    HEALTH_REASON="etcd is not responding on $(metrics_url)"
+    get_metrics_url url
+    HEALTH_REASON="etcd is not responding on ${url}"
     return 3
   elif [[ ${fault} == *'NO LEADER'* || ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]; then
     HEALTH_REASON='etcd is running and waiting for other members to elect a leader'

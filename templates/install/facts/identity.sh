@@ -7,8 +7,9 @@ MOVED_FROM_ADDRESS='' # The address to which a rollback returns the member. A ca
 
 # Tests whether this machine has the member's address, according to this bundle or the installed one.
 has_member_address() {
-  local address
-  for address in "${CONF[ADDRESS]}" "$(installed_conf_value ADDRESS || true)" "${MOVED_FROM_ADDRESS}"; do
+  local address installed_address=''
+  get_installed_conf_value ADDRESS installed_address || true
+  for address in "${CONF[ADDRESS]}" "${installed_address}" "${MOVED_FROM_ADDRESS}"; do
     if [[ -n ${address} ]] && has_address "${address}"; then
       return 0
     fi

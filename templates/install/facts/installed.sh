@@ -1,33 +1,49 @@
 # shellcheck shell=bash
 # The bundle that is already installed on this host, and how it relates to this bundle.
 
-# Prints a value from the installed bundle.conf, after validating it.
+# Gets a value from the installed bundle.conf, after validating it.
+# Arguments: key, result variable, optional path of another bundle.conf to read instead.
+# Returns: 1, leaving the variable unchanged, if the file or the key is missing, or the value is invalid.
+get_installed_conf_value() {
+  local _key=$1 _result=$2 _conf_file=${3-${HOST_STATE_DIR}/bundle/bundle.conf} _content
+  [[ -f ${_conf_file} ]] || return 1
+  read_text "${_conf_file}" _content
+  [[ $'\n'${_content} =~ $'\n'"${_key}='"(${CONF_SHAPES[${_key}]})"'"$'\n' ]] || return 1
+  printf -v "${_result}" '%s' "${BASH_REMATCH[1]}"
+}
+
+# Prints the value that get_installed_conf_value finds, and returns that function's status.
 # Arguments: key, optional path of another bundle.conf to read instead.
-# Returns: 1 if the file or the key is missing, or the value is invalid.
 installed_conf_value() {
-  local key=$1 conf_file=${2-${HOST_STATE_DIR}/bundle/bundle.conf} content
-  [[ -f ${conf_file} ]] || return 1
-  read_text "${conf_file}" content
-  [[ $'\n'${content} =~ $'\n'"${key}='"(${CONF_SHAPES[${key}]})"'"$'\n' ]] || return 1
-  printf '%s' "${BASH_REMATCH[1]}"
+  local key=$1 value
+  get_installed_conf_value "${key}" value "${@:2}" || return 1
+  printf '%s' "${value}"
+}
+
+# Tests whether the installed bundle.conf has the same value for a key as this bundle. A missing value counts as empty.
+# Arguments: key.
+is_same_setting_installed() {
+  local key=$1 value=''
+  get_installed_conf_value "${key}" value || true
+  [[ ${value} == "${CONF[${key}]}" ]]
 }
 
 # Tests whether the installed bundle has the same cluster name and host name as this bundle.
 is_same_host_installed() {
   [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] || return 1
-  [[ $(installed_conf_value CLUSTER) == "${CONF[CLUSTER]}" && $(installed_conf_value HOST) == "${CONF[HOST]}" ]]
+  is_same_setting_installed CLUSTER && is_same_setting_installed HOST
 }
 
 # Tests whether this bundle's member is already installed: the cluster, the host and the cluster token all match.
 is_same_member_installed() {
   is_same_host_installed || return 1
   if is_moving_in; then
-    [[ $(installed_conf_value CHANGE) == "${CONF[CHANGE]}" ]] || return 1
+    is_same_setting_installed CHANGE || return 1
   elif [[ ${CONF[OPERATION]} == restore ]]; then
     # Any later restore gives the cluster a new token, so the tokens are not compared.
     return 0
   fi
-  [[ $(installed_conf_value INITIAL_CLUSTER_TOKEN) == "${CONF[INITIAL_CLUSTER_TOKEN]}" ]]
+  is_same_setting_installed INITIAL_CLUSTER_TOKEN
 }
 
 # Tests whether the installed cluster is the one that this bundle restores. Each restore derives its token by adding a

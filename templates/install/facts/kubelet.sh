@@ -5,7 +5,7 @@
 # Arguments: property name, result variable.
 get_kubelet_property() {
   local _property=$1 _result=$2 _line
-  _line=$(systemctl show -p "${_property}" kubelet.service 2> /dev/null) || _line=''
+  _line=$(exec systemctl show -p "${_property}" kubelet.service 2> /dev/null) || _line=''
   printf -v "${_result}" '%s' "${_line#*=}"
 }
 
@@ -23,7 +23,7 @@ kubelet_unit_property() {
 get_kubelet_state() {
   local _aspect=$1 _result=$2 _state=''
   if [[ -z ${ROOT} ]]; then
-    _state=$(systemctl "is-${_aspect}" kubelet.service 2> /dev/null) || true
+    _state=$(exec systemctl "is-${_aspect}" kubelet.service 2> /dev/null) || true
   fi
   printf -v "${_result}" '%s' "${_state:-none}"
 }

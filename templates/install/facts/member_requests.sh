@@ -78,9 +78,11 @@ fetch_peer_member_list() {
   read_http_response < <(send_tls_request "${address}" "${CONF[PEER_PORT]}" GET /members)
 }
 
-# Prints the URL of the local metrics port. The installed bundle's value wins, because this bundle may change the port.
-metrics_url() {
-  installed_conf_value METRICS_URL || printf '%s' "${CONF[METRICS_URL]}"
+# Gets the URL of the local metrics port. The installed bundle's value wins, because this bundle may change the port.
+# Arguments: result variable.
+get_metrics_url() {
+  local _result=$1
+  get_installed_conf_value METRICS_URL "${_result}" || printf -v "${_result}" '%s' "${CONF[METRICS_URL]}"
 }
 
 # Sends a GET request to the local metrics port, but only if etcd is the process that listens there. The port has no
@@ -91,7 +93,7 @@ metrics_url() {
 request_metrics_port() {
   local path=$1 url address port pid
   require_read_only_request GET "${path}"
-  url=$(metrics_url)
+  get_metrics_url url
   address=$(address_of_url "${url}")
   port=${url##*:}
   HTTP_STATUS='' HTTP_BODY=''

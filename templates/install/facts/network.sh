@@ -9,7 +9,7 @@ has_address() {
     refuse "cannot list this host's addresses because the ip command is not installed" \
       "Install the package iproute2 (named iproute on some distributions)."
   fi
-  [[ -n $(ip -oneline address show to "${address}" 2> /dev/null || true) ]]
+  [[ -n $(exec ip -oneline address show to "${address}" 2> /dev/null) ]]
 }
 
 SOCKETS=()   # "ADDRESS PORT PID" for each listening TCP socket; PID is `-` if the process is unknown
@@ -28,7 +28,7 @@ read_sockets() {
     fi
     address=${host_port%:*}
     SOCKETS+=("${address%\%*} ${host_port##*:} ${pid}")
-  done < <(ss -H -l -t -n -p 2> /dev/null)
+  done < <(exec ss -H -l -t -n -p 2> /dev/null)
 }
 
 # Finds the processes that listen on a port, either on the given address or on all addresses. Call read_sockets first.
@@ -52,7 +52,7 @@ find_listeners() {
 is_port_open() {
   local address=$1 port=$2 error
   # shellcheck disable=SC2016 # The inner shell expands its own arguments.
-  if error=$(timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
+  if error=$(exec timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
     return 0
   elif [[ ${error} == *refused* ]]; then
     return 1

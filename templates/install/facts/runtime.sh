@@ -11,7 +11,7 @@ RUNTIME_COMMAND=()                              # containerd's binary and --conf
 # Arguments: the earlier bundle.conf, the later bundle.conf.
 is_same_runtime() {
   local old_conf=$1 new_conf=$2 old_endpoint new_endpoint
-  old_endpoint=$(installed_conf_value RUNTIME_ENDPOINT "${old_conf}") || return 0
+  get_installed_conf_value RUNTIME_ENDPOINT old_endpoint "${old_conf}" || return 0
   new_endpoint=$(installed_conf_value RUNTIME_ENDPOINT "${new_conf}")
   [[ ${old_endpoint} == "${new_endpoint}" || ${old_endpoint#unix://} -ef ${new_endpoint#unix://} ]]
 }
@@ -85,14 +85,14 @@ find_containerd_command() {
     RUNTIME_CONFIG_FILE=${CONTAINERD_CONFIG}
     return 0
   fi
-  resolved_socket=$(readlink -f -- "${socket}") || resolved_socket=${socket}
+  resolved_socket=$(exec readlink -f -- "${socket}") || resolved_socket=${socket}
   while IFS= read -r line; do
     [[ ${line} == *" ${socket} "* || ${line} == *" ${resolved_socket} "* ]] || continue
     # Match the process name, because systemd may hold the socket too.
     if [[ ${line} =~ \"containerd\",pid=([1-9][0-9]{0,9}), ]]; then
       pid=${BASH_REMATCH[1]}
     fi
-  done < <(ss -H -l -x -p 2> /dev/null)
+  done < <(exec ss -H -l -x -p 2> /dev/null)
   if [[ -n ${pid} ]] && mapfile -d '' -t argv 2> /dev/null < "/proc/${pid}/cmdline" && ((${#argv[@]} > 0)); then
     RUNTIME_COMMAND=(containerd)
     if [[ ${argv[0]} == /* && -x ${argv[0]} ]]; then

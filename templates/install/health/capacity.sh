@@ -14,7 +14,7 @@ declare -A ETCD_METRICS=() # The values from read_etcd_metrics. Unknown values a
 read_etcd_metrics() {
   local url key value
   ETCD_METRICS=()
-  url=$(metrics_url)
+  get_metrics_url url
   # The response is too large for bash to read quickly, and has numbers such as 2.147483648e+09.
   while read -r key value; do
     if is_number "${value}"; then
