@@ -28,6 +28,7 @@ for entry in /usr/local/lib/*; do
   fi
 done
 # /var/stub has its own tmpfs, so that the stubs keep working when a test fills the host's disk.
+# glibc reads /sys/kernel/mm to find out whether it can use huge pages.
 # A single mount command handles the whole table, because one process per mount would dominate the startup time.
 table=${root%/*}/fstab
 cat > "$table" << EOF
@@ -42,6 +43,7 @@ proc $root/proc proc X-mount.mkdir
 /dev $root/dev none X-mount.mkdir,rbind
 shm $root/dev/shm tmpfs defaults
 tmpfs $root/sys tmpfs X-mount.mkdir
+/sys/kernel/mm $root/sys/kernel/mm none X-mount.mkdir,bind,ro,nofail
 tmpfs $root/var/stub tmpfs X-mount.mkdir
 tmpfs $root/usr/local/bin tmpfs defaults
 tmpfs $root/usr/local/lib tmpfs defaults

@@ -14,6 +14,9 @@ from tests.support.declared_programs import read_declarations
 
 # Prefix for a command that a test interrupts. Under nohup and some CI runners, it would inherit these as ignored.
 DEFAULT_SIGNALS_PREFIX = ("/usr/bin/env", "--default-signal=HUP,INT,TERM")
+# The installer's functions take over 10 MB of Bash's heap, whose page table is copied at each of its hundreds of forks.
+# Huge pages make that much cheaper. The setting has no effect before glibc 2.35, or if the kernel has them disabled.
+HUGE_PAGES_ENV = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 
 
 def skip_or_fail_in_ci(reason: str) -> NoReturn:

@@ -15,7 +15,7 @@ from tests.e2e.rig.commands import SYSTEM_PATH, CommandError, run
 from tests.e2e.rig.keeper import Keeper
 from tests.e2e.rig.network import script
 from tests.e2e.rig.nspawn import Container
-from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX, HUGE_PAGES_ENV
 
 # These paths change whenever a host runs, and the installer does not write to them.
 RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")
@@ -216,7 +216,7 @@ class Host:
             *DEFAULT_SIGNALS_PREFIX,
             "--ignore-environment",
             f"--chdir={cwd}",
-            *(f"{name}={value}" for name, value in login_env.items()),
+            *(f"{name}={value}" for name, value in (HUGE_PAGES_ENV | login_env).items()),
         ]
         return ["nsenter", f"--target={self._leader}", *namespaces, "--", *start]
 

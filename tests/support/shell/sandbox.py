@@ -22,13 +22,14 @@ from typing import Self
 import pytest
 
 from tests.support import fault_injection
-from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX, HUGE_PAGES_ENV
 from tests.support.shell import host_state_cache
 from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload, encode_cert_pem, get_leaf_pair, get_test_ca
 
 SHELL_TESTS_DIR = Path(__file__).parents[2] / "shell"
 TREES = ("etc", "var/lib", "usr/local/bin", "usr/local/lib/bundlegen")
 BUNDLE_PATH = "/media/infra0.run"
+BASE_ENV = {"PATH": "/usr/bin:/bin", **HUGE_PAGES_ENV}
 Tree = dict[str, tuple[str, ...]]
 
 
@@ -107,12 +108,12 @@ class Sandbox:
     ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             self.command(argv), capture_output=True, text=True, errors="replace",
-            stdin=subprocess.DEVNULL, env={"PATH": "/usr/bin:/bin", **(env or {})}, timeout=timeout, check=False,
+            stdin=subprocess.DEVNULL, env={**BASE_ENV, **(env or {})}, timeout=timeout, check=False,
         )  # fmt: skip
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command with the environment of the extraction stub. ``options`` are passed to subprocess.Popen."""
-        env = {"PATH": "/usr/bin:/bin", **self.stub_env}
+        env = {**BASE_ENV, **self.stub_env}
         return subprocess.Popen(self.command(argv), text=True, env=env, **options)  # type: ignore[call-overload]
 
     def spawn(self, name: str, *arguments: str) -> None:
