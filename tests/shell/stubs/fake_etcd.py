@@ -276,7 +276,8 @@ def create_context(certificate_file, key_file, ca):
 
 
 def serve(address, port, pair=None):
-    threading.Thread(target=Server(address, port, pair).serve_forever, daemon=True).start()
+    # The server is never shut down, so it need not wake up to check for that.
+    threading.Thread(target=Server(address, port, pair).serve_forever, args=(None,), daemon=True).start()
 
 
 def member_dir():
