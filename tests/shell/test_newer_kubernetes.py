@@ -17,7 +17,7 @@ API_SERVER_MANIFEST = """spec:
 
 
 def test_member_generates_its_manifest_with_a_newer_kubeadm_and_keeps_its_etcd_version(host):
-    host.expect_exit(0, Payload(mode="kubeadm"))
+    host.ensure_installed(Payload(mode="kubeadm"))
     host.set_stub("kubeadm-version", "v1.34.1")
     change = configure_payload(mode="kubeadm")
     mode, config = change.files[KUBEADM_CONFIG]

@@ -81,6 +81,6 @@ def test_restart_takes_and_releases_the_cluster_lock(three):
 
 
 def test_rollback_refuses_when_restart_would_lose_quorum(three):
-    three.expect_exit(0, CONFIGURE)
+    three.ensure_installed(CONFIGURE)
     three.set_stub("infra1/mode", "waiting")
     three.expect_refusal(CONFIGURE, "rollback")

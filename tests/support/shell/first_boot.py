@@ -38,8 +38,7 @@ class BakedHost:
             "/etc/systemd/system/kubelet.service", "[Service]\nExecStart=/x\n[Install]\nWantedBy=multi-user.target\n"
         )
         baked = baked or BasePayload()
-        result = host.run(host.unpack(baked), "bake")
-        assert result.returncode == 0, result.stderr
+        host.ensure_installed(baked, "bake")
         shutil.rmtree(host.path("/run/bundlegen-unpack.1.x"))
         host.set_stub("enabled", "enabled\n")
         host.set_stub("active", "inactive\n")
