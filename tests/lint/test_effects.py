@@ -13,6 +13,7 @@ import shutil
 import pytest
 
 from bundlegen.bundle import install_script
+from bundlegen.system.resources import read_template
 from tests.lint.syntax import Call, list_builtins, list_functions, list_optional_commands, parse_calls
 
 WRITING_LAYERS = ("effects/", "scratch/")
@@ -157,9 +158,12 @@ def test_code_outside_effects_is_read_only(calls: list[Call]) -> None:
 def test_every_called_command_is_defined_or_listed(calls: list[Call]) -> None:
     """Inside a condition, bash treats an undefined function as false instead of failing."""
     script = install_script.build_control_plane_script().decode()
-    assert list_external_commands(calls, SCRIPT) | list_external_commands(parse_calls(script), script) == set(
-        OPTIONAL_COMMANDS
-    )
+    # The parts are already parsed, and the joined script would take seconds.
+    own_parts = [read_template(f"control-plane/{name}") for name in install_script.CONTROL_PLANE_PARTS]
+    control_plane_calls = [call for call in calls if call.part in install_script.SHARED_PARTS]
+    control_plane_calls += [call for text in own_parts for call in parse_calls(text)]
+    external_commands = list_external_commands(calls, SCRIPT) | list_external_commands(control_plane_calls, script)
+    assert external_commands == set(OPTIONAL_COMMANDS)
 
 
 def test_lint_detects_the_changes_in_effects(calls: list[Call]) -> None:

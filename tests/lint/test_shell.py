@@ -8,7 +8,7 @@ import re
 import pytest
 
 from bundlegen.binaries.downloads import render_download_script
-from bundlegen.bundle import install_script
+from bundlegen.bundle import conf, install_script
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
 from bundlegen.system import resources
@@ -133,9 +133,15 @@ def test_installer_has_no_unused_or_unassigned_variable() -> None:
     assert find_variable_problems(install_script.load_script_parts().values()) == (set(), set())
 
 
-def test_control_plane_installer_has_no_unassigned_variable(rendered: dict[str, str]) -> None:
+def test_control_plane_installer_has_no_unassigned_variable() -> None:
     """It may have unused ones, because the shared files also define variables for a member's installer."""
-    assert find_variable_problems([rendered["control-plane.sh"]]).unassigned == set()
+    parts = install_script.load_script_parts()
+    texts = [
+        *(resources.read_template(f"control-plane/{name}") for name in install_script.CONTROL_PLANE_PARTS),
+        *(parts[name] for name in ("effects", *install_script.SHARED_PARTS)),
+        conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS),
+    ]
+    assert find_variable_problems(texts).unassigned == set()
 
 
 def test_unused_and_unassigned_variables_are_detected() -> None:
