@@ -1,10 +1,9 @@
 """Decisions about quorum and cluster identity, with the members' answers stubbed so that every case can run."""
 
 import json
-import subprocess
-import tempfile
 
-from bundlegen.bundle.install_script import CALL, build_control_plane_script, build_install_script
+from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
+from tests.support.shell.functions import run_with_functions
 
 # For each cluster size, the state with 0, 1, 2, ... healthy peers while the local member is healthy.
 QUORUM_STATES = {
@@ -56,16 +55,6 @@ for body in "$@"; do
 done
 if read_key_from_members AA==; then echo accepted; else echo refused; fi
 """
-
-
-def run_with_functions(installer, script, *arguments):
-    """Run a script in place of an installer's last line, and return its output lines."""
-    with tempfile.NamedTemporaryFile("w") as file:
-        file.write(installer.decode().removesuffix(CALL) + script)
-        file.flush()
-        result = subprocess.run(["bash", file.name, *map(str, arguments)], capture_output=True, text=True, check=False)
-    assert result.returncode == 0, result.stderr
-    return result.stdout.splitlines()
 
 
 def test_restart_keeps_quorum_only_with_a_majority_of_other_voters():

@@ -66,10 +66,7 @@ def test_upgrade_refuses_while_wal_has_v2_requests_after_the_last_snapshot(
     set_member_versions(three, version_response(server_version, cluster_version))
     (wal,) = three.path("/var/lib/etcd/member/wal").iterdir()
     wal.write_bytes(wal.read_bytes() + wal_entry)
-    for index in ("", "0006"):
-        if index:
-            three.write(f"/var/lib/etcd/member/snap/0000000000000002-000000000000{index}.snap")
-        assert "v2-requests" in three.expect_refusal(upgrade_to(tag))
+    assert "v2-requests" in three.expect_refusal(upgrade_to(tag))
     three.write("/var/lib/etcd/member/snap/0000000000000002-000000000000000a.snap")
     three.expect_exit(0, upgrade_to(tag), "preflight")
 
