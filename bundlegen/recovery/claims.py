@@ -169,9 +169,9 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     compared = sources.list_compared_members(survey)
     if not sources.has_every_write(survey):
         text = (
-            f"The data of only {len(compared)} of {len(survey.voters)} members could be compared. Writes that the "
-            f"others acknowledged and that had not reached {name} are lost. If it was in contact with them until the "
-            "failure, that is at most the last moment before it. Only their disks could show that."
+            f"Only {len(compared)} of {len(survey.voters)} members have usable data. Writes that the others "
+            f"acknowledged and that had not reached {name} are lost. If it was in contact with them until the failure, "
+            "that is at most the last moment before it."
         )
         return UnknownLoss(text, basis)
     term, index = report.position
@@ -251,6 +251,9 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
             )
     is_on_disk = source.kind in (SourceKind.WAL, SourceKind.OTHER_DATA, SourceKind.DATABASE)
     if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):
+        database = source.report.database if source.report and source.other_data is None else None
+        if database is not None and 0 < snapshot.snapshot.revision <= database.revision:
+            return
         taken_at = format_timestamp(sources.get_snapshot_time(snapshot.snapshot))
         yield (
             f"The newest snapshot is {snapshot.snapshot.path} on {survey.name_machine(snapshot.report)}, from "

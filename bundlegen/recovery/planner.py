@@ -122,12 +122,13 @@ def _require_outage(survey: Survey) -> None:
     if not survey.has_quorum(serving):
         return
     names = ", ".join(member.name for member in serving)
+    options = " ".join(f"--lost {member.name}" for member in survey.members if not member.is_startable)
     cause = (
         "it is the cluster from before the latest restore. Finish that restore as its change record says, or roll it "
         "back on each host that has run it, and withdraw it."
         if survey.is_earlier_cluster
-        else "too few members have data that can be trusted. To restore the cluster, name those whose data you give up "
-        "with --lost."
+        else "too few members have data that can be trusted. To give up the data of the others and restore the "
+        f"cluster, run diagnose again with: {options}"
     )
     raise NoPlanError(f"The cluster is serving on {names}, so no step stops it. However, {cause}")
 

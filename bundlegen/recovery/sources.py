@@ -153,7 +153,23 @@ def has_every_write(survey: Survey) -> bool:
 def _may_use(survey: Survey, report: Report) -> bool:
     target = survey.find_target(report)
     has_diverged = report.data is not None and survey.has_diverged(target.address, report.data)
-    return target.name not in survey.lost and not has_diverged
+    return target.name not in survey.lost and not has_diverged and not _lacks_revisions(survey, report)
+
+
+def _lacks_revisions(survey: Survey, report: Report) -> bool:
+    """Return whether a database has lost writes that it claims to have applied, as when an old one was copied over it.
+
+    An entry raises the revision by at most one, so that follows from any other database of the cluster that is at rest.
+    """
+    own = report.database
+    if own is None or not (own.revision and own.applied_index and survey.has_own_data(report)):
+        return False
+    others = (item.database for item in survey.reports if survey.has_own_data(item) and not item.etcd.has_leader)
+    return any(
+        other.revision - own.revision > max(0, other.applied_index - own.applied_index)
+        for other in others
+        if other is not None and other.applied_index
+    )
 
 
 def _get_cluster_id(report: Report) -> str:

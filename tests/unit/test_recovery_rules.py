@@ -485,3 +485,19 @@ def test_wrong_peer_url_is_corrected_before_a_removed_member_rejoins(address, po
     assert update.command.endswith(f"member update {second} --peer-urls=https://10.0.0.2:2380")
     assert (rejoin.target.name, " rejoin " in rejoin.command) == ("db3", True)
     assert "db3 is no longer in etcd's member list." in [finding.message for finding in recovery.findings]
+
+
+def test_database_that_was_overwritten_with_an_old_one_is_not_restored_although_its_log_is_longer():
+    rehearsal = break_site("member_stopped db1", "all_hosts_at_new_addresses")
+    for report in list(rehearsal.reports):
+        revision = 5000 if report.host == "db1" else 50
+        edit_report(rehearsal, report.host, database=report.database.model_copy(update={"revision": revision}))
+    recovery = rehearsal.diagnose()
+    assert (find_saving_step(recovery).target.name, type(recovery.loss)) == ("db1", KnownLoss)
+
+
+def test_serving_majority_with_outdated_data_gets_the_options_that_give_it_up():
+    rehearsal = break_site()
+    for host in ("db1", "db2"):
+        edit_report(rehearsal, host, checks=(Check(name="past", verdict="failed"),))
+    assert rehearsal.diagnose().findings[-1].message.endswith("again with: --lost db1 --lost db2")
