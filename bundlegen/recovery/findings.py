@@ -180,7 +180,8 @@ def list_notes(survey: Survey) -> Iterator[str]:
         command = Command("unlock-codes", survey.site.cluster.name)
         yield f"The bundles ask for their unlock codes. To list them, run: {command}"
     for change in survey.timeline.unstarted:
-        yield f"{change.name} was built, but no report shows that a host has run it."
+        proof = "the data that it restores" if change.operation == "restore" else "that a host has run it"
+        yield f"{change.name} was built, but no report shows {proof}."
     for report in survey.reports:
         yield from _list_report_notes(survey, report)
     for report in survey.assignment.others:
@@ -195,6 +196,7 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
     yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
+    yield from (f"{item.path} on {name} is damaged." for item in report.snapshots if item.is_intact is False)
     for data in report.other_data:
         yield (
             f"{name} has etcd data outside its data directory, which no step changes: {data.path} (cluster "

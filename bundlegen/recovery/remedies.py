@@ -12,18 +12,20 @@ from bundlegen.recovery.timeline import has_expired_certificates
 
 REPAIRABLE_CHECKS: Final = ("files", "containers", "runtime")
 """The checks whose failures a bundle repairs."""
-_SYMPTOMS: Final = frozenset({"container", "kubelet", "member", "members", "network", "alarms", "data", "data-mount"})
+_SYMPTOMS: Final = frozenset({"container", "kubelet", "member", "members", "network", "alarms", "data"})
 """The checks that fail whenever a member or the cluster is down, whatever the cause is."""
 _START_CONDITIONS: Final = frozenset(
     {
         "cgroup-driver",
         "cgroup-version",
         "clock",
+        "data-mount",
         "drop-ins",
         "kubelet-files",
         "kubelet-host",
         "leftovers",
         "ports",
+        "source",
         "swap",
     }
 )
@@ -62,7 +64,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
     has_disk_remedy |= report.has_failed("data-dir")
 
     def is_obstacle(check: Check) -> bool:
-        if check.name in _START_CONDITIONS:
+        if check.name in _START_CONDITIONS or "is mounted with noexec" in check.text:
             return check.verdict != "ok" and not report.etcd.has_leader
         if check.name == "disk" and is_out_of_space:
             # The check only warns about inodes, for example.
@@ -77,7 +79,9 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
             return bool(check.remedy) and not (is_explained or has_disk_remedy or report.etcd.is_data_damaged)
         return check.name in _STORAGE_CHECKS
 
-    return [check for check in report.checks if is_obstacle(check)]
+    # Several checks may find the same cause.
+    by_remedy = {check.remedy or check.text: check for check in reversed(report.checks) if is_obstacle(check)}
+    return list(reversed(by_remedy.values()))
 
 
 def list_future_obstacles(report: Report) -> list[Check]:

@@ -12,6 +12,7 @@ from bundlegen.recovery.report import MemberData, Report, Snapshot
 from bundlegen.recovery.survey import Survey
 
 _CLOCK_SKEW_SECONDS: Final = 60
+_RESTORE_REVISION_JUMP: Final = 1_000_000_000
 
 
 class SourceKind(Enum):
@@ -182,7 +183,9 @@ def _get_generation(survey: Survey, cluster_id: str) -> int:
 
 
 def _has_usable_database(report: Report) -> bool:
-    return (report.database is not None or report.data is not None) and not report.has_tried("snapshot-without-wal")
+    # An etcd that starts without its data creates a database without any key. The reports of 0.5 describe no database.
+    has_keys = report.data is not None if report.database is None else report.database.revision > 0
+    return has_keys and not report.has_tried("snapshot-without-wal")
 
 
 def _rank(survey: Survey, report: Report) -> tuple[object, ...]:
@@ -197,9 +200,30 @@ def _rank(survey: Survey, report: Report) -> tuple[object, ...]:
     return generation, is_in_use, applied_index, report.position, is_member, database.modified_at
 
 
+def _estimate_revisions(source: Source) -> range:
+    """Return the revisions that the data of a data directory may have reached. Empty if its report does not tell."""
+    report = source.report
+    if report is None or report.database is None or not report.database.revision or source.other_data is not None:
+        return range(0)
+    revision = report.database.revision
+    if source.kind is SourceKind.DATABASE:
+        return range(revision, revision + 1)
+    if report.position == (0, 0) or not report.database.applied_index:
+        return range(0)
+    # Each entry that is only in the WAL raises the revision by at most one.
+    return range(revision, revision + max(0, report.position[1] - report.database.applied_index) + 1)
+
+
 def _is_newer(survey: Survey, snapshot: Source, on_disk: Source) -> bool:
-    """Return whether a snapshot was taken after the last write to a database, as on a member that was down for long."""
-    if has_every_write(survey) or not (snapshot.snapshot and snapshot.report and on_disk.report):
+    """Return whether a snapshot has writes that the data on a disk lacks, as on a member that was down for long."""
+    if not (snapshot.snapshot and snapshot.report and on_disk.report):
+        return False
+    revision, possible = snapshot.snapshot.revision, _estimate_revisions(on_disk)
+    # The snapshot of a restore that was rolled back has a far higher revision, however old it is.
+    is_comparable = bool(revision and possible) and revision - possible[0] < _RESTORE_REVISION_JUMP // 2
+    if is_comparable and not possible[0] < revision <= possible[-1]:
+        return revision > possible[-1]
+    if has_every_write(survey):
         return False
     stored = on_disk.other_data or on_disk.report.database
     if stored is None or any(has_wrong_clock(item, survey.site.now) for item in (snapshot.report, on_disk.report)):

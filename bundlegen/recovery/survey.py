@@ -19,7 +19,6 @@ from bundlegen.recovery.site import Change, Site
 from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
 
 _FULL_FRACTION: Final = 0.95
-_NO_DATA: Final = "has no etcd database in its data directory"
 
 
 @dataclass(frozen=True)
@@ -307,8 +306,10 @@ class Survey:
         if report.data is None:
             if report.unmounted and name not in self.lost:
                 return Condition.DOWN, "cannot reach its data"
-            has_database = report.database is not None and not report.database.is_set_aside
-            return Condition.NO_DATA, "has a database, but no readable WAL" if has_database else _NO_DATA
+            if report.database is None or report.database.is_set_aside:
+                return Condition.NO_DATA, "has no etcd database in its data directory"
+            database = "a database" if report.database.revision else "an empty or unreadable database"
+            return Condition.NO_DATA, f"has {database}, and no readable WAL"
         if problem := self._judge_data(name, address, report, report.data):
             return problem
         if address not in report.machine.addresses:

@@ -86,7 +86,8 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
         return True
     if change.operation == "restore":
         # Stopping a member for a restore changes no data, so it does not count.
-        return any(report.data is not None and report.data.cluster_id == change.cluster_id for report in reports)
+        known = (data for report in reports for data in (report.data, report.recorded_data) if data is not None)
+        return any(data.cluster_id == change.cluster_id for data in known)
     for report in reports:
         installed = report.installed.change if report.installed else report.uninstalled_change
         if change.name in (report.interrupted_change, installed):

@@ -501,3 +501,34 @@ def test_serving_majority_with_outdated_data_gets_the_options_that_give_it_up():
     for host in ("db1", "db2"):
         edit_report(rehearsal, host, checks=(Check(name="past", verdict="failed"),))
     assert rehearsal.diagnose().findings[-1].message.endswith("again with: --lost db1 --lost db2")
+
+
+@pytest.mark.parametrize("revision", [0, 5])
+def test_snapshot_is_restored_instead_of_a_later_database_that_has_fewer_writes(revision):
+    rehearsal = break_site("cluster_restored", "snapshot_taken db2", *(f"wal_deleted db{n}" for n in (1, 2, 3)))
+    for report in list(rehearsal.reports):
+        edit_report(rehearsal, report.host, database=report.database.model_copy(update={"revision": revision}))
+    recovery = rehearsal.diagnose()
+    assert find_saving_step(recovery).command.startswith("cp /var/backups/")
+    assert not any("withdraw" in command for command in list_commands(recovery))
+
+
+def test_empty_database_is_never_restored():
+    rehearsal = break_site("wal_deleted db1", members=1)
+    edit_report(rehearsal, "db1", database=rehearsal.reports[0].database.model_copy(update={"revision": 0}))
+    assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
+
+
+def test_noexec_mount_is_one_step_although_several_checks_only_warn_about_it():
+    rehearsal = break_site("member_stopped db2")
+    text, hint = "it cannot run, because /opt is mounted with noexec", "Remount it."
+    checks = [Check(name=name, verdict="warning", text=text, hint=hint) for name in ("kubelet", "containers")]
+    edit_report(rehearsal, "db2", checks=tuple(checks))
+    assert [hint in step.description for step in rehearsal.diagnose().steps] == [True, False, False]
+
+
+def test_snapshot_of_a_restore_that_was_rolled_back_does_not_beat_the_members_data():
+    rehearsal = break_site("snapshot_taken db1", "data_deleted db2", "data_deleted db3")
+    (snapshot,) = next(report.snapshots for report in rehearsal.reports if report.snapshots)
+    edit_report(rehearsal, "db1", snapshots=(snapshot.model_copy(update={"revision": snapshot.revision + 10**9}),))
+    assert " snapshot " in find_saving_step(rehearsal.diagnose()).command

@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # Diagnosis of a local member that is down or refuses requests.
 
+# The lines with which kubelet exits. A working kubelet logs other errors too.
+readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
+
 # Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member logs only
 # a warning.
 readonly FATAL_LOG_PATTERNS=(
@@ -69,7 +72,7 @@ report_diagnosis() {
     record_verdict diagnosis failed "etcd exited with: ${error}" "$(print_crash_remedy "${error}")"
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
     # bundlegen-guard also writes to this log when it keeps kubelet from starting.
-    error=$(kubelet_log 40 | grep -a -E -e '^[EF][0-9]{4} |^Error: |etcd must not start' | tail -n 1) || return 0
+    error=$(kubelet_log 40 | grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" | tail -n 1) || return 0
     record_verdict diagnosis failed "kubelet fails to start: ${error:0:400}" \
       "Fix that error and the problems above, then run: systemctl restart kubelet"
   fi

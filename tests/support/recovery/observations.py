@@ -51,7 +51,12 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
         "failed_runs": machine.failed_runs,
         "checks": [{"name": "files", "verdict": "failed", "text": edits}] if lacks_files else [],
         "snapshots": [
-            {"path": path, "taken_at": _count_seconds(machine, snapshot.taken_at), "is_intact": snapshot.is_intact}
+            {
+                "path": path,
+                "taken_at": _count_seconds(machine, snapshot.taken_at),
+                "is_intact": snapshot.is_intact,
+                "revision": _count_revisions(snapshot.data, len(snapshot.data.log)),
+            }
             for path, snapshot in machine.snapshots.items()
         ],
     }
@@ -90,13 +95,18 @@ def _describe_disk(machine: Machine) -> dict[str, object]:
         path = "/var/lib/etcd/member/snap/db"
         facts["database"] = {"path": path, "modified_at": modified_at, "is_set_aside": data.is_set_aside}
         applied_index = max(0, min(data.commit, len(data.log) - 1))
-        facts["database"] |= {"applied_index": applied_index, "revision": len(data.restored) + applied_index}
+        facts["database"] |= {"applied_index": applied_index, "revision": _count_revisions(data, applied_index)}
     if data and data.damage != "no-wal":
         sizes = {"database_bytes": 1000 if data.is_full else 1, "quota_bytes": 1000}
         facts["data"] = {**_describe_data(machine, data), **sizes}
     if machine.other_data and machine.other_data.damage != "no-wal":
         facts["other_data"] = [{**_describe_data(machine, machine.other_data), "path": OTHER_DATA_DIR}]
     return facts
+
+
+def _count_revisions(data: Data, index: int) -> int:
+    """A restore raises the revision above that of any earlier cluster."""
+    return int(data.cluster_id, 16) * 10**6 + sum(bool(entry.write) for entry in data.log[:index])
 
 
 def _describe_data(machine: Machine, data: Data) -> dict[str, object]:
