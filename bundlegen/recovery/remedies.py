@@ -40,7 +40,7 @@ def needs_bundle(report: Report) -> bool:
 
 
 def list_foreign_certificates(report: Report) -> list[str]:
-    """Return the certificates and keys that someone has replaced with files that the cluster's CA has not issued."""
+    """Return the certificates and keys that someone has replaced with files that were not issued for this host."""
     paths = (path for check in report.checks for path in check.edited_files)
     return [path for path in paths if _CERTIFICATE_FILE.fullmatch(path)]
 
@@ -60,8 +60,10 @@ def has_edited_files(report: Report) -> bool:
 def list_obstacles(report: Report, now: datetime) -> list[Check]:
     """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
     is_out_of_space = "no space left on device" in report.etcd.fatal_error
-    has_disk_remedy = is_out_of_space and any(check.name == "disk" and check.verdict != "ok" for check in report.checks)
-    has_disk_remedy |= report.has_failed("data-dir")
+    problems = {check.name for check in report.checks if check.verdict != "ok"}
+    # These checks explain such an exit better than the check diagnosis does.
+    has_better_check = (is_out_of_space and "disk" in problems) or report.has_failed("data-dir")
+    has_better_check |= "address already in use" in report.etcd.fatal_error and "ports" in problems
 
     def is_obstacle(check: Check) -> bool:
         if check.name in _START_CONDITIONS or "is mounted with noexec" in check.text:
@@ -76,7 +78,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
             return not needs_bundle(report) and not has_expired_certificates(report, now)
         if check.name == "diagnosis":
             is_explained = needs_bundle(report) or has_edited_files(report) or report.has_failed("data")
-            return bool(check.remedy) and not (is_explained or has_disk_remedy or report.etcd.is_data_damaged)
+            return bool(check.remedy) and not (is_explained or has_better_check or report.etcd.is_data_damaged)
         return check.name in _STORAGE_CHECKS
 
     # Several checks may find the same cause.

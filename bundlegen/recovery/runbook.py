@@ -378,7 +378,7 @@ class Runbook:
             suffix = f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
             self.add_host_step(
                 machine,
-                "Move aside the files that the cluster's CA has not issued, because no bundle overwrites them.",
+                "Move aside the certificates and keys that are not this host's, because no bundle overwrites them.",
                 " && ".join(f"mv {path} {path}{suffix}" for path in machine.foreign_certificates),
                 "No output.",
             )

@@ -108,6 +108,12 @@ def _change_peer_url(host):
     host.set_stub("members", member_list_json(entry))
 
 
+def _copy_peer_certificate_of_another_member(host):
+    files = Payload(host="infra1", members=THREE_MEMBERS).files
+    for path in (f"{PKI}/etcd/peer.crt", f"{PKI}/etcd/peer.key"):
+        host.path(path).write_bytes(files[path][1])
+
+
 def _replace_ca(host):
     """Replace the host's CA with one that did not sign the server certificate."""
     host.write(f"{PKI}/etcd/ca.crt", Payload(ca="two").files[f"{PKI}/etcd/ca.crt"][1].decode())
@@ -131,6 +137,7 @@ def _replace_ca(host):
         (_override_kubelet_config, "kubelet", "failed", f"kubelet is not using {KUBELET_CONFIG}"),
         (_force_new_cluster, "files", "failed", f"at every start; modified since the install: {POD_MANIFEST}"),
         (_change_peer_url, "member-list", "failed", "with the peer URL https://10.0.0.6:2379 instead of"),
+        (_copy_peer_certificate_of_another_member, "files", "warning", f"modified since the install: {PKI}/etcd/peer"),
         (_replace_ca, "member", "failed", "verify error"),
     ],
 )

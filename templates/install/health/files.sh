@@ -24,7 +24,7 @@ report_installed_files() {
       exposed+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
-    elif is_issued_by_cluster_ca "${path}"; then
+    elif is_issued_by_cluster_ca "${path}" && ! is_issued_for_other_host "${path}"; then
       reissued+=" ${path}"
     else
       modified+=" ${path}"
@@ -69,6 +69,14 @@ report_installed_files() {
       "No action is needed; etcd uses these files."
   fi
   pass_check_by_default files "all of the bundle's files are in place"
+}
+
+# Tests whether a server or peer certificate, or its key, lacks this host's address, as that of another member does.
+# Arguments: the certificate or the key.
+is_issued_for_other_host() {
+  local path=$1
+  [[ ${path} == */@(server|peer).* ]] || return 1
+  [[ $(openssl x509 -noout -checkip "${CONF[ADDRESS]}" -in "${path%.*}.crt" 2> /dev/null) == *'does NOT match'* ]]
 }
 
 # Tests whether the Pod manifest has the flag with which operators revive a single member by hand.
