@@ -100,6 +100,9 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         verdict = next(
             (check for check in report.checks if check.name == "network" and check.verdict == "failed"), None
         )
+        if report.has_failed("diagnosis"):
+            # Its start has stalled, so another one would too.
+            continue
         if not report.etcd.members and not blocked:
             rescue.stop_member(runbook, machine, "Stop the member, because its etcd runs but does not answer.")
             start_kubelet(runbook, machine)

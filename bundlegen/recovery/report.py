@@ -228,6 +228,11 @@ class FailedRun(JsonModel):
         return self.exit_code == _EXIT_REFUSED
 
     @property
+    def is_host_failure(self) -> bool:
+        """Whether the error is about kubelet or the container runtime, so that other data would not help."""
+        return re.search("kubelet|containerd|container runtime", self.error.partition("exited with")[0]) is not None
+
+    @property
     def remedy(self) -> str:
         """The host's own remedy, if it knows one."""
         return _extract_remedy(self.hint)

@@ -277,7 +277,9 @@ class Survey:
         change, report = self.timeline.find_newest_change(member.name), member.report
         if member.condition not in (Condition.DOWN, Condition.STOPPED) or report is None or change is None:
             return False
-        return report.has_tried("install", change.operation) and not remedies.list_obstacles(report, self.site.now)
+        runs = report.list_failed_runs("install", change.operation)
+        has_reached_etcd = any(not run.is_refusal and not run.is_host_failure for run in runs)
+        return has_reached_etcd and not remedies.list_obstacles(report, self.site.now)
 
     def _crashes_without_cause(self, member: Member) -> bool:
         report = member.report
@@ -380,9 +382,10 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:
-        return Condition.WAITING, "runs, but has no leader"
+        return Condition.WAITING, "runs, but has no leader" if report.etcd.members else "runs, but does not answer"
     is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
-    if is_complete and not report.is_kubelet_active and not report.etcd.fatal_error:
+    has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")
+    if is_complete and not report.is_kubelet_active and not has_crashed:
         return Condition.STOPPED, "is stopped, because kubelet is not running"
     cause = f"; etcd exited with: {report.etcd.fatal_error}" if report.etcd.fatal_error else ""
     return Condition.DOWN, f"does not start{cause}"

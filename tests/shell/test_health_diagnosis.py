@@ -2,7 +2,9 @@
 
 import pytest
 
+from bundlegen.bundle.install_script import build_install_script
 from tests.support.parametrization import LONG
+from tests.support.shell.functions import run_with_functions
 from tests.support.shell.health_report import read_health_report, stop_etcd, write_etcd_log
 from tests.support.shell.payload import Payload
 
@@ -111,3 +113,30 @@ def test_authentication_is_named_as_reason_for_refused_requests(host):
     for name in ("requests", "alarms", "leader", "member-list"):
         assert "authentication is enabled" in report.messages[name]
     assert report.problems["one-leader"] == report.problems["database"] == "warning"
+
+
+def test_stalled_start_link_and_cut_off_state_file_are_named(host):
+    host.ensure_installed(Payload())
+    host.execute("/bin/bash", "-c", "kill -STOP $(< /var/stub/etcd-pid)")
+    write_etcd_log(host, '{"msg":"starting an etcd server"}', '{"msg":"db file is flocked by another process"}')
+    host.execute("/bin/bash", "-c", "cd /var/lib/etcd/member && mv wal /root/wal && ln -s /root/wal wal")
+    host.write("/var/lib/kubelet/cpu_manager_state", '{"policyNa')
+    messages = read_health_report(host).messages
+    assert "last logged: db file is flocked" in messages["diagnosis"]
+    assert "lslocks" in messages["diagnosis"]
+    assert "/var/lib/etcd/member/wal is a symbolic link" in messages["data-dir"]
+    assert "cpu_manager_state is damaged" in messages["kubelet-host"]
+
+
+@pytest.mark.parametrize(("later_lines", "is_damaged"), [([], "yes"), (['msg="starting containerd"'], "no")])
+def test_containerd_that_has_booted_without_its_database_is_damaged_until_its_next_start(later_lines, is_damaged):
+    failure = 'msg="failed to load plugin io.containerd.metadata.v1.bolt" error="invalid database"'
+    script = """
+        LOG=$1
+        journalctl() { echo "${LOG}"; }
+        image_store_dir() { echo /var/lib/containerd; }
+        find_database_damage
+        echo "${IS_STORE_DAMAGED}"
+    """
+    log = "\n".join([failure, 'msg="containerd successfully booted in 0.1s"', *later_lines])
+    assert run_with_functions(build_install_script(), script, log) == [is_damaged]

@@ -532,3 +532,28 @@ def test_snapshot_of_a_restore_that_was_rolled_back_does_not_beat_the_members_da
     (snapshot,) = next(report.snapshots for report in rehearsal.reports if report.snapshots)
     edit_report(rehearsal, "db1", snapshots=(snapshot.model_copy(update={"revision": snapshot.revision + 10**9}),))
     assert " snapshot " in find_saving_step(rehearsal.diagnose()).command
+
+
+def test_kubelet_that_crashes_on_an_edited_file_gets_the_bundle_instead_of_a_start():
+    rehearsal = break_site("member_stopped db2")
+    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/kubelet.yaml")
+    crash = Check(name="diagnosis", verdict="failed", text="kubelet fails to start", hint="Fix that error.")
+    edit_report(rehearsal, "db2", checks=(edit, crash))
+    assert list_commands(rehearsal.diagnose())[0] == "sh db2.run -- --ignore edits"
+
+
+def test_data_is_kept_if_the_bundle_has_failed_because_of_the_runtime():
+    rehearsal = break_site("member_stopped db2")
+    run = FailedRun(verb="install", change="create", exit_code=13, error="the container runtime did not respond")
+    edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
+    assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
+
+
+def test_member_whose_start_has_stalled_is_not_restarted():
+    rehearsal = break_site("member_cut_off db2")
+    stall = Check(name="diagnosis", verdict="failed", text="etcd has not finished its start")
+    rehearsal.reports = [report.model_copy(update={"peers": ()}) for report in rehearsal.reports]
+    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), checks=(stall,))
+    recovery = rehearsal.diagnose()
+    assert list_kinds(recovery)[-1] == "no-plan"
+    assert any(stall.text in finding.message for finding in recovery.findings)

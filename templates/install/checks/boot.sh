@@ -74,13 +74,18 @@ report_kernel_setting_problems() {
   fi
 }
 
-# Fails the current check if the bundle's CPU or memory manager policy differs from the one in kubelet's state file.
+# Fails the current check if the bundle's CPU or memory manager policy differs from the one in kubelet's state file,
+# or if that file is cut off.
 # Arguments: `cpu` or `memory`.
 report_manager_policy_change() {
   local manager=$1 new_policy old_policy
   local state_file=/var/lib/kubelet/${manager}_manager_state
   get_kubelet_setting "${manager}ManagerPolicy" none new_policy
   [[ -s ${state_file} && -r ${state_file} ]] || return 0
+  if [[ $(< "${state_file}") != '{'*'}' ]]; then
+    fail_check "kubelet would not start, because ${state_file} is damaged" "Delete it: rm ${state_file}"
+    return 0
+  fi
   [[ $(< "${state_file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) ]] || return 0
   old_policy=${BASH_REMATCH[1]}
   if [[ ${old_policy,,} != "${new_policy,,}" ]]; then

@@ -94,12 +94,15 @@ try_pod_image() {
   fi
 }
 
-# Looks for a damaged database in what containerd has logged since its last successful start.
+# Looks for a damaged database in what containerd has logged since it last started with all plugins.
 # Globals: sets RUNTIME_FAULT and IS_STORE_DAMAGED if there is one.
 find_database_damage() {
   local line first_panic='' evidence=''
   while IFS= read -r line; do
-    if [[ ${line} == *'containerd successfully booted'* ]]; then
+    if [[ ${line} == *'msg="starting containerd"'* && ${evidence} == *'failed to load plugin'* ]]; then
+      evidence=''
+    elif [[ ${line} == *'containerd successfully booted'* && ${evidence} != *'failed to load plugin'* ]]; then
+      # containerd also boots without the plugin that could not open the database, but then cannot run a container.
       first_panic='' evidence=''
     elif [[ ${line} == @(panic:|fatal error:)* ]]; then
       first_panic=${first_panic:-${line}}
@@ -109,7 +112,7 @@ find_database_damage() {
     fi
   done < <(journalctl --unit containerd.service --boot --lines 2000 --no-pager --output cat 2> /dev/null || true)
   if [[ -n ${evidence} ]]; then
-    RUNTIME_FAULT="containerd does not start, because its database in $(image_store_dir) is damaged: ${evidence:0:200}"
+    RUNTIME_FAULT="containerd does not work, because its database in $(image_store_dir) is damaged: ${evidence:0:200}"
     IS_STORE_DAMAGED=yes
   fi
 }

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Diagnosis of a local member that is down or refuses requests.
 
+readonly STALLED_START_SECONDS=30
+
 # The lines with which kubelet exits. A working kubelet logs other errors too.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
 
@@ -14,17 +16,8 @@ readonly FATAL_LOG_PATTERNS=(
 # Prints why etcd last exited, according to its container logs. Call find_etcd_processes first.
 # Returns: 1 if etcd logged no fatal error.
 find_fatal_etcd_error() {
-  local log_file newest='' previous=''
-  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
-    [[ -s ${log_file} ]] || continue
-    if [[ -z ${newest} || ! ${log_file} -ot ${newest} ]]; then
-      previous=${newest}
-      newest=${log_file}
-    elif [[ -z ${previous} || ${log_file} -nt ${previous} ]]; then
-      previous=${log_file}
-    fi
-  done
-  [[ -n ${newest} ]] || return 1
+  local newest previous
+  find_etcd_logs newest previous || return 1
   if print_fatal_log_message "${newest}"; then
     return 0
   fi
@@ -32,6 +25,50 @@ find_fatal_etcd_error() {
   # about a process that has been running for a while.
   [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" 360 \
     && print_fatal_log_message "${previous}"
+}
+
+# Finds the logs of etcd's last two containers.
+# Arguments: the variables that receive the newest log, and the previous one or an empty string.
+# Returns: 1 if there is no log.
+find_etcd_logs() {
+  local -n _newest=$1 _previous=$2
+  local log_file
+  _newest='' _previous=''
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    [[ -s ${log_file} ]] || continue
+    if [[ -z ${_newest} || ! ${log_file} -ot ${_newest} ]]; then
+      _previous=${_newest}
+      _newest=${log_file}
+    elif [[ -z ${_previous} || ${log_file} -nt ${_previous} ]]; then
+      _previous=${log_file}
+    fi
+  done
+  [[ -n ${_newest} ]]
+}
+
+# Prints the last message of a running etcd that has stalled before it could serve. Call find_etcd_processes first.
+# Returns: 1 if etcd is not running, has finished its start, or is still making progress.
+find_stalled_start() {
+  local newest previous line
+  ((${#ETCD_PIDS[@]} > 0)) && find_etcd_logs newest previous || return 1
+  if ! grep -q -a -F 'starting an etcd server' -- "${newest}" || grep -q -a -F 'serving metrics' -- "${newest}"; then
+    return 1
+  fi
+  line=$(tail -n 1 -- "${newest}")
+  if [[ ${line} != *flocked* ]] && was_modified_within "${newest}" "${STALLED_START_SECONDS}"; then
+    return 1
+  fi
+  print_log_line_message "${line#* std* [FP] }"
+}
+
+# Prints the remedy for a start that has stalled, if its cause is on this host, and otherwise how to get a diagnosis.
+# Arguments: etcd's last message.
+print_stalled_start_remedy() {
+  if [[ $1 == *flocked* ]]; then
+    printf 'Stop any other process that has locked %s/member/snap/db. To list the locks: lslocks' "${CONF[DATA_DIR]}"
+  else
+    print_diagnose_hint
+  fi
 }
 
 # Tests whether a file was modified recently.
@@ -70,6 +107,9 @@ report_diagnosis() {
   if [[ ${HEALTH_REASON} == 'etcd is not responding'* ]] && error=$(find_fatal_etcd_error); then
     HEALTH_REASON+="; it exited with: ${error}"
     record_verdict diagnosis failed "etcd exited with: ${error}" "$(print_crash_remedy "${error}")"
+  elif [[ ${HEALTH_REASON} == 'etcd is not responding'* ]] && error=$(find_stalled_start); then
+    record_verdict diagnosis failed "etcd has not finished its start; it last logged: ${error}" \
+      "$(print_stalled_start_remedy "${error}")"
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
     # bundlegen-guard also writes to this log when it keeps kubelet from starting.
     error=$(kubelet_log 40 | grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" | tail -n 1) || return 0

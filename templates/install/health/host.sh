@@ -59,9 +59,23 @@ print_failed_disk_hint() {
   printf ' with cp -a, as far as it can be read, and mount that disk in its place.'
 }
 
+# Prints a part of the member's data that is a symbolic link to a place outside the data directory.
+# Returns: 1 if there is none.
+find_link_out_of_data_dir() {
+  local path
+  for path in "${CONF[DATA_DIR]}"/member{,/wal,/snap,/snap/db}; do
+    if [[ -L ${path} && ${path} != "${CONF[WAL_DIR]}" ]] \
+      && [[ $(readlink -m -- "${path}") != "$(readlink -m -- "${CONF[DATA_DIR]}")"/* ]]; then
+      printf '%s' "${path}"
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk.
 report_data_dir() {
-  local directory
+  local directory link
   for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do
     if has_missing_mount "${directory}"; then
       warn_about_next_start "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
@@ -74,6 +88,11 @@ Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a
       return 0
     fi
   done
+  if link=$(find_link_out_of_data_dir); then
+    fail_check "${link} is a symbolic link that etcd cannot follow, because its container has only ${CONF[DATA_DIR]}" \
+      "Stop kubelet, and replace the link with the files that it points to."
+    return 0
+  fi
   warn_about_unsafe_data_dir || true
   pass_check_by_default data-dir "no problems found with ${CONF[DATA_DIR]}"
 }
