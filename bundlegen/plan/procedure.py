@@ -10,7 +10,7 @@ from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.render import Renderer
 from bundlegen.plan.model import HostPlan, Plan
-from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
+from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline, OutlineHost
 from bundlegen.procedure.registry import build_procedure
 from bundlegen.record.builder import list_host_images
 from bundlegen.record.procedure import Procedure
@@ -18,7 +18,7 @@ from bundlegen.spec.model import Cluster
 
 
 def plan_procedure(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]] | None = None) -> Procedure:
-    """Return the steps that the change will have, except for those that reassemble split files.
+    """Return the steps that the change will have.
 
     Args:
         plan: The plan of the change.
@@ -55,6 +55,7 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         is_signed=request.signed,
         has_plain_keys=not request.seal and not cluster.pki.has_host_keys,
         images_file=layout.SHARED_IMAGES_FILE if has_images_file else "",
+        image_parts=_name_parts(plan, layout.SHARED_IMAGES_FILE) if has_images_file else (),
         payload_file=layout.PAYLOAD_FILE if request.thin else "",
     )
 
@@ -76,7 +77,14 @@ def _outline_host(plan: Plan, host_plan: HostPlan, items: Sequence[PayloadItem])
         host_images=list_host_images(plan.cluster, host.role, items),
         needs_shared_file=any(item.place == "file" for item in items),
         replaced_files=_list_replaced_files(plan, host.name),
+        parts=_name_parts(plan, layout.bundle_name(host.name)),
     )
+
+
+def _name_parts(plan: Plan, name: str) -> tuple[str, ...]:
+    """Return the name of a file's renamed copy, a glob for its parts, or nothing if it is delivered as it is."""
+    suffixes = [*([] if plan.request.split is None else [ANY_PART_NUMBER]), *filter(None, [plan.request.extension])]
+    return (".".join([name, *suffixes]),) if suffixes else ()
 
 
 def _list_replaced_files(plan: Plan, name: str) -> frozenset[str]:

@@ -7,10 +7,14 @@ A plan has them before anything is built (:mod:`bundlegen.plan.procedure`). A ch
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from bundlegen import layout
 from bundlegen.record import bundle_commands
 from bundlegen.record.schema import ChangeRecord, RecordHost
+
+ANY_PART_NUMBER: Final = "[0-9][0-9][0-9]"
+"""The glob for the number in the name of a part. A plan names parts with it, because their count is not known yet."""
 
 
 @dataclass(frozen=True)
@@ -33,7 +37,7 @@ class BundleHost(OutlineHost):
         host_images: The images that the host needs and that its bundle does not name.
         needs_shared_file: Whether the bundle expects a binary or an image in a shared file.
         replaced_files: On a control plane, the files outside the PKI directory that differ from the previous change.
-        parts: The parts that the bundle was split into. They are known only after the build.
+        parts: The names of the bundle's split or renamed copies.
     """
 
     role: layout.Role
@@ -67,7 +71,7 @@ class Outline:
         next_signer: The identity whose signature the hosts require after the change, or empty.
         has_plain_keys: Whether the change directory may contain unencrypted private keys.
         images_file: The name of the shared image archive, or empty.
-        image_parts: The parts that the archive was split into. They are known only after the build.
+        image_parts: The names of that archive's split or renamed copies.
         payload_file: The name of the shared payload file if the change directory has one, or empty.
     """
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.addresses import API_SERVER_PORT
-from bundlegen.procedure.outline import BundleHost, Outline
+from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline
 from bundlegen.procedure.steps import do_actions, do_at, do_on_hosts, run_bundles
 from bundlegen.record import bundle_commands
 from bundlegen.record.blocks import WILDCARD
@@ -92,7 +92,7 @@ def _list_files(change: Outline, host: BundleHost) -> tuple[str, ...]:
 
 def _join_parts(change: Outline) -> list[Step]:
     """Return the steps that reassemble split or renamed files on the hosts."""
-    is_split = any(len(host.parts) > 1 for host in change.hosts)
+    is_split = any(_is_split(host.parts) for host in change.hosts)
     steps = do_on_hosts(
         [host for host in change.hosts if host.parts],
         "Reassemble the bundle from its parts." if is_split else "Restore the bundle's file name.",
@@ -103,17 +103,21 @@ def _join_parts(change: Outline) -> list[Step]:
     if change.image_parts:
         command = _format_join_command(change.images_file, change.image_parts)
         description = "Reassemble the image archive from its parts."
-        if len(change.image_parts) == 1:
+        if not _is_split(change.image_parts):
             description = "Restore the image archive's file name."
         steps += do_on_hosts(change.hosts, description, command, kind="join-parts", parallel=True)
     return steps
+
+
+def _is_split(parts: Sequence[str]) -> bool:
+    return len(parts) > 1 or any(ANY_PART_NUMBER in part for part in parts)
 
 
 def _format_join_command(name: str, parts: Sequence[str]) -> str:
     """Return the command that concatenates the parts into the file ``name``."""
     if len(parts) > _MAX_NAMED_PARTS:
         # The shell sorts the matches of a glob, which puts the parts in numerical order.
-        return f"cat {parts[0].replace(f'{name}.001', f'{name}.[0-9][0-9][0-9]')} > {name}"
+        return f"cat {parts[0].replace(f'{name}.001', f'{name}.{ANY_PART_NUMBER}')} > {name}"
     return f"cat {' '.join(parts)} > {name}"
 
 

@@ -88,6 +88,20 @@ def test_split_parts_are_private_and_concatenate_to_bundle(change_dir: Path) -> 
             assert part.sha256 == sha256((change_dir / part.name).read_bytes()).hexdigest()
 
 
+def test_plan_has_the_step_that_joins_the_parts(change_dir: Path, tmp_path: Path) -> None:
+    write_cluster_spec(tmp_path)
+    options = ("--seal", "--split", "50K", "--extension", "txt", "--json")
+    planned = json.loads(run_bundlegen(tmp_path, "plan", "cluster.yaml", *options).stdout)["procedure"]["preparation"]
+    built = read_change(change_dir).procedure.preparation
+    assert [step["description"] for step in planned] == [step.description for step in built]
+    (action,) = [step["actions"][0] for step in planned if step["kind"] == "join-parts"]
+    for part in change_dir.glob("*.txt"):
+        shutil.copy(part, tmp_path)
+    subprocess.run(["sh", "-c", action["command"]], cwd=tmp_path, check=True)
+    bundle = f"{action['host']}.run"
+    assert (tmp_path / bundle).read_bytes() == (change_dir / bundle).read_bytes()
+
+
 def run_as_printed(command: CommandBlock, directory: Path) -> str:
     result = subprocess.run(["sh", "-c", command.text], cwd=directory, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
