@@ -65,7 +65,11 @@ is_lower_limit() {
   if [[ ${old_limit} == -* ]]; then
     old_limit=999999999999999999
   fi
-  ! is_uint64 "${new_limit}" || ! is_uint64 "${old_limit}" || is_greater_decimal "${old_limit}" "${new_limit}"
+  if is_uint64 "${new_limit}" && is_uint64 "${old_limit}"; then
+    is_greater_decimal "${old_limit}" "${new_limit}"
+  else
+    return 0
+  fi
 }
 
 # Reads --NAME=VALUE lines from standard input into an associative array. It leaves out the settings that describe one
