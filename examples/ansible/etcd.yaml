@@ -11,6 +11,8 @@
 #   receipts         The local directory for the receipts. Default: receipts
 #   health_options   More options for `bundlegen-health --before-reboot`, such as --accept-downtime.
 #
+# The playbook prints the output of each bundle. To hide the skipped tasks, set ANSIBLE_DISPLAY_SKIPPED_HOSTS=false.
+#
 # A restore or a move-in also needs step.yaml next to this file, and uses these variables:
 #
 #   accept_downtime  Must be true, because the playbook stops the API servers.
@@ -229,6 +231,10 @@
             chdir: "{{ work_dir }}"
           register: install
           changed_when: "'Already installed; nothing changed' not in install.stdout"
+
+        - name: Show the output of the bundle
+          ansible.builtin.debug:
+            msg: "{{ install.stdout_lines + install.stderr_lines }}"
 
         - name: Allow the next host to start
           ansible.builtin.set_fact:

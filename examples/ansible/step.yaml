@@ -19,10 +19,17 @@
       changed_when: false
 
     - name: Ask before the point of no return
-      ansible.builtin.pause:
-        prompt: A ROLLBACK AFTER THIS STEP LOSES WRITES. Type yes to continue
-      register: answer
       when: step.pointOfNoReturn and not confirm_switch | default(false) | bool
+      block:
+        # If the output goes to a pipe, such as that of tee, Ansible prints a prompt only after it has been answered.
+        - name: Warn of the point of no return
+          ansible.builtin.debug:
+            msg: A ROLLBACK AFTER THIS STEP LOSES WRITES. Type yes to continue.
+
+        - name: Wait for the answer
+          ansible.builtin.pause:
+            prompt: Type yes to continue
+          register: answer
 
     # Without a terminal, the question is skipped and the answer is empty.
     - name: Stop before the point of no return
@@ -90,6 +97,12 @@
       failed_when: result.rc not in step.exitCodes
       changed_when: step.part == 'implementation'
       when: host_action.command | default('', true) != ''
+
+    # The operator needs the warnings, and the state of the members before the point of no return.
+    - name: Show the output of step {{ step.number }}
+      ansible.builtin.debug:
+        msg: "{{ (result.stdout_lines + result.stderr_lines) | reject('match', ' +ok ') | list }}"
+      when: result is not skipped and result.stdout ~ result.stderr != ''
 
     - name: Fetch the files
       ansible.builtin.fetch:

@@ -14,9 +14,10 @@ import yaml
 
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import Host, HostSpec
+from tests.e2e.rig.python import python_layer
 from tests.e2e.rig.session import Session
 from tests.support.e2e import control_planes
-from tests.support.e2e.bare_hosts import boot_bare_hosts
+from tests.support.e2e.bare_hosts import bare_layers, boot_bare_hosts
 from tests.support.e2e.control_planes import CONTROL_PLANE_ADDRESSES
 from tests.support.e2e.move import (
     ETCDCTL,
@@ -29,6 +30,7 @@ from tests.support.e2e.move import (
     enroll,
 )
 from tests.support.e2e.old_cluster import ENCRYPTION_SETTINGS, HARDENED_SETTINGS, OldCluster
+from tests.support.e2e.playbook import connect_ansible, run_playbook_with_pause
 from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("tests/shell/test_move_in.py and test_switch.py cover the guards every day")
@@ -41,7 +43,8 @@ def stacked(
     """Two control planes with stacked etcd, and three hosts with packages."""
     old = OldCluster.boot(session, binaries, layers, tmp_path_factory.mktemp("kubectl"), 2)
     old.start_with_stacked_etcd()
-    move = Move(old, _boot_members(session, binaries, layers), session, tmp_path_factory.mktemp("stacked"))
+    members = _boot_members(session, layers, control_planes.member_images(binaries))
+    move = Move(old, members, session, tmp_path_factory.mktemp("stacked"))
     move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
     return move
 
@@ -138,13 +141,13 @@ def test_cluster_moves_from_a_systemd_service_to_a_site_with_every_feature(
     assert json.loads(move.bundlegen("diagnose", "cluster.yaml", *reports, "--json", *secrets))["outcome"] == "healthy"
 
 
-def test_hardened_and_edited_control_plane_moves_after_the_remedies_of_its_preflight(
+def test_playbook_moves_a_hardened_and_edited_control_plane_after_the_remedies_of_its_preflight(
     session: Session, binaries: Binaries, layers: tuple[Path, ...], tmp_path: Path
 ) -> None:
     session.discard(session.hosts)
-    old = OldCluster.boot(session, binaries, layers, tmp_path / "kubectl", 1)
+    old = OldCluster.boot(session, binaries, (python_layer(), *layers), tmp_path / "kubectl", 1)
     old.start_hardened()
-    move = Move(old, boot_bare_hosts(session, list(MEMBERS.items())), session, tmp_path)
+    move = Move(old, _boot_members(session, (python_layer(), *bare_layers())), session, tmp_path)
     move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
     secrets = describe_site_with_every_feature(move, binaries, HARDENED_SETTINGS)
     enroll(move)
@@ -159,11 +162,18 @@ def test_hardened_and_edited_control_plane_moves_after_the_remedies_of_its_prefl
     (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec))
     move.build("restore", "--amend", "1-restore", "--thin", *secrets)
 
-    move.follow(move.read_commands("## Pre-change checks"))
+    def assert_only_the_switch_is_left(output: str) -> None:
+        assert "SHA-256: " in output, "the operator sees the output of the steps"
+        assert old.hosts["cp0"].exec(["pgrep", "--exact", "kube-apiserver"], check=False).returncode == 1
+        old.on("cp0", "pgrep --exact etcd")
+        move.members["infra0"].exec([HEALTH, "--cluster"], timeout=300)
+
+    connect_ansible(tmp_path, move.hosts, MEMBERS | CONTROL_PLANE_ADDRESSES)
+    variables = f"change={move.change} accept_downtime=true allowed_signers=signers"
     with move.writing():
-        move.follow(move.read_commands("## Rehearsal"))
-        move.switch()
+        run_playbook_with_pause(session, tmp_path, "-e", variables, during_pause=assert_only_the_switch_is_left)
     move.assert_members_are_in_use("switched")
+    move.bundlegen("reconcile", "out/moved", "receipts/moved", "--pki", "pki")
 
 
 def test_new_control_plane_joins_a_moved_cluster_without_a_stacked_etcd(
@@ -173,7 +183,7 @@ def test_new_control_plane_joins_a_moved_cluster_without_a_stacked_etcd(
     both = OldCluster.boot(session, binaries, layers, tmp_path / "kubectl", 2)
     first = replace(both, hosts={"cp0": both.hosts["cp0"]})
     first.start_with_stacked_etcd()
-    move = Move(first, _boot_members(session, binaries, layers), session, tmp_path)
+    move = Move(first, _boot_members(session, layers, control_planes.member_images(binaries)), session, tmp_path)
     move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
     move.write_spec(ENCRYPTION_SETTINGS)
     move.build("restore")
@@ -191,6 +201,6 @@ def test_new_control_plane_joins_a_moved_cluster_without_a_stacked_etcd(
     assert base64.b64decode(move.kubectl(through_cp1, "cp1")).decode() == SECRET
 
 
-def _boot_members(session: Session, binaries: Binaries, layers: tuple[Path, ...]) -> dict[str, Host]:
+def _boot_members(session: Session, layers: tuple[Path, ...], archives: tuple[Path, ...] = ()) -> dict[str, Host]:
     specs = [HostSpec(name, (f"{address}/24",)) for name, address in MEMBERS.items()]
-    return {host.name: host for host in session.boot(specs, layers, control_planes.member_images(binaries))}
+    return {host.name: host for host in session.boot(specs, layers, archives)}

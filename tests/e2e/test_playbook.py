@@ -6,46 +6,27 @@ import json
 import subprocess
 import time
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
-from tests.e2e.rig.host import Host
 from tests.e2e.rig.python import python_layer
-from tests.support.ansible import make_playbook_argv, write_inventory
+from tests.support.ansible import make_playbook_argv
 from tests.support.e2e.clusters import run_bundlegen
+from tests.support.e2e.playbook import connect_ansible
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 from tests.support.e2e.shutdown import stop_network_at_shutdown
 
 pytestmark = pytest.mark.long("takes minutes; tests/integration/test_playbook.py covers the order and the refusals")
-
-ADMIN = "admin"
 
 
 @pytest.fixture(scope="module")
 def running(run_three: Callable[..., RunningCluster]) -> RunningCluster:
     started = run_three("site", over=[python_layer()])
     cluster = started.cluster
-    key = cluster.directory / "ssh-key"
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+    connect_ansible(cluster.directory, started.hosts, {host.name: host.address for host in cluster.hosts})
     for host in started.hosts.values():
-        start_ssh_server(host, key.with_suffix(".pub"))
         stop_network_at_shutdown(host)
-    options = "-F /dev/null -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=known_hosts"
-    # Without keepalives, ssh can wait for minutes on a connection to a host whose network has gone down.
-    options += " -o ServerAliveInterval=5"
-    login = f"ansible_user={ADMIN} ansible_ssh_private_key_file={key} ansible_ssh_common_args='{options}'"
-    write_inventory(cluster.directory, {host.name: f"ansible_host={host.address} {login}" for host in cluster.hosts})
     return started
-
-
-def start_ssh_server(host: Host, public_key: Path) -> None:
-    """Let an administrator with sudo log in, now and after a reboot."""
-    host.exec(["ssh-keygen", "-A"])
-    host.exec(["useradd", "--create-home", "--shell", "/bin/bash", ADMIN])
-    host.write(f"/etc/sudoers.d/{ADMIN}", f"{ADMIN} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
-    host.write(f"/home/{ADMIN}/.ssh/authorized_keys", public_key.read_text())
-    host.exec(["systemctl", "enable", "--now", "ssh"])
 
 
 def run_playbook(running: RunningCluster, *arguments: str, succeeds: bool) -> tuple[str, list[str]]:

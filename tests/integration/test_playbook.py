@@ -118,14 +118,16 @@ def test_restore_follows_the_steps_and_stops_before_the_point_of_no_return(tmp_p
     meet = "touch here; timeout 60 sh -c 'until ls ../infra0/here ../infra1/here; do sleep 0.1; done'"
     fields = {"operation": "restore"} | with_steps(
         make_step("Stop.", "infra2", "infra1", command=log("stop")),
-        make_step("Save.", "infra2", command="echo data > final.db", fetch_files=("final.db",)),
+        make_step("Save.", "infra2", command="echo data > final.db; echo warning >&2", fetch_files=("final.db",)),
         make_step("Restore.", "infra0", "infra1", command=meet, copy_snapshot="final.db", parallel=True),
         make_step("Switch.", "infra0", command=log("$(cat final.db)"), point_of_no_return=True),
         make_step("Celebrate.", "infra0"),
     )
     assert "add -e accept_downtime=true" in run_locally(tmp_path, fields).stdout
     accept = ("-e", "accept_downtime=true")
-    assert "add -e start_at_step=4 -e confirm_switch=true" in run_locally(tmp_path, fields, *accept).stdout
+    output = run_locally(tmp_path, fields, *accept).stdout
+    assert '"warning"' in output
+    assert "add -e start_at_step=4 -e confirm_switch=true" in output
     assert "An earlier run began this change" in run_locally(tmp_path, fields, *accept).stdout
     assert (tmp_path / "log").read_text() == "infra2 stop\ninfra1 stop\n"
     result = run_locally(tmp_path, fields, *accept, "-e", "start_at_step=4", "-e", "confirm_switch=true")
