@@ -3,7 +3,7 @@
 
 readonly API_SERVER_STOP_SECONDS=120
 readonly API_SERVER_START_SECONDS=300
-readonly API_SERVER_DRAIN_SECONDS=3 # How long requests may take to finish after the API server has closed its port.
+readonly API_SERVER_DRAIN_SECONDS=0.5 # How long requests may take to finish after the API server has closed its port.
 readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
 
 HEALTH_REASON='' # What a wait is waiting for. `retry` prints it.
@@ -43,7 +43,8 @@ stop_api_server() {
   HEALTH_REASON='waiting for kubelet to stop the API server'
   if retry "${API_SERVER_STOP_SECONDS}" 0.2 is_api_server_port_closed; then
     # Open watches would keep the API server alive, and able to write, until kubelet kills it after 30 seconds.
-    retry "${API_SERVER_DRAIN_SECONDS}" 0.2 has_api_server_ended || signal_host_processes KILL kube-apiserver
+    sleep "${API_SERVER_DRAIN_SECONDS}"
+    signal_host_processes KILL kube-apiserver
     if retry "${API_SERVER_STOP_SECONDS}" 0.2 has_api_server_ended; then
       return 0
     fi
@@ -74,7 +75,8 @@ start_api_server() {
 #   1 if it is not ready in time.
 wait_for_api_server() {
   HEALTH_REASON='waiting for the API server to become ready'
-  retry "${API_SERVER_START_SECONDS}" 0.5 is_api_server_ready
+  # The downtime does not depend on the next attempt, but each one takes CPU time from the starting API server.
+  retry "${API_SERVER_START_SECONDS}" 2 is_api_server_ready
 }
 
 # Returns 0 if the API server on this host is ready, or serves but accepts none of this host's credentials.
