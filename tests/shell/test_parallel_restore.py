@@ -22,3 +22,26 @@ def test_starting_peer_counts_as_old_only_if_it_never_reports_the_restored_clust
     assert list_old_members("unknown", "unknown", "a1") == []
     assert list_old_members("unknown", "b2") == [" peer (10.0.0.7)"]
     assert list_old_members("unknown") == [" peer (10.0.0.7)"]
+
+
+# Each attempt takes one second, and prints the address that it asks.
+WAIT_FOR_TURN = """
+CONF[HOST]=$1
+exec 3< <(printf '%s\\n' "${@:2}") 4>&1
+get_cluster_id_at() { local id; echo "$1" >&4; read -r id <&3 || true; printf '%s' "${id}"; }
+list_etcd_pids() { :; }
+NOW=0
+get_uptime_seconds() { printf -v "$1" %d "${NOW}"; }
+sleep() { NOW=$((NOW + 1)); }
+MEMBERS=(a b c) MEMBER_ADDRESS[a]=10.0.0.6 MEMBER_ADDRESS[b]=10.0.0.7
+wait_for_turn_to_start
+"""
+
+
+def test_member_waits_for_its_predecessor_to_answer_but_starts_without_it():
+    def list_requests(host, *answers):
+        return run_with_functions(build_install_script(), WAIT_FOR_TURN, host, *answers)
+
+    assert list_requests("a") == []
+    assert list_requests("c", "", "unknown", "a1") == ["10.0.0.7"] * 3
+    assert list_requests("b") == ["10.0.0.6"] * 5

@@ -147,7 +147,7 @@ check_snapshot() {
     sanitize_line "${candidate}"
     # Without a checksum in the bundle, SNAPSHOT_CHECKSUM was computed from this very file.
     if [[ -z ${CONF[SNAPSHOT_SHA256]} && -n ${SNAPSHOT_OPTION} ]] \
-      || [[ $(sha256 "${candidate}") == "${SNAPSHOT_CHECKSUM}" ]]; then
+      || [[ $(print_stream_checksum 2> /dev/null < "${candidate}") == "${SNAPSHOT_CHECKSUM}" ]]; then
       SNAPSHOT_FILE=${candidate}
       report_unusable_snapshot "${candidate}" "${SANITIZED_LINE}"
       return 0

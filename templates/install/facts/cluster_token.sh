@@ -20,7 +20,8 @@ is_moving_in() {
 load_snapshot_checksum() {
   SNAPSHOT_CHECKSUM=${CONF[SNAPSHOT_SHA256]}
   if is_moving_in && [[ -z ${SNAPSHOT_CHECKSUM} && -n ${SNAPSHOT_OPTION} ]]; then
-    SNAPSHOT_CHECKSUM=$(sha256 "${SNAPSHOT_OPTION}") || die_usage "--snapshot: cannot read the file"
+    SNAPSHOT_CHECKSUM=$(print_stream_checksum 2> /dev/null < "${SNAPSHOT_OPTION}") \
+      || die_usage "--snapshot: cannot read the file"
   fi
 }
 

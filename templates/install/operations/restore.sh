@@ -4,6 +4,7 @@
 
 # The restored revision is raised by this much so that watchers notice the restore (etcd.io, Disaster recovery).
 readonly REVISION_BUMP=1000000000
+readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, for each member that precedes it.
 
 # Restores WORK_DIR/snapshot.db into WORK_DIR/data, using etcdutl from the etcd image or, up to etcd 3.5, etcdctl.
 # Exits with EXIT_FAILED if the restore fails.
@@ -73,7 +74,7 @@ restore_data() {
     journal_append work "${work_dir}"
   fi
   create_restore_work_dir "${work_dir}" "${SNAPSHOT_FILE}"
-  if [[ $(sha256 "${work_dir}/snapshot.db") != "${SNAPSHOT_CHECKSUM}" ]]; then
+  if [[ $(print_stream_checksum < "${work_dir}/snapshot.db") != "${SNAPSHOT_CHECKSUM}" ]]; then
     fail "the snapshot's checksum has changed since the preflight check" "Copy the snapshot to this host again."
   fi
   log_info "Restoring the data of ${CONF[HOST]} from the snapshot ..."
@@ -88,6 +89,29 @@ restore_data() {
   create_data_dir
   place_restored_data "${work_dir}"
   log_info "  ${CONF[HOST]} was restored from the snapshot"
+}
+
+# Waits briefly until the preceding member has started, so that members which restore at the same time start in turn.
+# A starting etcd opens its peer port, but answers there only after it has asked its peers for their data's hash.
+# Members that start together therefore wait 7 seconds for each other (etcd server/etcdserver/corrupt.go).
+wait_for_turn_to_start() {
+  local index HEALTH_REASON
+  if [[ -n $(list_etcd_pids) ]]; then
+    return 0
+  fi
+  for index in "${!MEMBERS[@]}"; do
+    if ((index > 0)) && [[ ${MEMBERS[index]} == "${CONF[HOST]}" ]]; then
+      HEALTH_REASON="waiting for ${MEMBERS[index - 1]} to start first"
+      retry "$((index * START_TURN_SECONDS))" 0.2 is_peer_answering "${MEMBERS[index - 1]}" || true
+    fi
+  done
+}
+
+# Tests whether a member answers on its peer port.
+# Arguments: the member.
+is_peer_answering() {
+  local member=$1
+  [[ $(get_cluster_id_at "${MEMBER_ADDRESS[${member}]}") != @(|unknown) ]]
 }
 
 # Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.
