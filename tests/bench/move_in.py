@@ -1,7 +1,7 @@
 """The outage of a move-in with the production setup, compared with the same move by hand on the same hosts.
 
 ``python -m tests.bench.move_in [MIB [RUNS]]`` runs only this benchmark. The outage is the longest time in which the API
-server acknowledges no write. After each move, the cluster returns to its stacked etcd.
+server acknowledges no write. Between the moves, the cluster returns to its stacked etcd.
 """
 
 from __future__ import annotations
@@ -10,8 +10,9 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 from bundlegen import layout
@@ -27,6 +28,7 @@ from tests.support.e2e.old_cluster import OldCluster
 DATABASE_MIB = 200
 RUNS = 3
 GOAL = 1.5
+STEPS = ("stop the API server, take and copy the snapshot", "restore and start the members", "start the API server")
 PKI = layout.PKI_DIR
 MANIFEST = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"
 CLIENT_FILES = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
@@ -76,30 +78,49 @@ def main(work: Path, database_mib: int = DATABASE_MIB, runs: int = RUNS) -> None
         prepare_manual_move(move)
         fill = f"head -c {1 << 20} /dev/urandom | {ETCDCTL} put /filler/$number"
         old.on("cp0", f"for number in $(seq {database_mib}); do {fill}; done")
-        for _ in range(runs):
-            theirs.append(measure_outage(move, partial(move_by_hand, move)))
+        stop, *restore, switch = move.read_commands("## Implementation plan")
+        our_steps = [partial(move.follow, commands) for commands in ([stop], restore, [switch])]
+        their_steps = [partial(step, move) for step in (stop_by_hand, restore_by_hand, switch_by_hand)]
+        for run in range(runs):
+            if run:
+                move.follow(move.read_commands(ROLLBACK_AFTER_SWITCH))
+                for member in move.members.values():
+                    member.exec(["sh", "-c", "rm -rf /var/lib/etcd /var/lib/etcd.bundlegen-*"])
+            theirs.append(measure_outage(move, their_steps))
             return_by_hand(move)
-            ours.append(measure_outage(move, partial(move.follow, move.read_commands("## Implementation plan"))))
-            move.follow(move.read_commands(ROLLBACK_AFTER_SWITCH))
-            for member in move.members.values():
-                member.exec(["sh", "-c", "rm -rf /var/lib/etcd /var/lib/etcd.bundlegen-*"])
-    our_median, their_median = statistics.median(ours), statistics.median(theirs)
+            ours.append(measure_outage(move, our_steps))
+    print_results(database_mib, ours, theirs)
+
+
+def print_results(database_mib: int, ours: list[list[float]], theirs: list[list[float]]) -> None:
+    """Print the medians of the outage and of each step's share. ``ours`` and ``theirs`` have one item for each run."""
+    our_totals, their_totals = [sum(run) for run in ours], [sum(run) for run in theirs]
+    our_median, their_median = statistics.median(our_totals), statistics.median(their_totals)
     print(
-        f"the outage of a move-in with {database_mib} MiB: {our_median:.1f} s ({spread(ours)}); by hand "
-        f"{their_median:.1f} s ({spread(theirs)}); ratio {our_median / their_median:.2f} (goal {GOAL})",
-        flush=True,
+        f"the outage of a move-in with {database_mib} MiB: {our_median:.1f} s ({spread(our_totals)}); by hand "
+        f"{their_median:.1f} s ({spread(their_totals)}); ratio {our_median / their_median:.2f} (goal {GOAL})"
     )
+    for index, step in enumerate(STEPS):
+        our_share, their_share = (statistics.median(run[index] for run in runs) for runs in (ours, theirs))
+        print(f"  {step}: {our_share:.1f} s; by hand {their_share:.1f} s", flush=True)
 
 
-def measure_outage(move: Move, carry_out: Callable[[], None]) -> float:
-    """Return the outage of a move in seconds. Fail if an acknowledged write is lost."""
+def measure_outage(move: Move, steps: Sequence[Callable[[], None]]) -> list[float]:
+    """Return each step's share of the outage in seconds. Fail if an acknowledged write is lost.
+
+    The first share begins with the last write before the outage, and the last share ends with the first one after it.
+    """
     move.kubectl("get --raw /readyz")
+    ends = []
     with move.writing() as report:
-        carry_out()
+        for step in steps:
+            step()
+            ends.append(time.monotonic())
         move.kubectl("get --raw /readyz")
         # The outage ends with a write.
         time.sleep(3)
-    return float(report["longestGap"])
+    start = report["gapStart"]
+    return [later - earlier for earlier, later in pairwise([start, *ends[:-1], start + report["longestGap"]])]
 
 
 def prepare_manual_move(move: Move) -> None:
@@ -112,22 +133,30 @@ def prepare_manual_move(move: Move) -> None:
         control_plane.put(move.members["infra0"].path(f"{PKI}/{name}"), f"{PKI}/new/{name}")
 
 
-def move_by_hand(move: Move) -> None:
-    """Stop the API server, take a snapshot, restore it on all members at the same time, and start the API server."""
+def stop_by_hand(move: Move) -> None:
+    """Stop the API server, take a snapshot, and copy it to the members."""
     move.old.on("cp0", f"{STOP}{ETCDCTL} snapshot save /root/manual.db")
     for member in move.members.values():
         member.put(move.hosts["cp0"].path("/root/manual.db"))
+
+
+def restore_by_hand(move: Move) -> None:
+    """Restore the snapshot and start etcd, on all members at the same time."""
     at_once(
         [
             partial(move.members[name].exec, ["bash", "-euc", RESTORE, "restore", name, address], timeout=400)
             for name, address in MEMBERS.items()
         ]
     )
+
+
+def switch_by_hand(move: Move) -> None:
+    """Start the API server with the members as its etcd."""
     move.old.on("cp0", SWITCH)
 
 
 def return_by_hand(move: Move) -> None:
-    """Undo move_by_hand."""
+    """Undo the move by hand."""
     stop = STOP.replace("/root/", "/root/switched.yaml")
     move.old.on("cp0", f"{stop}rm /root/manual.db; mv /root/kube-apiserver.yaml {MANIFEST}; systemctl restart kubelet")
     at_once([partial(member.exec, ["bash", "-euc", CLEAR_MEMBER], timeout=400) for member in move.members.values()])

@@ -2,7 +2,7 @@
 
 `python -m tests.e2e.rig.kube_writer DIRECTORY ADDRESS…` runs until its standard input is closed. DIRECTORY contains
 ca.crt, client.crt and client.key. The output is JSON with the number of acknowledged writes, the list of lost ones, and
-the longest time between two acknowledgments in seconds.
+the longest time between two acknowledgments in seconds, with its start on the monotonic clock.
 """
 
 from __future__ import annotations
@@ -68,8 +68,8 @@ def main(folder: str, *addresses: str) -> None:
         while not (response := ask(context, address)):
             time.sleep(TICK)
         lost |= {*acknowledged} - {item["metadata"]["name"] for item in response["items"]}
-    gap = max((later - earlier for earlier, later in pairwise(times)), default=0)
-    print(json.dumps({"acknowledged": len(acknowledged), "lost": sorted(lost), "longestGap": gap}))
+    gap, start = max(((later - earlier, earlier) for earlier, later in pairwise(times)), default=(0, 0))
+    print(json.dumps({"acknowledged": len(acknowledged), "lost": sorted(lost), "longestGap": gap, "gapStart": start}))
 
 
 if __name__ == "__main__":
