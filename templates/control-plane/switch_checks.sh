@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # The checks that a switch can succeed and loses no write.
 
+# An API server announces itself in its etcd every 10 seconds, and only after it has become ready.
+readonly ANNOUNCEMENT_SECONDS=12
+
 # Records the `api-server` verdict for an API server that this bundle is to switch.
 report_unswitchable_api_server() {
   local manifest port
@@ -79,7 +82,7 @@ check_old_etcd() {
 
 # Checks that the members form one cluster that has the last write of the old etcd, and that nothing writes there now.
 check_snapshot() {
-  local newest_key='' old_revision=0 name hint has_switched_peer=no is_deferred=no
+  local newest_key='' old_revision=0 name hint has_switched_peer=no is_deferred=no HEALTH_REASON
   if has_api_server_manifest || has_check_problem etcd || ! has_client_key; then
     is_deferred=yes
   fi
@@ -92,7 +95,8 @@ check_snapshot() {
     read -r newest_key old_revision <<< "$(print_newest_old_key)"
   fi
   for name in $(list_running_control_planes); do
-    if is_announced_in_new_etcd "${name}" "${old_revision}"; then
+    HEALTH_REASON="waiting for the API server on ${name} to announce itself in ${CONF[CLUSTER]}"
+    if retry "${ANNOUNCEMENT_SECONDS}" 1 is_announced_in_new_etcd "${name}" "${old_revision}"; then
       has_switched_peer=yes
     else
       hint="Run this on ${name}: ${RUN} ${name}.run -- stop --accept-downtime"
