@@ -244,7 +244,7 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
                 f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
                 f"writes. To try it instead, add --lost {own}."
             )
-        elif other in survey.lost and gap.data is gap.witness.data and sources.has_usable_wal(gap.witness):
+        elif other in survey.lost and gap.data is gap.witness.data and sources.is_sound(survey, gap.witness):
             yield (
                 f"You have given up the data of {other} with --lost. If you want these writes and its disk can still "
                 "be read, run bundlegen-snapshot there, fetch the file, and run diagnose again with --snapshot FILE."

@@ -119,7 +119,8 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
 def list_failed_runs(survey: Survey) -> Iterator[Finding]:
     """Yield the last run that has failed on each machine."""
     for report in survey.reports:
-        for run in report.failed_runs[-1:]:
+        # A member that serves has recovered since.
+        for run in () if report.etcd.has_leader else report.failed_runs[-1:]:
             message = f"The last run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
             yield Finding(survey.find_target(report).name, "failed-run", message)
 

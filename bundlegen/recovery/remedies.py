@@ -66,6 +66,9 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
     has_better_check |= "address already in use" in report.etcd.fatal_error and "ports" in problems
 
     def is_obstacle(check: Check) -> bool:
+        if check.name == "source" and report.installed and report.installed.address not in report.machine.addresses:
+            # The member gets a certificate for its new address.
+            return False
         if check.name in _START_CONDITIONS or "is mounted with noexec" in check.text:
             return check.verdict != "ok" and not report.etcd.has_leader
         if check.name == "disk" and is_out_of_space:

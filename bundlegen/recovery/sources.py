@@ -113,6 +113,11 @@ def has_usable_wal(report: Report) -> bool:
     return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))
 
 
+def is_sound(survey: Survey, report: Report) -> bool:
+    """Return whether nothing shows that a machine's WAL is damaged, or that its data differs from the cluster's."""
+    return has_usable_wal(report) and not _has_wrong_data(survey, report)
+
+
 def find_newest_snapshot(survey: Survey) -> Source | None:
     """Return the newest snapshot on any machine, apart from those that their host has found damaged."""
     found = [
@@ -152,9 +157,12 @@ def has_every_write(survey: Survey) -> bool:
 
 
 def _may_use(survey: Survey, report: Report) -> bool:
-    target = survey.find_target(report)
-    has_diverged = report.data is not None and survey.has_diverged(target.address, report.data)
-    return target.name not in survey.lost and not has_diverged and not _lacks_revisions(survey, report)
+    return survey.find_target(report).name not in survey.lost and not _has_wrong_data(survey, report)
+
+
+def _has_wrong_data(survey: Survey, report: Report) -> bool:
+    has_diverged = report.data is not None and survey.has_diverged(survey.find_target(report).address, report.data)
+    return has_diverged or _lacks_revisions(survey, report)
 
 
 def _lacks_revisions(survey: Survey, report: Report) -> bool:

@@ -557,3 +557,14 @@ def test_member_whose_start_has_stalled_is_not_restarted():
     recovery = rehearsal.diagnose()
     assert list_kinds(recovery)[-1] == "no-plan"
     assert any(stall.text in finding.message for finding in recovery.findings)
+
+
+def test_members_that_were_given_up_stop_before_the_one_that_is_trusted():
+    recovery = break_site(lost=["db2", "db3"]).diagnose()
+    assert [step.target.name for step in recovery.steps if "stop --local" in str(step.command)] == ["db2", "db3", "db1"]
+
+
+def test_member_at_a_new_address_is_not_told_to_use_its_old_one_as_the_source():
+    rehearsal = break_site("host_at_new_address db2")
+    edit_report(rehearsal, "db2", checks=(Check(name="source", verdict="warning", hint="Change the routes."),))
+    assert all(step.command for step in rehearsal.diagnose().steps if step.place == "host")
