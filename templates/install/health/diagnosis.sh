@@ -6,11 +6,11 @@ readonly STALLED_START_SECONDS=30
 # The lines with which kubelet exits. A working kubelet logs other errors too.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
 
-# Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member logs only
-# a warning.
+# Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member and
+# invalid flags cause only a warning.
 readonly FATAL_LOG_PATTERNS=(
   -e '"level":"(fatal|panic)"' -e '^panic:' -e '^fatal error:' -e ' C \| '
-  -e '^flag provided but not defined' -e '^invalid value' -e 'permanently removed'
+  -e '^flag provided but not defined' -e '^invalid value' -e 'permanently removed' -e 'failed to verify flags'
 )
 
 # Prints why etcd last exited, according to its container logs. Call find_etcd_processes first.
