@@ -200,7 +200,7 @@ def assess_total_loss(survey: Survey) -> Loss:
     gone = [member.name for member in survey.members if not member.report]
     basis = [f"The reports of {_join(empty)} show no database file of this cluster."] if empty else []
     basis += [f"You have given up {_join(gone)} with --lost, so their disks were not examined."] if gone else []
-    return KnownLoss(text, tuple(basis))
+    return KnownLoss(text, (*basis, *_list_hiding_mounts(survey)))
 
 
 def _find_regression(survey: Survey) -> str:
@@ -232,6 +232,7 @@ def _doubt_identity(survey: Survey, cluster_id: str) -> str:
 
 def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
     """Yield the data that may be more complete than ``source``, and how to choose it instead."""
+    yield from _list_hiding_mounts(survey)
     on_disk, snapshot = sources.choose_disk(survey), sources.find_newest_snapshot(survey)
     if source.kind is SourceKind.OFFERED_SNAPSHOT and on_disk and on_disk.report:
         name = survey.name_machine(on_disk.report)
@@ -259,6 +260,17 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
             f"The newest snapshot is {snapshot.snapshot.path} on {survey.name_machine(snapshot.report)}, from "
             f"{taken_at}. If that is after the chosen member lost contact, fetch it and add --snapshot FILE."
         )
+
+
+def _list_hiding_mounts(survey: Survey) -> Iterator[str]:
+    """Yield the mounts that may hide the data that a member has had. A report cannot look beneath them."""
+    for member in survey.members:
+        report = member.report
+        if report and report.recorded_data and not report.data and report.data_mount not in ("", "/"):
+            yield (
+                f"{member.name} has had data, and a file system is mounted at {report.data_mount}. If that hides the "
+                "data or is the wrong disk, correct the mount, and write a new report before you continue."
+            )
 
 
 def _has_damaged_wal(report: Report) -> bool:

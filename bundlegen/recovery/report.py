@@ -265,6 +265,7 @@ class Report(JsonModel):
         is_rejoining: Whether ``rejoin`` has begun and not finished. It keeps the Pod manifest elsewhere meanwhile.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         has_payload: Whether the machine has the binaries and the images that it needs.
+        data_mount: The mount point of the file system that holds the data directory now, if that exists.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
         missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
         recorded_data: The member that has run on the machine, according to bundlegen-guard's record.
@@ -287,6 +288,7 @@ class Report(JsonModel):
     has_payload: bool = False
     is_kubelet_active: bool = False
     masked_units: tuple[Literal["containerd.service", "crio.service", "kubelet.service"], ...] = ()
+    data_mount: _Text = ""
     missing_mount: _Path = ""
     missing_mounts: tuple[_Path, ...] = Field(default=(), max_length=_MAX_ITEMS)
     data: MemberData | None = None
@@ -314,8 +316,8 @@ class Report(JsonModel):
     @property
     def unmounted(self) -> list[str]:
         """The mount points that are missing, with each one before those below it."""
-        data_mount = [self.missing_mount] if self.data is None else []
-        return sorted({*self.missing_mounts, *data_mount} - {""})
+        data_disk = [self.missing_mount] if self.data is None else []
+        return sorted({*self.missing_mounts, *data_disk} - {""})
 
     def list_failed_runs(self, verb: str, operation: str = "") -> list[FailedRun]:
         """Return the failed runs of ``verb``, with any bundle or only with those of one operation."""

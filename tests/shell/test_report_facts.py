@@ -62,6 +62,7 @@ def test_report_describes_the_data_and_its_database(member):
     member.set_stub("enabled", "masked")
     member.run(INSTALLED, "health", "--report", "/root/report.txt")
     facts = read_facts(member.path("/root/report.txt"))
+    assert "/var/lib/etcd".startswith(facts["dataMount"] or "none")
     assert "kubelet.service" in facts["maskedUnits"]
     assert (facts["data"]["path"], facts["data"]["commit"], facts["data"]["isWalDamaged"]) == (MEMBER_DIR, 0, False)
     assert facts["database"] == {

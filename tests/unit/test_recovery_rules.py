@@ -568,3 +568,10 @@ def test_member_at_a_new_address_is_not_told_to_use_its_old_one_as_the_source():
     rehearsal = break_site("host_at_new_address db2")
     edit_report(rehearsal, "db2", checks=(Check(name="source", verdict="warning", hint="Change the routes."),))
     assert all(step.command for step in rehearsal.diagnose().steps if step.place == "host")
+
+
+def test_restore_warns_about_a_mount_that_may_hide_newer_data():
+    rehearsal = break_site("data_deleted db2", "data_deleted db3")
+    edit_reports(rehearsal, data_mount="/var/lib/etcd")
+    basis = rehearsal.diagnose().loss.basis
+    assert [line.split()[0] for line in basis if "mounted at /var/lib/etcd" in line] == ["db2", "db3"]

@@ -15,6 +15,7 @@ print_role_facts() {
   load_members "${CONF[MEMBERS]}"
   has_missing_mount "${CONF[DATA_DIR]}" || has_missing_mount "${LOCAL_WAL_DIR}" || true
   json_printf '"missingMount": %s,\n' "${MISSING_MOUNT}"
+  json_printf '"dataMount": %s,\n' "$(findmnt --noheadings --output TARGET --target "${CONF[DATA_DIR]}" | tail -n 1)"
   if [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     # The receipts are older than report.run, and the comparison with its date would skip them.
     CONF[ISSUED_AT]=0
