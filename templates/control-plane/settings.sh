@@ -128,7 +128,8 @@ compare_stored_configuration() {
   local config_file stored uploaded setting problems=''
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
   if ! is_api_server_ready; then
-    warn_check "the cluster's kubeadm configuration was not compared, because the API server is not ready"
+    warn_check "the cluster's kubeadm configuration was not compared, because the API server is not ready" \
+      "Run the preflight again when the API server is ready."
     return 0
   elif ! has_command kubectl || ! write_local_kubeconfig; then
     fail_check "the cluster's kubeadm configuration cannot be read without kubectl and ${ADMIN_KUBECONFIG}" \

@@ -73,6 +73,10 @@ print_next_step() {
     fi
     return 0
   done
+  if [[ ${VERB} == install && ${CONF[OPERATION]} == restore && ${HEALTH_LEVEL} == waiting ]]; then
+    printf 'The other members are starting. Continue when their bundles have finished.'
+    return 0
+  fi
   print_diagnose_hint 'Wait a moment. If the problem remains'
 }
 
