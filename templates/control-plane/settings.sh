@@ -172,7 +172,8 @@ list_cluster_settings() {
 
 # Prints how to add settings to the specification.
 print_settings_hint() {
-  printf 'Copy the settings to controlPlane.clusterConfiguration, controlPlane.endpoint or kubernetesVersion.\n'
+  printf 'Copy the settings to kubernetesVersion, controlPlane.endpoint or controlPlane.clusterConfiguration.\n'
+  printf 'A flag of the API server belongs in its apiServer.extraArgs, as {name: FLAG, value: "VALUE"}.\n'
   printf 'To show the stored ones: kubectl --kubeconfig %s %s\n' "${ADMIN_KUBECONFIG}" "${STORED_CONFIG_QUERY[*]}"
   print_rebuild_hint
 }
