@@ -173,7 +173,7 @@ def test_expected_data_is_compared_unless_the_run_is_resumed():
     stub read_data_position 'DATA_POSITION=([cluster_id]=a [member_id]=b [term]=2 [index]=50)'
     given take_lock
     without is_local_member_serving is_data_dir_vacated find_pending_rollback is_stopped_for_restore read_rejoin_state
-    without has_restored_data is_replacement_complete
+    without has_restored_data is_replacement_complete is_copy_of_running_member
     outdated() { EXPECTED_DATA=a:b:2:49 VERB=$1; }
     """
     table = {
@@ -187,6 +187,7 @@ def test_expected_data_is_compared_unless_the_run_is_resumed():
         "EXPECTED_DATA=none; without read_data_position; given is_local_member_serving": "refused",
         "given is_local_member_serving": "refused",
         "given is_local_member_serving; EXPECTED_DATA=a:b": "ok",
+        "given is_local_member_serving; EXPECTED_DATA=a:b ACTS_LOCALLY=yes": "refused",
         "outdated uninstall; given is_data_dir_vacated": "ok",
         "outdated uninstall; given is_data_dir_vacated is_local_member_serving": "refused",
         "outdated snapshot; given is_data_dir_vacated": "refused",
