@@ -7,6 +7,7 @@ import pytest
 
 from bundlegen.recovery import claims, sources
 from bundlegen.recovery.members import Condition
+from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from bundlegen.recovery.sources import SourceKind
@@ -20,12 +21,14 @@ WRITTEN_AT = 1_000_000
 AHEAD = {"data": {"index": 110}}
 DAMAGED_WAL = {"data": {"is_wal_damaged": True}}
 NO_DATA = {"data": None, "database": None}
+SERVING = {"etcd": {"is_running": True, "has_leader": True}}
 
 
 @cache
-def report_stopped_cluster(members):
+def report_stopped_cluster(members, *faults):
     rehearsal = Rehearsal(Model(PLAIN_SITE._replace(members=members)))
-    rehearsal.strike("all_members_stopped")
+    for fault in (*faults, "all_members_stopped"):
+        rehearsal.strike(fault)
     rehearsal.collect_reports()
     return describe_site(rehearsal.model), {report.host: report for report in rehearsal.reports}
 
@@ -37,11 +40,16 @@ def merge(facts, edits):
     return facts | {name: merge(facts.get(name), value) for name, value in edits.items()}
 
 
-def make_survey(members=3, lost=(), **edits_by_host):
-    """Survey stopped members at term 2 and index 100, of which db1 has one more entry that is not committed."""
-    site, reports = report_stopped_cluster(members)
+def make_survey(members=3, lost=(), faults=(), **edits_by_host):
+    """Survey stopped members at term 2 and index 100, of which db1 has one more entry that is not committed.
+
+    ``edits_by_host`` has the facts to replace in each report, or None for a host without a report.
+    """
+    site, reports = report_stopped_cluster(members, *faults)
     edited = []
     for host, report in reports.items():
+        if edits_by_host.get(host, {}) is None:
+            continue
         position = {"term": 2, "index": 100 + (host == "db1"), "commit": 100, "modified_at": WRITTEN_AT}
         baseline = {"data": position, "database": {"applied_index": 100, "revision": 50, "modified_at": WRITTEN_AT}}
         facts = merge(merge(report.model_dump(by_alias=False), baseline), edits_by_host.get(host, {}))
@@ -66,6 +74,16 @@ def assess_restore(**options):
 
 def make_snapshot(taken_at, revision=0, *, is_intact=True):
     return {"path": f"/{taken_at}.db", "taken_at": taken_at, "revision": revision, "is_intact": is_intact}
+
+
+def list_conditions(survey):
+    return [member.condition for member in survey.members]
+
+
+def observe_peers(*views):
+    """Return the edit that makes a member see these facts about db1, db2, and so on."""
+    addresses = [member.address for member in make_survey(len(views)).members]
+    return {"peers": [{"address": address, **view} for address, view in zip(addresses, views, strict=True)]}
 
 
 def make_failed_snapshot(hint):
@@ -249,6 +267,97 @@ def test_learner_neither_votes_nor_counts_as_having_every_write():
 def test_cluster_with_a_leader_is_recovered_and_else_the_one_of_the_store():
     foreign = {"data": {"cluster_id": "abc"}, "recorded_data": None}
     assert make_survey(db2=foreign, db3=foreign).cluster_ids == [get_ids("db1")["cluster_id"]]
-    serving = {**foreign, "etcd": {"is_running": True, "has_leader": True}}
+    serving = {**foreign, **SERVING}
     assert make_survey(db3=serving).cluster_ids == ["abc"]
     assert make_survey(db3=serving, lost=["db3"]).cluster_ids == [get_ids("db1")["cluster_id"]]
+
+
+@pytest.mark.parametrize("hashes", ["aaabc", "bcaaa", "baaac"])
+def test_every_member_outside_the_largest_group_has_diverged(hashes):
+    survey = make_survey(members=5, db1=observe_peers(*({"hash": value} for value in hashes)))
+    assert [condition is Condition.BAD_DATA for condition in list_conditions(survey)] == [h != "a" for h in hashes]
+    assert not survey.is_data_disputed
+
+
+def test_hashes_of_members_that_were_given_up_do_not_outvote_the_chosen_data():
+    survey = make_survey(lost=["db2", "db3"], db1=observe_peers({"hash": "a"}, {"hash": "b"}, {"hash": "b"}))
+    assert sources.choose_source(survey).report.host == "db1"
+
+
+@pytest.mark.parametrize(
+    ("edits", "condition"),
+    [
+        ({}, Condition.STOPPED),
+        (DAMAGED_WAL, Condition.BAD_DATA),
+        ({**DAMAGED_WAL, **SERVING}, Condition.SERVING),
+        ({"data": {"cluster_id": "abc"}}, Condition.FOREIGN_DATA),
+        ({"data": {"member_id": "abc"}}, Condition.FOREIGN_DATA),
+        ({"data": {"member_id": "abc"}, **SERVING}, Condition.SERVING),
+    ],
+)
+def test_member_keeps_its_data_unless_it_is_damaged_or_foreign(edits, condition):
+    assert list_conditions(make_survey(db2=edits))[1] is condition
+
+
+def test_crashing_member_is_recreated_only_if_the_others_have_a_quorum():
+    crashing = {"etcd": {"fatal_error": "panic"}, "is_kubelet_active": True}
+    assert list_conditions(make_survey(db3=crashing))[2] is Condition.SUSPECT
+    for second in (crashing, NO_DATA):
+        assert list_conditions(make_survey(db2=second, db3=crashing))[2] is Condition.DOWN
+
+
+@pytest.mark.parametrize(
+    ("second_view", "is_counted"),
+    [({"is_reachable": True, "is_healthy": True}, True), ({"is_reachable": True}, True), ({}, False)],
+)
+def test_member_without_a_report_counts_only_if_every_observer_reaches_it(second_view, is_counted):
+    healthy = {"is_reachable": True, "is_healthy": True}
+    first, second = ({**SERVING, **observe_peers(healthy, healthy, view)} for view in (healthy, second_view))
+    assert make_survey(db1=first, db2=second, db3=None).members[2].is_startable == is_counted
+
+
+def test_database_file_has_an_unknown_loss_even_if_every_other_wal_was_compared():
+    assert assess_restore(db2={**DAMAGED_WAL, "database": {"applied_index": 105, "revision": 55}}) is UnknownLoss
+
+
+def test_database_of_a_serving_or_foreign_member_discredits_no_other():
+    """The two numbers of a database in use are not read at the same moment."""
+    for edits in (SERVING, {"data": {"cluster_id": "abc"}}):
+        assert choose(db2={**edits, "database": {"revision": 60}}) == (SourceKind.WAL, "db1")
+
+
+@pytest.mark.parametrize(("seconds_later", "kind"), [(1, SourceKind.OTHER_DATA), (0, SourceKind.DATABASE)])
+def test_copy_beats_a_database_file_only_if_it_was_written_later(seconds_later, kind):
+    other = {**get_ids("db1"), "path": "/old", "term": 2, "index": 90, "modified_at": WRITTEN_AT + seconds_later}
+    assert choose(db1={**DAMAGED_WAL, "other_data": [other]}, db2=NO_DATA, db3=NO_DATA) == (kind, "db1")
+
+
+def test_loss_reaches_as_far_as_the_furthest_witness():
+    second, third = ({"data": {"index": index, "commit": index}} for index in (120, 110))
+    survey = make_survey(db2=second, db3=third, lost=["db2", "db3"])
+    assert claims.find_gap(survey, [survey.members[0].report]).data.index == 120
+
+
+def test_serving_member_that_is_behind_its_own_record_proves_a_loss():
+    for verdict, claim in (("failed", KnownLoss), ("ok", NoLoss)):
+        edits = {**SERVING, "checks": [{"name": "past", "verdict": verdict}, {"name": "disk", "verdict": "failed"}]}
+        assert type(claims.assess_repair(make_survey(db2=edits))) is claim
+        assert assess_restore(db2=edits) is claim
+
+
+def test_data_from_before_a_restore_is_the_last_choice_and_never_complete():
+    site, _ = report_stopped_cluster(3, "cluster_restored")
+    earlier = {"data": {"cluster_id": site.changes[0].cluster_id, "term": 9, "index": 900}, "recorded_data": None}
+    options = {"faults": ["cluster_restored"], "db1": earlier, "db2": earlier}
+    assert choose(**options) == (SourceKind.WAL, "db3")
+    survey = make_survey(**options, lost=["db3"])
+    assert (survey.is_earlier_cluster, sources.has_every_write(survey)) == (True, False)
+    assert "before the latest restore" in claims.assess_restore(survey, sources.choose_source(survey)).description
+
+
+def test_steps_that_save_or_clear_data_name_the_data_that_they_expect():
+    survey = make_survey(db2={"installed": {"host": "db1"}}, db3=NO_DATA)
+    commands = [step.command or "" for step in plan_recovery(survey.site, survey.reports, ()).steps]
+    for verb, host, index in (("snapshot", "db1", 101), ("uninstall --local", "db2", 100)):
+        (command,) = (command for command in commands if f" {verb} " in command)
+        assert "--expect-data {cluster_id}:{member_id}:2:{index}".format(**get_ids(host), index=index) in command
