@@ -121,6 +121,7 @@ run_table() {
   HOST_STATE_DIR=${PWD}/state LOCAL_WAL_DIR=${PWD}/data/member/wal POD_MANIFEST=${PWD}/etcd.yaml
   JOURNAL_ENTRIES=()
   given log_info log_error
+  stub retry '"${@:3}"'
   stub warn "printf 'warning ' >&3"
   stub read_journal_entry 'read_stub_journal "$2"'
   stub has_journal_entry 'read_stub_journal "$2" > /dev/null'

@@ -4,14 +4,14 @@ from tests.support.shell.decision_tables import assert_decisions
 
 INSTALLED = """
 declare -A on_host=([CHANGE]=2-configure [CLUSTER]=prod [HOST]=m1 [INITIAL_CLUSTER_TOKEN]=token)
-stub installed_conf_value '[[ -v on_host[$1] ]] && printf %s "${on_host[$1]}"'
+stub get_installed_conf_value '[[ -v on_host[$1] ]] && printf -v "$2" %s "${on_host[$1]}"'
 CONF+=([CLUSTER]=prod [INITIAL_CLUSTER_TOKEN]=token [CHANGE]=3-configure [CHANGE_NUMBER]=3)
 """
 RESTORING = """
 CONF[OPERATION]=restore CONF[SNAPSHOT_SHA256]=good SNAPSHOT_CHECKSUM=good CALLER_PWD=${PWD}
 without has_restored_data has_data_from_other_snapshot print_origin_snapshot_checksum
 prints initial_cluster_id a1
-prints sha256 good
+prints print_stream_checksum good
 """
 
 
@@ -127,10 +127,10 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
     """
     table = {
         "": "ok",
-        "prints sha256 other": "refused",
-        "prints sha256 other; SNAPSHOT_OPTION=snapshot.db": "refused",
-        "prints sha256 other; VERB=stop": "ok",
-        "prints sha256 other; given has_restored_data": "ok",
+        "prints print_stream_checksum other": "refused",
+        "prints print_stream_checksum other; SNAPSHOT_OPTION=snapshot.db": "refused",
+        "prints print_stream_checksum other; VERB=stop": "ok",
+        "prints print_stream_checksum other; given has_restored_data": "ok",
         "given has_restored_data has_data_from_other_snapshot print_origin_snapshot_checksum": "refused",
         "SNAPSHOT_CHECKSUM=''": "refused",
         "prints print_database_version 3.6.0": "refused",
@@ -145,6 +145,7 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
 def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
     setup = f"""{RESTORING}
     CONF[DATA_DIR]=${{PWD}} JOURNAL_DIR=journal
+    command -p mkdir .bundlegen-restore; : > .bundlegen-restore/snapshot.db
     given remove_restore_work_dir create_restore_work_dir create_data_dir journal_append
     given require_restore_space restore_snapshot
     spy move_data_aside move_data_back
@@ -154,7 +155,7 @@ def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
         "": "move_data_aside place_restored_data",
         "given has_restored_data": "ok",
         "SET_ASIDE_DIRS=(restored)": "move_data_aside move_data_back",
-        "prints sha256 other": "failed",
+        "prints print_stream_checksum other": "failed",
         "without has_restored_data": "failed",
         "stub require_restore_space 'fail full'": "failed",
     }

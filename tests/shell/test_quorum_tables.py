@@ -292,7 +292,6 @@ def test_rejoin_needs_a_majority_of_other_voters_and_none_that_would_block_it():
 def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_stop():
     setup = """
     OWN_MEMBER_ID=1
-    stub retry '"${@:3}"'
     given survey_peers hand_over_leadership remove_helper_container stop_member_processes release_restart_lock_at
     given clear_alarms_of_former_members remove_rejoin_state
     spy restart_kubelet
