@@ -148,7 +148,9 @@ def test_theft_covers_the_earlier_keys_of_its_host_only(store: Path) -> None:
         opened.load_history()
         theft = StolenKeysEntry(host="infra0", time=NOW)
         history_file.append_history(store, [*cluster.history.entries, before, other, theft, after])
-        assert opened.load_history().stolen_keys == {*certified["infra0"].values(), *before.public_keys.values()}
+        history = opened.load_history()
+    assert history.stolen_keys == {*certified["infra0"].values(), *before.public_keys.values()}
+    assert [offer.after_change for offer in history.key_offers] == [1, 1, 1]
 
 
 @pytest.mark.parametrize("name", ["hosts", "hosts/infra0"])

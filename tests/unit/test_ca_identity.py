@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.ca_formats import CaFileContent, merge_ca_contents
@@ -13,7 +14,7 @@ from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.name_constraints import list_violations
 from tests.support.pki import load_fixture_key, make_external_ca, make_pki_cluster
 
-KEYS = {name: load_fixture_key(name) for name in ("ecdsa", "ca")}
+KEYS = {name: load_fixture_key(name) for name in ("ecdsa", "ca", "leaf")}
 
 
 def make_authority(
@@ -29,6 +30,16 @@ def test_renewal_needs_the_same_key_subject_and_key_identifier() -> None:
     assert make_authority(identifier=b"").is_renewal_of(active)
     for other in (active, make_authority(key="ca"), make_authority(name="ca"), make_authority(identifier=b"2")):
         assert not other.is_renewal_of(active)
+
+
+@pytest.mark.parametrize(("signer", "is_intermediate"), [("ca", False), ("ecdsa", True), ("leaf", True)])
+def test_ca_with_the_name_of_its_issuer_is_a_root_only_if_it_signed_itself(signer: str, is_intermediate: bool) -> None:
+    root = make_authority("ca").certificate
+    builder = x509.CertificateBuilder(
+        root.subject, root.subject, root.public_key(), 1, root.not_valid_before_utc, root.not_valid_after_utc
+    )
+    ca = Authority(builder.sign(KEYS[signer], hashes.SHA256()), lambda: KEYS["ca"], is_external=True)
+    assert ca.is_intermediate == is_intermediate
 
 
 @pytest.mark.parametrize("problem", ["is_encrypted", "has_unread_key", "has_damaged_block"])

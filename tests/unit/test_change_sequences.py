@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from bundlegen.errors import ConflictError, SpecError, UsageError
+from bundlegen.pki.catalog import NEW_CA
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import require_snapshot
 from bundlegen.store.entries import Request
@@ -59,6 +60,7 @@ def test_replacement_recreates_and_rekeys_only_its_member(cluster: PlannedCluste
         (HOSTS, ("infra1", "infra2"), UsageError),
         (HOSTS, ("infra9",), UsageError),
         (MOVED, ("infra1",), SpecError),
+        ([HOSTS[0] | {"address": "10.0.0.21"}, *MOVED[1:]], ("infra2",), SpecError),
         ([*HOSTS[:2], HOSTS[2] | {"extraSANs": ["etcd.example.net"]}], ("infra2",), SpecError),
     ],
 )
@@ -85,7 +87,8 @@ def test_replacement_of_another_member_is_not_a_repetition(cluster: PlannedClust
 
 def test_exactly_one_bundle_removes_a_member(cluster: PlannedCluster) -> None:
     cluster.fields["hosts"] = HOSTS[:2]
-    assert list_removals(cluster.plan()) == {"infra2": ("infra2",)}
+    plan = cluster.plan()
+    assert (list_removals(plan), plan.leaving_hosts) == ({"infra2": ("infra2",)}, ("infra2",))
     assert list_removals(cluster.plan(by="infra1")) == {"infra1": ("infra2",)}
     with pytest.raises(UsageError, match="not one of the remaining members"):
         cluster.plan(by="infra2")
@@ -220,6 +223,8 @@ def test_rotation_keeps_the_cross_certificate_until_every_member_has_run_round_2
     cluster.run(first)
     second = cluster.build("rotate-ca")
     assert (first.ca_round, second.ca_round) == ("1", "2")
+    assert first.required_certificates.cas.fingerprints == (DIGEST, NEW_CA)
+    assert set(second.cert_generations.values()) == {0}
     assert second.required_certificates.cas.fingerprints == cluster.history.changes[1].cas[1:]
     assert {host.position.required for host in second.host_plans.values()} == {first.name}
     cluster.run(second, "infra0", "infra1")
@@ -228,7 +233,7 @@ def test_rotation_keeps_the_cross_certificate_until_every_member_has_run_round_2
         cluster.plan("rotate-ca")
     emergency = cluster.plan("rotate-ca", now=True)
     assert not emergency.required_certificates.cas.former_ca_trusted
-    assert set(emergency.cert_generations.values()) == {1}
+    assert (emergency.ca_round, set(emergency.cert_generations.values())) == ("now", {1})
     cluster.run(second, "infra2")
     assert not cluster.plan("renew").required_certificates.cas.former_ca_trusted
     assert cluster.plan("rotate-ca").ca_round == "1"
@@ -246,3 +251,28 @@ def test_preparation_is_no_evidence_that_a_host_ran_a_restore(cluster: PlannedCl
     cluster.append(make_history_receipt(2, "infra0").model_copy(update={"verb": "prepare"}))
     cluster.append(make_history_receipt(2, "infra1", "stopped"))
     assert cluster.history.hosts_that_ran(cluster.history.changes[-1]) == ()
+
+
+def test_renewal_accepts_a_new_machine_id_but_no_edit_beside_it(cluster: PlannedCluster) -> None:
+    cluster.fields["hosts"] = [HOSTS[0] | {"machineID": "ab" * 16}, *HOSTS[1:]]
+    assert cluster.plan("renew", "infra0").name == "2-renew"
+    cluster.fields["etcd"] = FLAG
+    with pytest.raises(SpecError):
+        cluster.plan("renew", "infra0")
+
+
+def test_change_of_settings_keeps_the_certificates_and_may_follow_a_skipped_renewal(cluster: PlannedCluster) -> None:
+    cluster.build("renew")
+    cluster.fields["etcd"] = FLAG
+    plan = cluster.plan()
+    assert (set(plan.cert_generations.values()), plan.host_plans["infra0"].position.required) == ({1}, "create")
+
+
+def test_rebuild_keeps_the_round_of_a_rotation(cluster: PlannedCluster) -> None:
+    cluster.facts["renews_ca"] = True
+    plans = [cluster.build("rotate-ca")]
+    cluster.facts = {}
+    for options in ({"now": True}, {}, {}):
+        cluster.run(plans[-1])
+        plans.append(cluster.build("rotate-ca", **options))
+    assert [cluster.plan(rebuild=plan.name).ca_round for plan in plans] == ["renewal", "now", "1", "2"]
