@@ -20,7 +20,7 @@ def test_data_directory_must_hold_the_data_of_this_member_or_none():
     stub read_member_record 'MEMBER_RECORD=([CLUSTER_ID]=77 [MEMBER_ID]=1)'
     without has_set_aside_data has_missing_mount warn_about_unsafe_data_dir is_enrolling is_own_wal
     without has_restored_member_started
-    : > file
+    : > file; command -p mkdir -p other/member
     """
     table = {
         "": "ok",
@@ -43,6 +43,9 @@ def test_data_directory_must_hold_the_data_of_this_member_or_none():
         "CONF[OPERATION]=add; given is_joining_host has_interrupted_transaction": "ok",
         "CONF[OPERATION]=add; without is_joining_host": "ok",
         "SET_ASIDE_DIRS=(old); without can_move_data_back": "refused",
+        "SET_ASIDE_DIRS=(old); given can_move_data_back": "ok",
+        "on_host=(); without has_wal read_member_record": "ok",
+        "on_host=(); without has_wal read_member_record; CONF[DATA_DIR]=other": "refused",
     }
     assert_decisions("check data-dir", setup, table)
     assert_decisions("check member-data", "", {"": "ok", "without has_wal": "refused"})
@@ -84,6 +87,9 @@ def test_changes_run_only_in_their_order():
         "CONF[REQUIRED_CHANGE]=2-restore on_host[CHANGE]=create IS_REVIVING=yes": "ok",
         "given has_skipped_minor_upgrade": "refused",
         "uninstalled 4-remove": "refused",
+        "uninstalled 2-configure; CONF[REQUIRED_CHANGE]=2-configure": "refused",
+        "uninstalled 2-configure; CONF[REQUIRED_CHANGE]=2-configure IS_RETURNING_MEMBER=yes": "ok",
+        "on_host[CHANGE]=4-renew IS_RETURNING_MEMBER=yes": "refused",
         "uninstalled 4-restore": "ok",
         "uninstalled 4-restore; given has_any_set_aside_data": "refused",
         "uninstalled 3-configure; given has_any_set_aside_data": "ok",

@@ -59,6 +59,8 @@ def test_quorum_check_counts_the_voters_that_etcd_lists():
         "MEMBER_STATE[m2]=unhealthy; without has_known_leader": "refused",
         "members m1 m2 m3 m4; lists m1 m2 m3 m4+learner; down m2": "refused",
         "down m4; lists m1 m2 m3 m4+learner": "ok",
+        "members m1 m2 m3 m4; lists m1 m2 m3 m4+learner; down m4": "ok",
+        f"CONF[OPERATION]=restore PREVIOUS_MEMBERS=(m1); down m2; {NO_LIST}": "refused",
         "down m4; lists m1 m2 m3 m4": "refused",
         f"down m2; {NO_LIST}": "refused",
         f"members m1 m2 m3 m4 m5; PREVIOUS_MEMBERS=(m1 m2 m3); down m2; {NO_LIST}": "refused",
@@ -134,6 +136,7 @@ def test_only_a_silent_member_is_replaced_or_moved():
         "alarm 1:CORRUPT; MEMBER_STATE[m2]=unhealthy": "ok",
         "alarm 1:CORRUPT; MEMBER_STATE[m2]=unhealthy; down m3": "refused",
         "alarm 2:CORRUPT; MEMBER_STATE[m2]=unhealthy": "refused",
+        "alarm; MEMBER_STATE[m2]=unhealthy": "refused",
         # The member could keep its data, which a replacement would move aside.
         MOVING: "refused",
         f"{MOVING}; wal_of 77 9": "ok",
@@ -164,6 +167,8 @@ def test_member_leaves_only_in_its_turn_and_from_its_own_host():
         "down m2": "refused",
         "lists m1 m2 m3 m4": "refused",
         "without is_same_member_installed": "refused",
+        "without is_same_member_installed; given list_etcd_pids": "refused",
+        "without is_same_member_installed; HOST_STATE_DIR=empty": "refused",
         "wal_of 77 9": "refused",
         "lists m2 m3": "ok",
         "CONF[REMOVES]='m2 m1'; down m2": "ok",
@@ -179,7 +184,8 @@ def test_member_is_removed_from_another_host_only_while_it_is_silent():
     setup += "\nstub list_generations 'echo 1'; given is_journal_of_this_bundle"
     hung = "prints fetch_server_certificate certificate"
     ambiguous = "lists m1 m2 m3+renamed m3+new+moved"
-    refusals = ("given is_member_responding", hung, ambiguous, "down m1 m2 m3")
+    alarm = "down m1 m2 m3; given is_unhealthy_due_to_alarm describe_alarms"
+    refusals = ("given is_member_responding", hung, ambiguous, "down m1 m2 m3", alarm)
     assert_decisions("check gone", setup, {"": "ok"} | dict.fromkeys(refusals, "refused"))
     table = {
         "": "remove_member journal_append",
@@ -227,6 +233,7 @@ def test_member_is_bootstrapped_only_if_no_peer_has_seen_it_start():
         "lists m1 m2 m3": "refused",
         "lists m1 m2 m3; given has_wal": "ok",
         "lists m2 m3": "refused",
+        "lists m1 m2 m3; given read_member_record": "ok",
         "given is_peer_port_open": "refused",
         "SET_ASIDE_DIRS=(old) SET_ASIDE_MEMBER_ID=1": "refused",
         "SET_ASIDE_DIRS=(old) SET_ASIDE_MEMBER_ID=1; lists m1 m2 m3": "ok",
