@@ -200,6 +200,11 @@ def assess_total_loss(survey: Survey) -> Loss:
     gone = [member.name for member in survey.members if not member.report]
     basis = [f"The reports of {_join(empty)} show no database file of this cluster."] if empty else []
     basis += [f"You have given up {_join(gone)} with --lost, so their disks were not examined."] if gone else []
+    basis += [
+        f"{', '.join(report.unmounted)} is not mounted on {survey.name_machine(report)}, so it was not examined."
+        for report in survey.reports
+        if report.unmounted
+    ]
     return KnownLoss(text, (*basis, *_list_hiding_mounts(survey)))
 
 

@@ -167,6 +167,10 @@ def list_notes(survey: Survey) -> Iterator[str]:
     ]
     if unreported:
         yield f"There is no report from {', '.join(truncate_list(unreported))}, so their files were not checked."
+    for target in survey.control_planes:
+        own = survey.assignment.by_host.get(target.name)
+        if own is not None and own.installed is not None and own.api_server is None:
+            yield f"{target.name} has no API server yet. To start one, see: bundlegen help control-plane"
     for member in survey.members:
         if member.condition is Condition.MOVED and member.report is not None:
             yield (

@@ -42,7 +42,8 @@ def repair_cluster(runbook: Runbook) -> None:
 
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
-    for member in sorted(startable, key=lambda member: not _can_install_in_place(runbook, member)):
+    # Other running members follow, because they can be stopped only until the stopped ones complete a quorum.
+    for member in sorted(startable, key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running)):
         _start_member(runbook, member, has_remedy=member in attended)
     hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
 
@@ -198,13 +199,14 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
+    can_start = machine.report is not None and machine.report.has_payload and not machine.foreign_certificates
     if member.condition is Condition.STOPPED and not missed:
         hosts.start_kubelet(runbook, machine, has_remedy=has_remedy)
     elif member.condition is Condition.DOWN and has_remedy and not missed and not _needs_repair(runbook, member):
         hosts.start_kubelet(runbook, machine, has_remedy=True)
     elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
         _install_newest_bundle(runbook, machine, "Bring the member back with its own data.")
-    elif machine.open_change and machine.report and machine.report.has_payload and not (is_rejected or missed):
+    elif machine.open_change and can_start and not (is_rejected or missed):
         # It may be needed for the quorum from here on, so its files are repaired when all members serve.
         if not member.is_running:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))

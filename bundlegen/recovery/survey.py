@@ -277,7 +277,7 @@ class Survey:
         change, report = self.timeline.find_newest_change(member.name), member.report
         if member.condition not in (Condition.DOWN, Condition.STOPPED) or report is None or change is None:
             return False
-        runs = report.list_failed_runs("install", change.operation)
+        runs = report.list_failed_runs("install", "" if self.timeline.needs_adoption else change.operation)
         has_reached_etcd = any(not run.is_refusal and not run.is_host_failure for run in runs)
         return has_reached_etcd and not remedies.list_obstacles(report, self.site.now)
 

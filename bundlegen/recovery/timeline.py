@@ -60,7 +60,14 @@ def has_expired_certificates(report: Report, now: datetime) -> bool:
 
 def _is_store_outdated(site: Site, reports: Sequence[Report]) -> bool:
     """Return whether a host has a change that the store lacks, or no host trusts any of the store's CAs."""
-    installations = [report.installed for report in reports if report.installed is not None]
+    latest = site.changes[-1].members
+    # A machine that has lost its data and whose member has moved on may have any earlier installation.
+    installations = [
+        report.installed
+        for report in reports
+        if report.installed is not None
+        if report.data or latest.get(report.installed.host, report.installed.address) == report.installed.address
+    ]
     known_changes = {change.name for change in site.changes} | site.withdrawn
     names = {installed.change for installed in installations}
     # A machine that left the cluster long ago also has an uninstalled change, so those count only as a last resort.

@@ -141,7 +141,7 @@ def _start_store(model: Model, command: str) -> None:
     assert not is_external or (model.has_passphrase and model.ca_state is not CaState.ENDING)
     if command == "adopt":
         assert is_external or Path("pki/prod/ca/ca.key") in model.files
-        assert model.ca_state is CaState.VALID, "the hosts do not trust this CA"
+        require(model.ca_state is CaState.VALID, "the hosts do not trust this CA")
     else:
         model.ca = model.new_id()
     model.has_store, model.is_store_outdated, model.withdrawn = True, False, set()

@@ -37,6 +37,7 @@ class Rehearsal:
         self.transcript = [str(model.choices)]
         self.diagnoses: list[Recovery] = []
         self._requested_at = model.now
+        self._has_failed_step = False
 
     def strike(self, fault: str, host: str = "") -> None:
         """Let a fault happen while a client writes."""
@@ -86,9 +87,10 @@ class Rehearsal:
         if recovery.as_of is not None and recovery.as_of < self._requested_at and self.is_current:
             # The output shows that it rests on an old report, which is that of a machine that is gone.
             self.is_current = False
-            if is_end:
-                self.model.lost |= {machine.host for machine in self.model.absent}
-                self.reports = [report for report in self.reports if self.model.find_machine(*report.machine.addresses)]
+            if is_end or self._has_failed_step:
+                self._give_up_missing_machines()
+                self._has_failed_step = False
+                return ""
         if is_end and self.is_current:
             end = "no-plan" if "no-plan" in kinds else recovery.outcome
             self._check_end(end)
@@ -106,14 +108,24 @@ class Rehearsal:
         self.collect_reports()
         return ""
 
+    def _give_up_missing_machines(self) -> None:
+        model = self.model
+        model.lost |= {machine.host for machine in model.absent}
+        self.reports = [report for report in self.reports if model.find_machine(*report.machine.addresses)]
+        self.collect_reports()
+
     def _check_end(self, end: str) -> None:
         model = self.model
         if end == "healthy":
-            assert model.list_faults() == []
+            notes = str(self.diagnoses[-1].notes)
+            assert [
+                fault for fault in model.list_faults() if f"{fault.split()[0]} has no API server" not in notes
+            ] == []
             return
         available = [machine for machine in model.machines if machine.host not in model.lost]
         if end == "no-data":
-            assert not any(machine.data for machine in model.machines)
+            is_named = "so it was not examined" in str(self.diagnoses[-1].loss)
+            assert not any(machine.data and not (machine.unmounted and is_named) for machine in model.machines)
             assert not any(machine.other_data and machine.other_data.damage != "no-wal" for machine in available)
             assert not any(snapshot.is_intact for machine in available for snapshot in machine.snapshots.values())
             return
@@ -127,6 +139,8 @@ class Rehearsal:
         model = self.model
         options = re.findall(r"(?:--lost db\d ?)+", recovery.findings[-1].message)
         diverged = [machine.host for machine in model.machines if machine.data and machine.data.is_diverged]
+        if "different clusters" in recovery.findings[-1].message:
+            diverged = [m.host for m in model.machines if m.data and m.data.cluster_id != model.cluster_id]
         names = set(re.findall(r"db\d", self.random.choice(options)) if options else diverged) - model.lost
         if not names:
             assert not self.is_current, "there is no dispute"
@@ -195,6 +209,7 @@ class Rehearsal:
             carry_out(self.model, step)
         except StepError as error:
             self.transcript.append(f"  failed: {error}")
+            self._has_failed_step = True
             if step.target and step.target.name and self.model.find_machine(step.target.address) is None:
                 self.model.lost.add(step.target.name)
             for report in self.reports:
