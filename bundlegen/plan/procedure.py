@@ -103,6 +103,9 @@ def _compute_checksums(cluster: Cluster | None, name: str) -> dict[str, str]:
     """Return the checksum of each configuration file of the control plane ``name``, if the cluster has it."""
     if cluster is None:
         return {}
+    if cluster.binaries is not None and not cluster.binaries.executables:
+        # Without a store, diagnose does not know the binaries. None of its steps changes them.
+        cluster = cluster.model_copy(update={"binaries": None})
     return {
         entry.destination: entry.sha256
         for host in cluster.control_planes

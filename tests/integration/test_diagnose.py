@@ -274,3 +274,10 @@ def test_hint_for_a_damaged_snapshot_verifies_the_bundle_on_a_signed_site(tmp_pa
     (tmp_path / "damaged.db").write_bytes(bytes(100))
     result = site.type(*site.complete("restore", "--snapshot", "damaged.db"))
     assert "bundlegen-apply HOST.run -- snapshot" in result.stderr
+
+
+def test_lost_store_is_rebuilt_on_a_site_with_binaries_and_control_planes(tmp_path):
+    site = create_site(tmp_path, FULL_SITE._replace(keys="workstation"))
+    write_reports(site, *(describe_member(site, name) for name in site.host_names if name.startswith("infra")))
+    (tmp_path / PKI).rename(tmp_path / "backup")
+    assert run_workstation_steps(site, diagnose(site, "reports")) == ["1-adopt", "2-renew"]
