@@ -12,14 +12,14 @@ from bundlegen.recovery.timeline import has_expired_certificates
 
 REPAIRABLE_CHECKS: Final = ("files", "containers", "runtime")
 """The checks whose failures a bundle repairs."""
-_SYMPTOMS: Final = frozenset({"container", "kubelet", "member", "members", "network", "alarms", "data"})
+_SYMPTOMS: Final = frozenset({"container", "kubelet", "member", "members", "network", "alarms", "data", "data-mount"})
 """The checks that fail whenever a member or the cluster is down, whatever the cause is."""
 _START_CONDITIONS: Final = frozenset(
     {
         "cgroup-driver",
         "cgroup-version",
         "clock",
-        "data-mount",
+        "cri",
         "drop-ins",
         "kubelet-files",
         "kubelet-host",

@@ -83,6 +83,7 @@ def test_relocated_data_is_reported_and_refused_even_if_edits_are_ignored(host):
     assert verdict["verdict"] == "warning"
     assert POD_MANIFEST in verdict["text"]
     assert host.expect_refusal(configure_payload(mode="kubeadm"), "--ignore", "edits") == {"data-mount"}
+    assert "back to /var/lib/etcd" in read_verdict(host.execute(HEALTH, "--json"), "data-mount")["hint"]
 
 
 def test_edit_is_shown_and_overwritten_only_on_request(three):

@@ -93,6 +93,12 @@ find_relocated_data_dir() {
 # Arguments: the directory that etcd uses now.
 print_relocated_data_hint() {
   local current_dir=$1 data_dir=${CONF[DATA_DIR]} abandoned_dir
+  # If the data has stayed behind, the other directory holds at most the empty database of a failed start.
+  if has_wal && [[ -z ${CONF[WAL_DIR]} && ! -d ${ROOT}${current_dir}/member/wal ]]; then
+    printf '%s has no WAL, but %s has. If a disk belongs at the former, mount it.\n' "${current_dir}" "${data_dir}"
+    printf 'Otherwise, set the hostPath in %s back to %s.' "${POD_MANIFEST}" "${data_dir}"
+    return 0
+  fi
   printf -v abandoned_dir '%s/member.abandoned-%(%Y%m%dT%H%M%SZ)T' "${data_dir}" "${RUN_STARTED_AT}"
   printf 'To keep the current data, run these commands on one host at a time:\n'
   printf '  systemctl stop kubelet; pkill -x etcd; while pkill -0 -x etcd; do sleep 1; done\n'
