@@ -132,6 +132,7 @@ def _list_missing_reports(survey: Survey, *, has_problems: bool) -> list[Target]
     is_changing |= any((change := timeline.find_newest_change(name)) and change.name != ran for name, ran in installed)
     needed = (Condition.UNKNOWN, Condition.UNREPORTED) if is_changing else (Condition.UNKNOWN,)
     missing = [member.target for member in survey.members if member.condition in needed]
+    missing += _list_unconfirmed_members(survey)
     others = list(survey.former_members)
     if has_problems and not survey.listed:
         # Without a member list, only the new host itself can show that it has joined.
@@ -140,6 +141,18 @@ def _list_missing_reports(survey: Survey, *, has_problems: bool) -> list[Target]
     return missing + [
         other for other in others if other.name not in survey.lost and not survey.find_report(other.address)
     ]
+
+
+def _list_unconfirmed_members(survey: Survey) -> list[Target]:
+    """Return the members with an earlier report if only moved ones have reported since, whose view does not count."""
+    reported = [(member, member.report) for member in survey.members if member.report]
+    earlier = [
+        member
+        for member, report in reported
+        if any(evidence.is_from_earlier_round(report, other, survey.site.now) for _, other in reported)
+    ]
+    has_only_moved = all(member.condition is Condition.MOVED for member, _ in reported if member not in earlier)
+    return [member.target for member in earlier if member.is_startable] if has_only_moved else []
 
 
 def _list_questions(survey: Survey) -> Iterator[Finding]:

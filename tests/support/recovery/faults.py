@@ -188,8 +188,8 @@ def rejoin_interrupted(model, host):
 def disk_reverted(model, host):
     machine = find_member(model, host)
     if machine and (earlier := model.earlier_disks.get(machine.address)):
-        # A single member would serve the cluster from before a restore, but the model has only one cluster at a time.
-        if len(model.spec) == 1 and earlier.cluster_id != model.cluster_id:
+        # So few members would serve the cluster from before a restore, but the model has only one cluster at a time.
+        if len(model.spec) < 3 and earlier.cluster_id != model.cluster_id:
             return
         machine.data, machine.record = replace(earlier), (earlier.cluster_id, earlier.member_id)
         model.has_reverted_disk = True
