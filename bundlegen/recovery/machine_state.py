@@ -45,9 +45,9 @@ class Machine:
         has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
         has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
         has_new_install: Whether a step has run a bundle on it.
-        has_edited_files: Whether someone has edited installed files, or may have according to a report of 0.5.
+        has_edited_files: Whether its bundle needs ``--ignore edits``.
         was_stopped: Whether a step has stopped its etcd.
-        foreign_certificates: The certificates and keys that are in the way, because no bundle overwrites such files.
+        foreign_certificates: The modified certificates and keys. They must be moved aside before a bundle runs.
         api_server: The API server, if the machine is a control plane that has one.
         files: The source of each file that has been copied to it, by name.
     """
@@ -105,7 +105,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier,
         has_edited_files=_has_edited_files(report),
-        foreign_certificates=_list_certificates_in_the_way(report, is_adopted=is_adopted),
+        foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
         has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),
         # An interrupted run may have installed only a part of its files.
@@ -115,17 +115,17 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
     )
 
 
-def _list_certificates_in_the_way(report: Report, *, is_adopted: bool) -> list[str]:
+def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]:
     """Return the foreign certificates and keys, unless a new store adopts the CA that has issued them."""
     paths = remedies.list_foreign_certificates(report)
     return [] if is_adopted and any(path.endswith("/ca.crt") for path in paths) else paths
 
 
 def _has_edited_files(report: Report) -> bool:
-    """Return whether a report shows an edit, or is from before 0.6 and shows a worse problem that may hide one."""
-    is_listed = any(check.edited_files for check in report.checks)
+    """Return whether a machine has edited files, or may have them."""
+    # Before 0.6, the health check listed no edits if a file was also missing.
     lists_all = report.installed is not None and has_release(report.installed.version, 0, 6)
-    return is_listed or (report.has_failed("files") and not lists_all)
+    return bool(report.edited_files) or (report.has_failed("files") and not lists_all)
 
 
 def _describe_api_server(survey: Survey, target: Target, report: Report | None) -> ApiServerState | None:

@@ -42,7 +42,7 @@ def repair_cluster(runbook: Runbook) -> None:
 
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
-    # Other running members follow, because they can be stopped only until the stopped ones complete a quorum.
+    # The other running members come next, because the quorum may depend on them once the stopped members have started.
     for member in sorted(startable, key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running)):
         _start_member(runbook, member, has_remedy=member in attended)
     hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
@@ -86,9 +86,9 @@ def _correct_member_list(runbook: Runbook, machine: Machine) -> None:
 
 
 def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
-    """Keep a member that has missed a change from starting as soon as its host's remedy works.
+    """Stop a member that has missed a change, so that its host's remedy does not start it before its bundle runs.
 
-    Its bundle starts a stopped member in any case, but restarts a serving one only while no other member is missing.
+    A bundle always starts a stopped member, but refuses to restart a serving member while another member is missing.
     """
     machine, report = runbook.get_member_machine(member), member.report
     if member.condition is not Condition.DOWN or report is None or not report.is_kubelet_active:
@@ -154,7 +154,7 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
         return False
     if runbook.survey.has_current_installation(member) and remedies.list_obstacles(report, runbook.site.now):
         return False
-    if member.condition is Condition.WAITING and any(check.edited_files for check in report.checks):
+    if member.condition is Condition.WAITING and report.edited_files:
         # If enough members run to elect a leader, the edit is the only known reason why it has none.
         running = [other for other in runbook.survey.members if other.is_running]
         if runbook.survey.has_quorum(running):

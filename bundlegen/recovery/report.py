@@ -183,7 +183,7 @@ class ApiServer(JsonModel):
 
 
 class Move(JsonModel):
-    """How far a control plane has come in the move from its old etcd to this cluster."""
+    """The progress of a control plane's move from its old etcd to this cluster."""
 
     phase: Literal["pending", "stopped", "switched"]
 
@@ -312,6 +312,11 @@ class Report(JsonModel):
     def position(self) -> tuple[int, int]:
         """The Raft term and index of the data, or zeros if they are unknown."""
         return (0, 0) if self.data is None else self.data.position
+
+    @property
+    def edited_files(self) -> list[str]:
+        """The installed files that the health check reports as modified."""
+        return [path for check in self.checks for path in check.edited_files]
 
     @property
     def unmounted(self) -> list[str]:

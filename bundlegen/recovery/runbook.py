@@ -373,14 +373,17 @@ class Runbook:
         )
 
     def move_foreign_certificates_aside(self, machine: Machine) -> None:
-        """Add the step after which the machine's foreign certificates and keys are merely missing, if it has any."""
+        """Add a step that moves the machine's foreign certificates and keys aside, if it has any."""
         if machine.foreign_certificates:
-            suffix = f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
+            paths, suffix = machine.foreign_certificates, f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
+            # The host confirms the edits first, because someone may have repaired them since the report.
+            filters = "".join(f" | grep -F {path}" for path in paths)
+            guard = f"{layout.HEALTH_COMMAND} | grep 'modified since the install'{filters}"
             self.add_host_step(
                 machine,
-                "Move aside the certificates and keys that are not this host's, because no bundle overwrites them.",
-                " && ".join(f"mv {path} {path}{suffix}" for path in machine.foreign_certificates),
-                "No output.",
+                "Move the modified certificates and keys aside, because no bundle overwrites them.",
+                " && ".join([guard, *(f"mv {path} {path}{suffix}" for path in paths)]),
+                "Exit status 0.",
             )
             machine.foreign_certificates = ()
             self.mark_attended(machine)

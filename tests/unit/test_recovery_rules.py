@@ -382,7 +382,7 @@ def test_running_member_without_a_leader_gets_its_bundle_again_if_a_file_was_edi
     commands = list_commands(recovery)
     assert any(path in finding.message for finding in recovery.findings)
     assert "sh db2.run -- --ignore edits" in commands
-    assert any(command.startswith(f"mv {path} ") for command in commands) == is_moved
+    assert any(f"grep -F {path} && mv {path} " in command for command in commands) == is_moved
 
 
 def test_warning_about_the_disk_is_the_remedy_if_etcd_has_run_out_of_space():

@@ -210,8 +210,9 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         assert machine.address in model.control_planes.values()
     elif re.fullmatch(r"(systemctl daemon-reload;(.*;)? )?systemctl (re)?start kubelet", command):
         machine.is_started = True
-    elif command.startswith(f"mv {PEER_KEY} "):
-        require(machine.installed, "no such file")
+    elif f"mv {PEER_KEY} " in command:
+        assert machine.has_foreign_key or "grep" in command, "an intact key was moved aside"
+        require(machine.has_foreign_key, "the key is not modified")
         machine.is_damaged, machine.has_foreign_key = True, False
     elif command.startswith("mount "):
         require(command == f"mount {MOUNT_POINTS.get(machine.unmounted)}", "it is mounted already")

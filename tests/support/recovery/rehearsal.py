@@ -118,9 +118,7 @@ class Rehearsal:
         model = self.model
         if end == "healthy":
             notes = str(self.diagnoses[-1].notes)
-            assert [
-                fault for fault in model.list_faults() if f"{fault.split()[0]} has no API server" not in notes
-            ] == []
+            assert [fault for fault in model.list_faults() if f"{fault.split()[0]} shows no API" not in notes] == []
             return
         available = [machine for machine in model.machines if machine.host not in model.lost]
         if end == "no-data":
