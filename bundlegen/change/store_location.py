@@ -96,9 +96,9 @@ def list_new_store_warnings(plan: Plan, pki: Path) -> Iterator[UrgentWarning]:
     is_first = plan.previous_cluster is None and plan.outcome.name == "new" and not plan.operation.adopts_cluster
     if not plan.moves_in and not (is_first and _find_similar_store(cluster, pki)):
         return
-    # A withdrawn change has created the CA already.
-    which = "a new CA" if plan.number == 1 else "this store's CA"
-    ca = f" with {which}, which no existing API server trusts" if cluster.pki.ca_files is None else ""
+    # After a withdrawn change, the store already has its CA.
+    ca_name = "a new CA" if plan.number == 1 else "this store's CA"
+    ca = f" with {ca_name}, which no existing API server trusts" if cluster.pki.ca_files is None else ""
     yield UrgentWarning(
         f"{plan.name} starts {cluster.name} as a NEW cluster{ca}, because {pki / cluster.name} has no earlier change; "
         f"if you meant a cluster that bundlegen has built before, do not run these bundles, move them away, and "

@@ -100,7 +100,7 @@ def _render_search(sections: Sequence[Section], question: str, width: int) -> st
     best = results[0].section
     if not results[0].has_all_keywords:
         return _render_pointers("These sections match best:", _list_best([result.section for result in results]))
-    # A section comes with its subsections, but neither the start of a page nor a single row does.
+    # Subsections are shown with a section, but not with a page's introduction or a table row.
     is_complete_section = best.level > 1 and best in sections
     subsections = find_topic(sections, best.topic)[1:] if is_complete_section else []
     parts = [render_sections([best._replace(heading=f"{best.heading} [help {best.topic}]"), *subsections], width)]

@@ -109,7 +109,7 @@ def run(arguments: Arguments, console: Console) -> int:
 
 
 def _require_applicable_options(arguments: Arguments) -> None:
-    """Raise UsageError for an option that affects the change, but that the previewed command does not have."""
+    """Raise UsageError if the previewed command does not accept one of the given options."""
     previewed = COMMAND_DEFINITIONS.get(arguments.operation or "build")
     for option in ("--change", "--now", "--snapshot", "--new", "--previous", "--encrypt-ca-key"):
         is_given = getattr(arguments, option.removeprefix("--").replace("-", "_"))

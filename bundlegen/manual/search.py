@@ -20,11 +20,11 @@ _OPTION: Final = re.compile(r"(?<![\w-])--?[a-z][\w-]*")
 _WORD: Final = re.compile(r"\d+(?:\.\d+)+|\w+")
 _STEP_NUMBER: Final = re.compile(r"^\d+\. ")
 _TITLE_WEIGHT: Final = 4
-"""How much more the keywords count if they make up a whole title of a section than if they are in its text."""
+"""The weight of a match in a section's title, relative to a match in its text."""
 _ROW_TITLE_WEIGHT: Final = 1
-"""The same for the first cell of a row, which explains less than a section does."""
+"""The weight of a match in the first cell of a table row."""
 _MAX_TABLE_ROWS: Final = 10
-"""A longer table is for looking things up, so each of its rows is a result of its own."""
+"""In a table with more rows than this, each row is a separate search result."""
 
 
 class SearchResult(NamedTuple):
@@ -54,7 +54,7 @@ def find_headings(sections: Sequence[Section], question: str) -> list[Section]:
 
 
 def search_sections(sections: Sequence[Section], question: str) -> list[SearchResult]:
-    """Return what has a keyword of ``question``, best first. Rare keywords, titles and the exact phrase count more."""
+    """Return the matches for ``question``, best first. Rare keywords, titles and the exact phrase rank higher."""
     entries = list(_list_entries(sections))
     keywords = list(dict.fromkeys(list_keywords(question)))
     matches = [[keyword for keyword in keywords if _has(entry.text, keyword)] for entry in entries]

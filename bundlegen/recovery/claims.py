@@ -149,7 +149,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
             f"The steps restore the data in {source.other_data.path} on {name}, which is outside the data directory, "
             f"because no other usable data goes as far (Raft index {source.other_data.index:,}). If it is only a copy, "
             "the writes since it was made are lost. If the members have accepted other writes after they lost this "
-            "data, those are lost too. To rule this data out, rename its directory wal, and write a new report."
+            "data, those are lost too. To rule this data out, rename its wal directory, and write a new report."
         )
         return UnknownLoss(text, basis)
     gap = find_gap(survey, [report])
@@ -169,9 +169,9 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     compared = sources.list_compared_members(survey)
     if not sources.has_every_write(survey):
         text = (
-            f"Only {len(compared)} of {len(survey.voters)} members have usable data. Writes that the others "
-            f"acknowledged and that had not reached {name} are lost. If it was in contact with them until the failure, "
-            "that is at most the last moment before it."
+            f"Only {len(compared)} of {len(survey.voters)} members have data that can be used and compared. Writes "
+            f"that the others acknowledged and that had not reached {name} are lost. If it was in contact with them "
+            "until the failure, that is at most the last moment before it."
         )
         return UnknownLoss(text, basis)
     term, index = report.position
@@ -189,7 +189,7 @@ def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives on any host that has reported: none has an etcd database, or an intact snapshot that ends in "
+        "No data survives as far as the reports show: they list no etcd database, and no intact snapshot that ends in "
         ".db. If you have a snapshot elsewhere, or a hook has compressed them, run diagnose again with --snapshot "
         "FILE. If you can still read an old data disk, or a mount hides the data, put it back on a host and write a "
         "new report there."
@@ -268,13 +268,13 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
 
 
 def _list_hiding_mounts(survey: Survey) -> Iterator[str]:
-    """Yield the mounts that may hide the data that a member has had. A report cannot look beneath them."""
+    """Yield a warning for each mount that may hide a member's data, because a report cannot look beneath it."""
     for member in survey.members:
         report = member.report
         if report and report.recorded_data and not report.data and report.data_mount not in ("", "/"):
             yield (
-                f"{member.name} has had data, and a file system is mounted at {report.data_mount}. If that hides the "
-                "data or is the wrong disk, correct the mount, and write a new report before you continue."
+                f"{member.name} used to have data, and a file system is mounted at {report.data_mount}. If that hides "
+                "the data or is the wrong disk, correct the mount, and write a new report before you continue."
             )
 
 

@@ -119,8 +119,9 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
 def list_failed_runs(survey: Survey) -> Iterator[Finding]:
     """Yield the last run that has failed on each machine."""
     for report in survey.reports:
-        # A member that serves has recovered since.
-        for run in () if report.etcd.has_leader else report.failed_runs[-1:]:
+        # A member that has a leader has recovered since its last failure.
+        if report.failed_runs and not report.etcd.has_leader:
+            run = report.failed_runs[-1]
             message = f"The last run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
             yield Finding(survey.find_target(report).name, "failed-run", message)
 
@@ -170,7 +171,7 @@ def list_notes(survey: Survey) -> Iterator[str]:
     for target in survey.control_planes:
         own = survey.assignment.by_host.get(target.name)
         if own is not None and own.installed is not None and own.api_server is None:
-            yield f"{target.name} has no API server yet. To start one, see: bundlegen help control-plane"
+            yield f"The report of {target.name} shows no API server. To start one, see: bundlegen help control-plane"
     for member in survey.members:
         if member.condition is Condition.MOVED and member.report is not None:
             yield (
@@ -201,10 +202,11 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
     yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
-    yield from (f"{item.path} on {name} is damaged." for item in report.snapshots if item.is_intact is False)
+    damaged = (item for item in report.snapshots if item.is_intact is False)
+    yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
     for data in report.other_data:
         yield (
-            f"{name} has etcd data outside its data directory, which no step changes: {data.path} (cluster "
+            f"{name} has etcd data in another directory: {data.path} (cluster "
             f"{data.cluster_id}, up to Raft index {data.index:,})."
         )
     if evidence.has_misread_position(site, report):

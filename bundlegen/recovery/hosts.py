@@ -40,7 +40,7 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         )
         runbook.add_manual_step(machine, description, "systemctl is-active reports the runtime as active.")
     for check in remedies.list_obstacles(report, runbook.site.now):
-        # Why etcd has exited on its old data does not matter for a member that gets new data.
+        # etcd's last error does not matter for a member that gets new data.
         if member.has_intact_data or check.name != "diagnosis":
             description = f"Fix what the check {check.name} reports: {check.quotation}"
             expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
@@ -101,7 +101,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             (check for check in report.checks if check.name == "network" and check.verdict == "failed"), None
         )
         if report.has_failed("diagnosis"):
-            # Its start has stalled, so another one would too.
+            # etcd has stalled during its start, so a restart would stall too.
             continue
         if not report.etcd.members and not blocked:
             rescue.stop_member(runbook, machine, "Stop the member, because its etcd runs but does not answer.")

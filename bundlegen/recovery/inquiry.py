@@ -40,7 +40,7 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
     # The data of a member that has a leader keeps changing, so its report cannot show who has the most.
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
-    # Those that are trusted stop last, so that they receive every write that the others still acknowledge.
+    # Members with trusted data stop last, so that they receive every write that the others still acknowledge.
     for member in sorted(writers, key=lambda member: member.is_startable):
         description = "Stop the member, so that the data no longer changes. These steps take the cluster down."
         rescue.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
@@ -144,7 +144,10 @@ def _list_missing_reports(survey: Survey, *, has_problems: bool) -> list[Target]
 
 
 def _list_unconfirmed_members(survey: Survey) -> list[Target]:
-    """Return the members with an earlier report if only moved ones have reported since, whose view does not count."""
+    """Return the members that must report again because no newer report can confirm their state.
+
+    A member at a new address cannot confirm it, because that member may be on another network.
+    """
     reported = [(member, member.report) for member in survey.members if member.report]
     earlier = [
         member

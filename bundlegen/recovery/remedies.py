@@ -41,12 +41,14 @@ def needs_bundle(report: Report) -> bool:
 
 def list_foreign_certificates(report: Report) -> list[str]:
     """Return the certificates and keys that someone has replaced with files that were not issued for this host."""
-    paths = (path for check in report.checks for path in check.edited_files)
-    return [path for path in paths if _CERTIFICATE_FILE.fullmatch(path)]
+    return [path for path in report.edited_files if _CERTIFICATE_FILE.fullmatch(path)]
 
 
 def has_foreign_certificates(report: Report) -> bool:
-    """Return whether a machine has such files and does not work. Otherwise, all hosts may have been changed by hand."""
+    """Return whether a machine has foreign certificates or keys, and also does not work.
+
+    If it works, an operator may have replaced the certificates of all hosts on purpose.
+    """
     has_failure = any(check.verdict == "failed" for check in report.checks)
     is_waiting = report.etcd.is_running and not report.etcd.has_leader
     return bool(list_foreign_certificates(report)) and (has_failure or is_waiting)
@@ -61,7 +63,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
     """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
     is_out_of_space = "no space left on device" in report.etcd.fatal_error
     problems = {check.name for check in report.checks if check.verdict != "ok"}
-    # These checks explain such an exit better than the check diagnosis does.
+    # The checks disk, data-dir and ports have a more specific remedy for these errors than the check diagnosis.
     has_better_check = (is_out_of_space and "disk" in problems) or report.has_failed("data-dir")
     has_better_check |= "address already in use" in report.etcd.fatal_error and "ports" in problems
 
@@ -72,7 +74,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
         if check.name in _START_CONDITIONS or "is mounted with noexec" in check.text:
             return check.verdict != "ok" and not report.etcd.has_leader
         if check.name == "disk" and is_out_of_space:
-            # The check only warns about inodes, for example.
+            # A lack of inodes is only a warning, but causes the same error.
             return check.verdict != "ok"
         if check.verdict != "failed":
             return False

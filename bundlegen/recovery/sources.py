@@ -166,9 +166,9 @@ def _has_wrong_data(survey: Survey, report: Report) -> bool:
 
 
 def _lacks_revisions(survey: Survey, report: Report) -> bool:
-    """Return whether a database has lost writes that it claims to have applied, as when an old one was copied over it.
+    """Return whether a database lacks writes that it has applied, as when an older database was copied over it.
 
-    An entry raises the revision by at most one, so that follows from any other database of the cluster that is at rest.
+    Each Raft entry raises the revision by at most one, so a comparison with a stopped member's database reveals this.
     """
     own = report.database
     if own is None or not (own.revision and own.applied_index and survey.has_own_data(report)):

@@ -75,7 +75,7 @@ report_kernel_setting_problems() {
 }
 
 # Fails the current check if the bundle's CPU or memory manager policy differs from the one in kubelet's state file,
-# or if that file is cut off.
+# or if that file is truncated.
 # Arguments: `cpu` or `memory`.
 report_manager_policy_change() {
   local manager=$1 new_policy old_policy

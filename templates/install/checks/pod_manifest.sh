@@ -93,9 +93,10 @@ find_relocated_data_dir() {
 # Arguments: the directory that etcd uses now.
 print_relocated_data_hint() {
   local current_dir=$1 data_dir=${CONF[DATA_DIR]} abandoned_dir
-  # If the data has stayed behind, the other directory holds at most the empty database of a failed start.
+  # If only the manifest was changed, the new directory holds at most the empty database of a failed start.
   if has_wal && [[ -z ${CONF[WAL_DIR]} && ! -d ${ROOT}${current_dir}/member/wal ]]; then
-    printf '%s has no WAL, but %s has. If a disk belongs at the former, mount it.\n' "${current_dir}" "${data_dir}"
+    printf '%s has no WAL, but %s has one.\n' "${current_dir}" "${data_dir}"
+    printf 'If a disk should be mounted at %s, mount it.\n' "${current_dir}"
     printf 'Otherwise, set the hostPath in %s back to %s.' "${POD_MANIFEST}" "${data_dir}"
     return 0
   fi

@@ -3,7 +3,7 @@
 
 readonly STALLED_START_SECONDS=30
 
-# The lines with which kubelet exits. A working kubelet logs other errors too.
+# Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
 
 # Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member and

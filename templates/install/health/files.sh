@@ -4,8 +4,8 @@
 readonly EXPIRY_WARNING_DAYS=30
 
 # Records the "files" verdict: whether the installed files are present and unmodified, and other users cannot read the
-# keys. Certificates that kubeadm has renewed are accepted. Only the worst problem and any edits are
-# reported.
+# keys. Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits,
+# and fails if the Pod manifest has --force-new-cluster.
 report_installed_files() {
   local index path mode change hint missing='' exposed='' reissued='' modified='' edits
   local -a broken_binaries=()
@@ -71,7 +71,7 @@ report_installed_files() {
   pass_check_by_default files "all of the bundle's files are in place"
 }
 
-# Tests whether a server or peer certificate, or its key, lacks this host's address, as that of another member does.
+# Tests whether a server or peer certificate lacks this host's address. For a key, tests its certificate.
 # Arguments: the certificate or the key.
 is_issued_for_other_host() {
   local path=$1
@@ -79,7 +79,7 @@ is_issued_for_other_host() {
   [[ $(openssl x509 -noout -checkip "${CONF[ADDRESS]}" -in "${path%.*}.crt" 2> /dev/null) == *'does NOT match'* ]]
 }
 
-# Tests whether the Pod manifest has the flag with which operators revive a single member by hand.
+# Tests whether the Pod manifest has the flag --force-new-cluster.
 has_force_new_cluster_flag() {
   [[ $'\n'$(list_pod_flags "${POD_MANIFEST}")$'\n' == *$'\n'--force-new-cluster?(=true)$'\n'* ]]
 }

@@ -73,7 +73,8 @@ find_link_out_of_data_dir() {
   return 1
 }
 
-# Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk.
+# Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk, and
+# has no symbolic link that leads out of it.
 report_data_dir() {
   local directory link
   for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do

@@ -60,8 +60,8 @@ print_data_facts() {
     "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}" "${modified_at}"
 }
 
-# Prints one line of JSON for each member's data that someone has moved or copied elsewhere on this machine. A member
-# that has a leader has all data, so the search is skipped there.
+# Prints one line of JSON for each copy of etcd data outside the data directory.
+# Skips the search if the local member is serving, because its own data is then current.
 list_other_data_facts() {
   local dir facts count=0
   if is_local_member_serving; then

@@ -92,8 +92,8 @@ restore_data() {
 }
 
 # Waits briefly until the preceding member has started, so that members which restore at the same time start in turn.
-# A starting etcd opens its peer port, but answers there only after it has asked its peers for their data's hash.
-# Members that start together therefore wait 7 seconds for each other (etcd server/etcdserver/corrupt.go).
+# etcd serves peer requests only after its initial corruption check, which queries all peers. If members start at the
+# same time, those queries time out after 7 seconds (etcd server/etcdserver/corrupt.go).
 wait_for_turn_to_start() {
   local index HEALTH_REASON
   if [[ -n $(list_etcd_pids) ]]; then
