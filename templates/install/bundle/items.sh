@@ -193,7 +193,24 @@ extract_item() {
 # Arguments: the same as for extract_item.
 has_item() {
   local path=$3 checksum
+  if is_indexed_image_piece "$@"; then
+    return 0
+  fi
   checksum=$(extract_item "$@" | print_stream_checksum) && [[ ${checksum} == "${ITEM_SHA[${path}]}" ]]
+}
+
+# Tests whether a piece matches an archive's line in images/PIECES, which is much faster than decompressing it.
+# Arguments: the same as for extract_item.
+is_indexed_image_piece() {
+  local file=$1 piece=$2 path=$3 index=${PAYLOAD_DIR}/images/PIECES name size checksum
+  [[ -f ${index} ]] || return 1
+  while read -r name _ size checksum; do
+    if [[ images/${name} == "${path}" && ${size} == "${piece#* }" ]]; then
+      [[ $(read_bytes "${file}" "${piece% *}" "${piece#* }" | print_stream_checksum) == "${checksum}" ]]
+      return
+    fi
+  done < "${index}"
+  return 1
 }
 
 # Writes a located item to standard output. Its file may have changed since, so the caller must verify its own copy.
