@@ -122,8 +122,11 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
 
 def start_kubelet(runbook: Runbook, machine: Machine, *, has_remedy: bool = False) -> None:
     """Add the step that starts a member whose files are intact. A remedy may have changed its systemd units."""
-    command = "systemctl daemon-reload; systemctl restart kubelet" if has_remedy else "systemctl start kubelet"
-    runbook.add_host_step(machine, "Start the member.", command, "No output.")
+    # kubelet may be stopped because it was disabled, and would then stay stopped after the next boot too.
+    command = "systemctl enable --now kubelet"
+    if has_remedy:
+        command = "systemctl daemon-reload; systemctl enable kubelet; systemctl restart kubelet"
+    runbook.add_host_step(machine, "Start the member.", command, "Exit status 0.")
     runbook.mark_changed(machine)
 
 

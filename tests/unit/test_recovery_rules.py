@@ -14,6 +14,8 @@ from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
 from tests.support.recovery.rehearsal import Rehearsal
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE
 
+START = "systemctl enable --now kubelet"
+
 
 def break_site(*faults, members=3, choices=PLAIN_SITE, lost=()):
     """Apply faults such as ``wal_damaged db2``, or ``report`` to leave reports behind. Then report everywhere."""
@@ -263,7 +265,7 @@ def test_refused_step_follows_the_remedy_of_its_host_once():
 def test_remedy_of_the_host_replaces_the_bundle_and_new_data():
     remedy, start, _ = break_site("crash_with_a_known_remedy db2").diagnose().steps
     assert "lsattr" in remedy.description
-    assert start.command == "systemctl daemon-reload; systemctl restart kubelet"
+    assert start.command == "systemctl daemon-reload; systemctl enable kubelet; systemctl restart kubelet"
 
 
 @pytest.mark.parametrize("opening", ["If it is correct", "To find out what to do", "Otherwise"])
@@ -298,7 +300,7 @@ def test_member_that_was_added_by_hand_and_never_started_is_named_and_removed():
     recovery = rehearsal.diagnose()
     start, wait, remove, _ = list_commands(recovery)
     assert "unknown-member" in list_kinds(recovery)
-    assert (start, "get health" in wait, remove.endswith("member remove d")) == ("systemctl start kubelet", True, True)
+    assert (start, "get health" in wait, remove.endswith("member remove d")) == (START, True, True)
 
 
 def test_authentication_is_off_only_while_the_membership_changes():
@@ -448,7 +450,7 @@ def test_member_that_hangs_is_restarted_although_another_one_needs_a_step_too():
     rehearsal = break_site("member_stopped db1", "member_stopped db3")
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True))
     steps = [step.command for step in rehearsal.diagnose().steps if step.target.name == "db2"]
-    assert ("stop --local" in steps[0], steps[1]) == (True, "systemctl start kubelet")
+    assert ("stop --local" in steps[0], steps[1]) == (True, START)
 
 
 def test_replacement_overwrites_a_file_that_was_edited_by_hand():

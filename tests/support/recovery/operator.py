@@ -208,7 +208,7 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         machine.has_signers = True
     elif "ip_forward" in command:
         assert machine.address in model.control_planes.values()
-    elif re.fullmatch(r"(systemctl daemon-reload;(.*;)? )?systemctl (re)?start kubelet", command):
+    elif re.fullmatch(r"(systemctl daemon-reload;(.*;)? )?systemctl (restart|enable --now) kubelet", command):
         machine.is_started = True
     elif f"mv {PEER_KEY} " in command:
         assert machine.has_foreign_key or "grep" in command, "an intact key was moved aside"
