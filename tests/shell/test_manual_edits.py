@@ -1,6 +1,7 @@
 """A bundle does not overwrite manual edits, drop certificate names, or switch etcd to abandoned data."""
 
 import json
+from ipaddress import ip_address
 
 import pytest
 from cryptography import x509
@@ -65,11 +66,13 @@ def read_verdict(result, name):
     return next(check for check in json.loads(result.stdout)["checks"] if check["name"] == name)
 
 
-def add_server_certificate_name(host, name):
-    """Reissue the installed server certificate with one more DNS name."""
+def add_server_certificate_name(host, name, only_address=None):
+    """Reissue the installed server certificate with one more DNS name, and optionally for another address."""
     file = host.path(f"{PKI}/etcd/server.crt")
     old = x509.load_pem_x509_certificate(file.read_bytes())
     names = old.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    if only_address:
+        names = [x509.IPAddress(ip_address(only_address))]
     usages = old.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     extensions = [x509.SubjectAlternativeName([*names, x509.DNSName(name)]), usages]
     constraints = x509.BasicConstraints(ca=False, path_length=None)
@@ -111,6 +114,14 @@ def test_renew_drops_a_name_of_a_reissued_certificate_only_on_request(three):
     payload = renew_payload(members=THREE_MEMBERS)
     assert three.expect_refusal(payload) == {"certificate-names"}
     three.expect_exit(0, payload, "--ignore", "certificate-names")
+
+
+@RARE
+def test_renew_replaces_the_certificate_of_another_member(three):
+    add_server_certificate_name(three, "infra1", only_address=THREE_MEMBERS["infra1"])
+    payload, path = renew_payload(members=THREE_MEMBERS), f"{PKI}/etcd/server.crt"
+    three.expect_exit(0, payload)
+    assert three.path(path).read_bytes() == payload.files[path][1]
 
 
 @RARE

@@ -16,6 +16,20 @@ list_certificate_names() {
   done
 }
 
+# Tests whether a certificate has the address of another member, but not that of this host.
+# Arguments: certificate file.
+is_other_members_certificate() {
+  local certificate=$1 names address
+  names=$'\n'$(list_certificate_names "${certificate}")$'\n'
+  [[ ${names} != *$'\n'"${CONF[ADDRESS]}"$'\n'* ]] || return 1
+  for address in "${MEMBER_ADDRESS[@]}"; do
+    if [[ ${names} == *$'\n'"${address}"$'\n'* ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Checks that the bundle's server and peer certificates have every name of the installed ones, which clients may use.
 # Certificates from an earlier bundle are skipped, because their names were removed from the specification on purpose.
 check_certificate_names() {
@@ -28,6 +42,10 @@ check_certificate_names() {
     fi
     # check_leftovers reports the certificates of other clusters.
     if ! is_adopting_or_reinstalling && ! is_issued_by_cluster_ca "${path}"; then
+      continue
+    fi
+    # Clients cannot use another member's names to reach this host.
+    if [[ ${TASK} != adopt ]] && is_other_members_certificate "${ROOT}${path}"; then
       continue
     fi
     get_payload_path "${path}" new_certificate
