@@ -62,4 +62,6 @@ def _list_production_steps(spec: Path) -> list[str]:
         "",
         "4. Build the bundles, and choose a passphrase for the CA key:",
         f"  {Command('build', spec, '--encrypt-ca-key')}",
+        "",
+        "That creates an empty cluster. To move an existing cluster in instead, see: bundlegen help move-in",
     ]
