@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+from tests.support.builds import make_environment
+
 SCRIPT = """
 import os, signal, sys, sysconfig
 sysconfig.get_config_vars()
@@ -15,6 +17,13 @@ print([main([command, "cluster.yaml"]) for command in ("build", "plan", "verify"
 
 
 def test_commands_on_windows_report_that_they_need_linux(tmp_path):
-    result = subprocess.run([sys.executable, "-c", SCRIPT], cwd=tmp_path, capture_output=True, text=True, check=False)
+    result = subprocess.run(
+        [sys.executable, "-c", SCRIPT],
+        cwd=tmp_path,
+        env=make_environment(),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert result.stdout == "[5, 5, 5]\n", result.stderr
     assert result.stderr.count("needs Linux") == 3
