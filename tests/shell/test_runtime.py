@@ -111,3 +111,8 @@ def test_openssl_check_fails_when_security_level_rejects_the_keys(host, level, v
     result = host.install(Payload(), "preflight", "--json")
     (check,) = [entry for entry in json.loads(result.stdout)["checks"] if entry["name"] == "openssl"]
     assert check["verdict"] == verdict
+
+
+def test_cgroup_driver_is_unknown_if_containerd_cannot_load_its_configuration(host):
+    host.write(DEFAULT_CONFIG_PATH, "not TOML\n")
+    assert "cannot determine" in cgroup_driver_result(host)["text"]

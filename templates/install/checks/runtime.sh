@@ -227,17 +227,18 @@ check_cri() {
   get_runtime_setting dump_failed is_invalid
   if [[ ${is_invalid} == true ]]; then
     warn_about_next_start "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
-      "To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
+      "Correct that file, or copy it from another member. To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
   fi
   pass_check_by_default cri "containerd's CRI plugin is not disabled"
 }
 
 # Checks that kubelet and the container runtime will use the same cgroup driver.
 check_cgroup_driver() {
-  local driver line_count systemd_cgroup runtime_name hint
+  local driver line_count is_invalid systemd_cgroup runtime_name hint
   hint="The runtime must use the same driver as kubelet (${CONF[CGROUP_DRIVER]})."
   get_runtime_setting lines line_count
-  if [[ ${line_count:-0} == 0 ]]; then
+  get_runtime_setting dump_failed is_invalid
+  if [[ ${line_count:-0} == 0 || ${is_invalid} == true ]]; then
     warn_before_install "cannot determine the container runtime's cgroup driver" "${hint}"
     pass_check_by_default cgroup-driver "skipped: the container runtime's cgroup driver is unknown"
     return 0
