@@ -120,6 +120,21 @@ def test_damaged_image_store_fails_health_and_is_repaired(
     assert len(host.exec(["pgrep", "--full", "containerd-shim"]).stdout.split()) == 1
 
 
+@pytest.mark.long("a rare double fault")
+def test_bundle_repairs_the_binaries_and_the_image_store_in_one_run(
+    running: RunningCluster, renewal: BuiltCluster
+) -> None:
+    name = running.hosts_leader_last()[0]
+    host = running.hosts[name]
+    with running.background_writer() as writer:
+        host.exec(["find", "/opt", "/var/lib/containerd", "-xdev", "-type", "f", "-size", "+5M", "-delete"])
+        power_cycle(host)
+        copy_bundle_to_host(host, running.cluster.change_dir / PAYLOAD_FILE)
+        assert "Repairing the container runtime" in running.run(renewal, name).stdout
+        host.exec([HEALTH, "--cluster", "--wait", "60"])
+    assert writer.report.harm() == "", writer.report
+
+
 @pytest.mark.long("test_maintain.py covers the command on hosts with packages")
 def test_maintenance_restarts_nothing(running: RunningCluster) -> None:
     pids = running.pids()

@@ -4,6 +4,8 @@
 # The messages of containerd, bbolt and runc about a damaged database, and about missing or damaged layers.
 readonly DATABASE_DAMAGE_PATTERN='bbolt|meta(data)?\.db|invalid database|checksum error'
 readonly LAYER_DAMAGE_PATTERN='no such file|not found|does not exist|not a directory|with status (1|12[67]|13[259])$'
+# The messages about a shim or a runc that cannot be run. They contain the same words.
+readonly RUNTIME_PROGRAM_PATTERN='unable to retrieve OCI runtime error|failed to start shim|binary not installed'
 
 RUNTIME_FAULT=''    # why containerd cannot start a container; empty if it can, or if that is unknown
 IS_STORE_DAMAGED=no # whether that is because its database or its unpacked layers are damaged
@@ -54,7 +56,8 @@ find_runtime_fault() {
       continue
     fi
     RUNTIME_FAULT="containerd cannot start a container from ${image}: ${output}"
-    if [[ ${output} =~ ${LAYER_DAMAGE_PATTERN}|${DATABASE_DAMAGE_PATTERN} ]]; then
+    if [[ ${output} =~ ${LAYER_DAMAGE_PATTERN}|${DATABASE_DAMAGE_PATTERN} ]] \
+      && [[ ! ${output} =~ ${RUNTIME_PROGRAM_PATTERN} ]]; then
       IS_STORE_DAMAGED=yes
     fi
     return 0
@@ -145,6 +148,8 @@ report_containers() {
   find_runtime_fault
   if [[ ${IS_STORE_DAMAGED} == yes ]]; then
     hint=$(print_store_repair_hint)
+  elif [[ ${RUNTIME_FAULT} =~ ${RUNTIME_PROGRAM_PATTERN} ]]; then
+    hint="Make runc and containerd-shim-runc-v2 executable, or install them again."
   fi
   # The host's own containerd may use another snapshotter than ctr, so the trial proves less there.
   if [[ ${IS_STORE_DAMAGED} == yes ]] && has_managed_binaries; then

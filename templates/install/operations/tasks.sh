@@ -50,7 +50,7 @@ readonly CHECKS_NEEDING_NEW_HOST='ports quota data-dir data-mount leftovers edit
 readonly CHECKS_NEEDING_BINARIES='kubelet kubeadm kubelet-flags cri cgroup-driver images sandbox-image'
 
 # The files come before the images, because they may include the container runtime.
-readonly FILE_STEPS='prepare_for_binaries place_files start_containerd import_images'
+readonly FILE_STEPS='prepare_for_binaries place_files start_containerd repair_idle_image_store import_images'
 
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
 readonly RESTART_STEPS='apply_profile install_pod_manifest start_kubelet restart_etcd_if_needed'

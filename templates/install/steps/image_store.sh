@@ -7,25 +7,44 @@
 
 REPAIR_SUMMARY='' # What a repeated run of an installed bundle has repaired, for its final message.
 
-# Replaces the image store if it is damaged, and imports the images again. Does nothing otherwise. Exits on failure.
+# Replaces the image store if it is damaged, and starts the Pods again. Does nothing otherwise. Exits on failure.
 # Globals: REPAIR_SUMMARY
 repair_image_store() {
   local kubelet_activity
+  find_store_damage kubelet_activity || return 0
+  replace_image_store "${kubelet_activity}"
+  if [[ ${kubelet_activity} != inactive* ]]; then
+    control_unit kubelet.service start || fail "kubelet did not start" "Check its log: journalctl -u kubelet -n 50"
+    wait_for_pods_after_repair
+  fi
+  finish_store_replacement
+}
+
+# Finds out whether the image store has to be replaced.
+# Arguments: result variable, which gets the state that kubelet had before the repair began.
+# Globals: sets RUNTIME_FAULT.
+# Returns: 1 if the store is intact, or if that is unknown.
+find_store_damage() {
+  local _result=$1
   if ! is_live_system || ! has_managed_binaries || [[ ! -f ${CONTAINERD_UNIT} ]]; then
-    return 0
+    return 1
   fi
   if [[ -f ${CONF[CONTAINERD_ROOT]}/${STORE_RESET_MARK} ]]; then
-    read_text "${CONF[CONTAINERD_ROOT]}/${STORE_RESET_MARK}" kubelet_activity
+    read_text "${CONF[CONTAINERD_ROOT]}/${STORE_RESET_MARK}" "${_result}"
     RUNTIME_FAULT='an earlier repair of the image store was interrupted'
-  else
-    find_runtime_fault
-    [[ ${IS_STORE_DAMAGED} == yes ]] || return 0
-    # A missing runc or shim causes the same errors, and the install restores those.
-    if ! has_installed_runtime_binaries; then
-      return 0
-    fi
-    kubelet_activity=$(systemctl is-active kubelet.service 2> /dev/null) || true
+    return 0
   fi
+  find_runtime_fault
+  [[ ${IS_STORE_DAMAGED} == yes ]] || return 1
+  # A missing runc or shim causes the same errors, and the install restores those.
+  has_installed_runtime_binaries || return 1
+  printf -v "${_result}" '%s' "$(systemctl is-active kubelet.service 2> /dev/null || true)"
+}
+
+# Stops all Pods, and imports the images into a new store. Call finish_store_replacement afterward. Exits on failure.
+# Arguments: the result of find_store_damage.
+replace_image_store() {
+  local kubelet_activity=$1
   log_info "Repairing the container runtime: ${RUNTIME_FAULT}"
   require_images_for_new_store
   stop_pods_for_repair "${kubelet_activity}"
@@ -33,10 +52,11 @@ repair_image_store() {
     "Reboot this host, then run the bundle again."
   run_containerd restart
   import_images
-  if [[ ${kubelet_activity} != inactive* ]]; then
-    control_unit kubelet.service start || fail "kubelet did not start" "Check its log: journalctl -u kubelet -n 50"
-    wait_for_pods_after_repair
-  fi
+}
+
+# Records that the image store has been replaced.
+# Globals: sets REPAIR_SUMMARY.
+finish_store_replacement() {
   clear_store_reset_mark
   REPAIR_SUMMARY='the image store was replaced'
   log_info "The damaged store is in ${CONF[CONTAINERD_ROOT]}/${DAMAGED_STORE_DIR}. You can delete that directory."

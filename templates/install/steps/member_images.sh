@@ -49,6 +49,19 @@ repair_member_image_store() {
   fi
 }
 
+# Replaces the damaged image store of a member that is down. Before the install, such damage cannot be seen if
+# containerd does not run either. The later steps start kubelet.
+repair_idle_image_store() {
+  local kubelet_activity
+  if ! has_managed_binaries || [[ ! -d ${CONF[CONTAINERD_ROOT]}/io.containerd.content.v1.content/blobs ]]; then
+    return 0
+  fi
+  if [[ -z $(list_etcd_pids) ]] && find_store_damage kubelet_activity; then
+    replace_image_store "${kubelet_activity}"
+    finish_store_replacement
+  fi
+}
+
 # Stops kubelet and etcd for repair_image_store. Exits if that would endanger the quorum.
 # Arguments: the state of kubelet, for mark_store_reset.
 stop_pods_for_repair() {
