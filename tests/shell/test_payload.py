@@ -9,7 +9,8 @@ from bundlegen.bundle.payload import list_payload_file_pieces
 from bundlegen.bundle.pieces import PayloadPiece
 from tests.support.parametrization import LONG
 from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
-from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload, restore_payload
+from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 from tests.support.shell.members import LOCAL_MEMBER, kill_peers, member_list_json
 from tests.support.shell.payload import HEALTH, BasePayload, Payload
 
@@ -165,6 +166,20 @@ def test_image_store_is_replaced_only_with_the_payload_and_a_spare_member(member
     pid = member.read_stub("etcd-pid")
     assert "would lose its quorum" in member.expect_exit(11, renewal)
     assert member.read_stub("etcd-pid") == pid
+
+
+@pytest.mark.long("a rare double fault")
+def test_stop_for_a_restore_finds_lost_binaries_in_the_payload_file(member):
+    restore = with_binaries(
+        restore_payload(VALID_SNAPSHOT, name="3-restore", conf={"AFTER_CHANGE": "2-renew"}), carried=False
+    )
+    member.path(f"{BINARY_DIR}/runc").unlink()
+    assert REMEDY in member.expect_exit(11, restore, "stop")
+    failed_runs = member.path("/run/bundlegen-failed-runs.test")
+    assert failed_runs.read_text().startswith("stop\t3-restore\t11\t")
+    member.path(PAYLOAD_FILE).write_bytes(make_payload_file(restore))
+    member.expect_exit(0, restore, "stop")
+    assert not failed_runs.exists()
 
 
 @pytest.mark.long("a rare double fault")

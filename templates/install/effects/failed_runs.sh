@@ -4,7 +4,7 @@
 WATCHED_VERB='' # the name under which this run is noted
 
 # Arranges for the outcome of this run to be noted when it ends. To withdraw that, set IS_RUN_RECORDED to `no`.
-# Arguments: install, rejoin, uninstall, snapshot, snapshot-without-wal or snapshot-elsewhere.
+# Arguments: install, rejoin, stop, uninstall, snapshot, snapshot-without-wal or snapshot-elsewhere.
 # Globals: sets WATCHED_VERB and IS_RUN_RECORDED.
 watch_run() {
   WATCHED_VERB=$1
@@ -14,15 +14,16 @@ watch_run() {
   fi
 }
 
-# Notes a failure, or discards the notes that a success has outdated. A snapshot repairs nothing, so it discards only
-# those of its own kind. A run that could not start or was interrupted shows nothing about the host.
+# Notes a failure, or discards the notes that a success has outdated. A snapshot or a stop repairs nothing, so it
+# discards only those of its own kind. A run that could not start or was interrupted shows nothing about the host.
 note_run_outcome() {
   local file line notes=''
   [[ ${IS_RUN_RECORDED} == yes ]] || return 0
   file=$(print_failed_runs_path)
   if [[ -f ${file} ]]; then
     while IFS= read -r line; do
-      if ((RUN_EXIT_STATUS != 0)) || [[ ${WATCHED_VERB} == snapshot* && ${line%%$'\t'*} != "${WATCHED_VERB}" ]]; then
+      if ((RUN_EXIT_STATUS != 0)) \
+        || [[ ${WATCHED_VERB} == @(snapshot*|stop) && ${line%%$'\t'*} != "${WATCHED_VERB}" ]]; then
         notes+=${line}$'\n'
       fi
     done < <(tail -n "${FAILED_RUN_COUNT}" -- "${file}")

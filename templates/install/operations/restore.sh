@@ -10,7 +10,7 @@ readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, f
 # Exits with EXIT_FAILED if the restore fails.
 # Arguments: the work directory.
 restore_snapshot() {
-  local work_dir=$1 image tool output last_line
+  local work_dir=$1 image tool output last_line has_unknown_flag=no
   # Both tools support these flags since 3.5.10 (etcd CHANGELOG).
   local -a bump_flags=(--bump-revision "${REVISION_BUMP}" --mark-compacted)
   get_etcd_image image
@@ -24,8 +24,13 @@ restore_snapshot() {
       fi
       # Only a missing tool or an unsupported flag is worth another attempt.
       [[ ${output} == *@('not found'|'unknown flag')* ]] || break 2
+      if [[ ${output} == *'unknown flag'* ]]; then
+        has_unknown_flag=yes
+      fi
     done
-    ((${#bump_flags[@]} > 0)) || break
+    if [[ ${has_unknown_flag} == no ]] || ((${#bump_flags[@]} == 0)); then
+      break
+    fi
     bump_flags=()
     warn "etcd before 3.5.10 cannot bump the revision: restart all clients that watch etcd, as described in CHANGE.md"
   done

@@ -66,6 +66,8 @@ stop_for_restore() {
     log_info "etcd is not running on this host, and there is no Pod manifest that would start it."
   else
     # Do not stop a member that could not be restored afterward.
+    watch_run stop
+    gather_payload
     clear_verdicts
     run_checks host-keys history unfinished binaries restorer images data-dir snapshot edits
     print_check_problems
