@@ -140,3 +140,36 @@ def test_containerd_that_has_booted_without_its_database_is_damaged_until_its_ne
     """
     log = "\n".join([failure, 'msg="containerd successfully booted in 0.1s"', *later_lines])
     assert run_with_functions(build_install_script(), script, log) == [is_damaged]
+
+
+SYNC_ERROR = 'E1228 pod_workers.go:1324] "Error syncing pod, skipping" err="{}" pod="kube-system/etcd-infra0"'
+NO_SANDBOX = SYNC_ERROR.format(r"failed to \"CreatePodSandbox\": rpc error: code = Unknown desc = no \"runc\"")
+BACK_OFF = SYNC_ERROR.format("CrashLoopBackOff: back-off 10s")
+
+
+@pytest.mark.parametrize(
+    ("lines", "quote"),
+    [([NO_SANDBOX, BACK_OFF], ["no runc"]), ([BACK_OFF], []), ([NO_SANDBOX, 'I1228 "Started kubelet"'], [])],
+)
+def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quote):
+    script = """
+        LOG=$1
+        kubelet_log() { echo "${LOG}"; }
+        find_pod_start_error || true
+    """
+    assert run_with_functions(build_install_script(), script, "\n".join(lines)) == quote
+
+
+@pytest.mark.parametrize(
+    "error", ["file descriptor limit of etcd process is too low", "open member/snap/db: too many open files"]
+)
+def test_resource_limit_is_not_blamed_on_the_data(error):
+    assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == ["limit"]
+
+
+def test_killed_container_is_named_if_etcd_has_logged_no_error(host):
+    host.ensure_installed(Payload())
+    stop_etcd(host)
+    host.set_stub("active", "active")
+    host.write("/var/lib/containerd/io.containerd.grpc.v1.cri/containers/1/status", '{"Reason":"OOMKilled"}')
+    assert "ran out of memory" in read_health_report(host).messages["diagnosis"]

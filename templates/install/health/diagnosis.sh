@@ -2,6 +2,7 @@
 # Diagnosis of a local member that is down or refuses requests.
 
 readonly STALLED_START_SECONDS=30
+readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within five minutes.
 
 # Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
@@ -23,7 +24,7 @@ find_fatal_etcd_error() {
   fi
   # In a crash loop, a new process may be running that has not reached the error yet. But the previous exit says nothing
   # about a process that has been running for a while.
-  [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" 360 \
+  [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" "${MAX_BACK_OFF_SECONDS}" \
     && print_fatal_log_message "${previous}"
 }
 
@@ -71,6 +72,37 @@ print_stalled_start_remedy() {
   fi
 }
 
+# Prints the last error with which the running kubelet has failed to start the etcd Pod.
+# Returns: 1 if there is none.
+find_pod_start_error() {
+  local line error=''
+  while IFS= read -r line; do
+    if [[ ${line} == *'"Started kubelet"'* ]]; then
+      error=''
+    elif [[ ${line} == *'"Error syncing pod'*kube-system/etcd-* && ${line} != *CrashLoopBackOff* ]]; then
+      error=${line%\" pod=*}
+    fi
+  done < <(kubelet_log 40)
+  [[ -n ${error} ]] || return 1
+  # Each layer adds a prefix, so the cause is at the end.
+  error=${error#*err=\"}
+  error=${error##*desc = }
+  error=${error//[\\\"]/}
+  print_log_line_message "${error:$((${#error} > 300 ? ${#error} - 300 : 0))}"
+}
+
+# Tests whether the kernel has recently killed a container for lack of memory, according to containerd's records.
+was_container_oom_killed() {
+  local file
+  for file in "${CONF[CONTAINERD_ROOT]}"/io.containerd.grpc.v1.cri/containers/*/status; do
+    if grep -q -s -F '"Reason":"OOMKilled"' -- "${file}" \
+      && was_modified_within "${file}" "${MAX_BACK_OFF_SECONDS}"; then
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Tests whether a file was modified recently.
 # Arguments: the file; the number of seconds.
 was_modified_within() {
@@ -115,10 +147,24 @@ report_diagnosis() {
     error=$(kubelet_log 40 | grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" | tail -n 1) || return 0
     record_verdict diagnosis failed "kubelet fails to start: ${error:0:400}" \
       "Fix that error and the problems above, then run: systemctl restart kubelet"
+  elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
+    report_silent_failure
   fi
 }
 
-# Prints the cause of a fatal etcd error: full-disk, disk, access, conflict, flag, data or other.
+# Records the "diagnosis" verdict for an etcd that has logged no error, if containerd or kubelet shows the cause.
+report_silent_failure() {
+  local error
+  if was_container_oom_killed; then
+    record_verdict diagnosis failed "a container was killed because it ran out of memory" \
+      "$(print_crash_remedy 'out of memory')"
+  elif error=$(find_pod_start_error); then
+    record_verdict diagnosis failed "kubelet cannot start the etcd Pod: ${error}" \
+      "Fix that error, then run: systemctl restart kubelet"
+  fi
+}
+
+# Prints the cause of a fatal etcd error: full-disk, disk, access, limit, conflict, flag, data or other.
 # Causes outside the data come first, because their messages also name the WAL or the database.
 # Arguments: the error message.
 classify_etcd_error() {
@@ -126,6 +172,8 @@ classify_etcd_error() {
     *'no space left'* | *'disk quota exceeded'*) printf full-disk ;;
     *'read-only file system'* | *'input/output error'*) printf disk ;;
     *'permission denied'* | *'operation not permitted'*) printf access ;;
+    *'file descriptor limit'* | *'too many open files'* | *'file too large'*) printf limit ;;
+    *'out of memory'* | *'cannot allocate memory'* | *newosproc* | *pthread_create*) printf limit ;;
     *'address already in use'* | *'file already locked'*) printf conflict ;;
     *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*) printf flag ;;
     *'cannot assign requested address'* | *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
@@ -154,6 +202,11 @@ print_crash_remedy() {
     access)
       printf 'etcd cannot access that file. Check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
       printf '%s' "${restart}"
+      ;;
+    limit)
+      printf 'etcd has reached a resource limit. Check the free memory (free -m), and the limits of the container '
+      printf 'runtime and the Pods (systemctl cat %s kubepods.slice).\n' "$(print_runtime_unit)"
+      printf 'Raise the limit, and restart the container runtime if it was one of its own.\n%s' "${restart}"
       ;;
     conflict)
       printf 'Another process is using an etcd port or the data directory. Find and stop that process: ss -ltnp\n%s' \

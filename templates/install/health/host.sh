@@ -150,8 +150,9 @@ report_disk_space() {
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
       fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
-      warn_about_next_start "only ${free_inodes} inodes are free for ${paths[index]}" \
-        "Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
+      hint="Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
+      hint+=$'\n'"To find them: du --inodes -x \$(stat -c %m ${paths[index]}) | sort -n | tail"
+      warn_about_next_start "only ${free_inodes} inodes are free for ${paths[index]}" "${hint}"
     elif ((free_kib < SYSTEM_RESERVE_KIB)); then
       warn_about_next_start "${problem}, so kubelet may be unable to restart etcd" "${hint}"
     elif ((index == 0 && free_kib < DISK_RESERVE_KIB + used_kib)); then

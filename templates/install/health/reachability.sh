@@ -47,8 +47,8 @@ report_reachability() {
 
 # Prints how to find a wrong MTU, which lets connections and heartbeats through but stops the replication of data.
 print_packet_size_hint() {
-  printf 'If small packets pass, the network may be losing large ones. Check that all hosts, and the switches and '
-  printf 'tunnels between them, allow the MTU that this command shows: ip link show'
+  printf 'If no firewall is in the way, the network may be losing large packets. Check that all hosts, and the '
+  printf 'switches and tunnels between them, allow the MTU that this command shows: ip link show'
 }
 
 # Prints the hexadecimal IDs of the members that send Raft messages to a healthy member, separated by spaces.

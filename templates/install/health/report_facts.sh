@@ -71,6 +71,10 @@ join_hint_lines() {
     if [[ ${line} =~ ${pattern} ]]; then
       line=${BASH_REMATCH[1]% } pointer="To find out what to do${BASH_REMATCH[2]}"
     fi
+    # A line that ends with a command must not run into the next one.
+    if [[ -n ${line} ]] && ((${#parts[@]} > 0)) && [[ ${parts[-1]} != *[.:,] ]]; then
+      parts[-1]+=';'
+    fi
     parts+=(${line:+"${line}"})
   done <<< "${hint}"
   parts+=(${pointer:+"${pointer}"})
