@@ -125,7 +125,7 @@ def assess_repair(survey: Survey) -> Loss:
             f"etcd no longer lists {_join(dropped)}. If they were removed one at a time, nothing is lost. If "
             f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
         )
-    evidence = f"The data of {_describe_share(survey, voters)} is kept, and together it has every acknowledged write."
+    evidence = f"The data of {_describe_share(survey, voters)} is kept, and has every acknowledged write."
     return NoLoss((evidence, _NO_REVERT))
 
 
@@ -176,7 +176,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         return UnknownLoss(text, basis)
     term, index = report.position
     evidence = (
-        f"The data of {_describe_share(survey, compared)} together has every acknowledged write. The log of {name} "
+        f"The data of {_describe_share(survey, compared)} has every acknowledged write. The WAL of {name} "
         f"goes furthest (Raft term {term}, index {index:,})."
     )
     assumptions = [_NO_REVERT]

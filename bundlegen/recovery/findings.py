@@ -62,7 +62,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     if has_expired_certificates(report, runbook.site.now):
         yield Finding(name, "expired", f"The certificates of {name} have expired.")
     if report.interrupted_change:
-        yield Finding(name, "interrupted", f"The run of {report.interrupted_change} on {name} was interrupted.")
+        yield Finding(name, "interrupted", f"The run of {report.interrupted_change} on {name} has not finished.")
     elif report.installed and (missed := runbook.list_missed_changes(machine)):
         names = ", ".join(truncate_list([change.name for change in missed]))
         yield Finding(name, "missed-change", f"{name} has not run {names}.")
@@ -127,7 +127,8 @@ def list_failed_runs(survey: Survey) -> Iterator[Finding]:
 
 
 def list_side_notes(survey: Survey) -> Iterator[str]:
-    """Yield the remedies for the failed checks that the steps do not deal with."""
+    """Yield the failed runs, and the remedies for the failed checks that the steps do not deal with."""
+    yield from (finding.message for finding in list_failed_runs(survey))
     for name, report in survey.assignment.by_host.items():
         for check in remedies.list_side_failures(report, survey.site.now):
             if check.remedy and not check.remedy.startswith("Do not change anything"):
@@ -186,8 +187,7 @@ def list_notes(survey: Survey) -> Iterator[str]:
         command = Command("unlock-codes", survey.site.cluster.name)
         yield f"The bundles ask for their unlock codes. To list them, run: {command}"
     for change in survey.timeline.unstarted:
-        proof = "the data that it restores" if change.operation == "restore" else "that a host has run it"
-        yield f"{change.name} was built, but no report shows {proof}."
+        yield f"{change.name} was built, but no report shows {change.describe_proof_of_start()}."
     for report in survey.reports:
         yield from _list_report_notes(survey, report)
     for report in survey.assignment.others:

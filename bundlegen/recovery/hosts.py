@@ -32,13 +32,6 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         command = f"systemctl unmask {' '.join(report.masked_units)}"
         runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
         runbook.mark_attended(machine)
-    runtime = next((check for check in report.checks if check.name == "runtime" and check.verdict != "ok"), None)
-    if runtime is not None and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
-        description = (
-            f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
-            "If it does not start, its log shows why: journalctl -u containerd -u crio -n 50"
-        )
-        runbook.add_manual_step(machine, description, "systemctl is-active reports the runtime as active.")
     for check in remedies.list_obstacles(report, runbook.site.now):
         # etcd's last error does not matter for a member that gets new data.
         if member.has_intact_data or check.name != "diagnosis":
@@ -52,6 +45,14 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
                     f"{member.name}."
                 )
             runbook.add_manual_step(machine, description, expected)
+    # The obstacles come first, because they may be what keeps the runtime from starting.
+    runtime = next((check for check in report.checks if check.name == "runtime" and check.verdict != "ok"), None)
+    if runtime is not None and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
+        description = (
+            f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
+            "If it does not start, its log shows why: journalctl -u containerd -u crio -n 50"
+        )
+        runbook.add_manual_step(machine, description, "systemctl is-active reports the runtime as active.")
     survey = runbook.survey
     serving = (other for other in survey.serving_reports if not is_from_earlier_round(report, other, survey.site.now))
     views = [peer for other in serving for peer in report.peers if peer.address in other.machine.addresses]
@@ -109,7 +110,9 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         elif blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
         elif verdict and not has_other_steps:
-            _open_ports(runbook, machine, f"The check network reports: {verdict.quotation}")
+            # The ports are open, and the fault may be on any host or between them.
+            description = f"Repair the network between all members. The check network reports: {verdict.quotation}"
+            runbook.add_manual_step(machine, description, "Every member has a leader.")
         elif not all(view.is_reachable for view in views):
             _open_ports(runbook, machine, "Another member cannot connect to it.")
     if waiting and not has_other_steps and len(runbook.steps) == step_count:

@@ -65,6 +65,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
     problems = {check.name for check in report.checks if check.verdict != "ok"}
     # The checks disk, data-dir and ports have a more specific remedy for these errors than the check diagnosis.
     has_better_check = (is_out_of_space and "disk" in problems) or report.has_failed("data-dir")
+    has_better_check |= "containers" in problems and not report.etcd.fatal_error
     has_better_check |= "address already in use" in report.etcd.fatal_error and "ports" in problems
 
     def is_obstacle(check: Check) -> bool:
@@ -73,6 +74,9 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
             return False
         if check.name in _START_CONDITIONS or "is mounted with noexec" in check.text:
             return check.verdict != "ok" and not report.etcd.has_leader
+        if check.name == "containers" and check.verdict == "warning":
+            # If the runtime is the host's own, a failed trial container counts only while etcd does not start either.
+            return not report.etcd.is_running and not report.etcd.fatal_error and not needs_bundle(report)
         if check.name == "disk" and is_out_of_space:
             # A lack of inodes is only a warning, but causes the same error.
             return check.verdict != "ok"

@@ -205,7 +205,10 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     elif member.condition is Condition.DOWN and has_remedy and not missed and not _needs_repair(runbook, member):
         hosts.start_kubelet(runbook, machine, has_remedy=True)
     elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
-        _install_newest_bundle(runbook, machine, "Bring the member back with its own data.")
+        description = "Bring the member back with its own data."
+        if member.report and member.report.etcd.fatal_error and runbook.survey.has_current_installation(member):
+            description += " Its files are intact, so first fix any cause on this host that etcd's error names."
+        _install_newest_bundle(runbook, machine, description)
     elif machine.open_change and can_start and not (is_rejected or missed):
         # It may be needed for the quorum from here on, so its files are repaired when all members serve.
         if not member.is_running:

@@ -228,9 +228,9 @@ class FailedRun(JsonModel):
         return self.exit_code == _EXIT_REFUSED
 
     @property
-    def is_host_failure(self) -> bool:
-        """Whether the error is about kubelet or the container runtime, so that other data would not help."""
-        return re.search("kubelet|containerd|container runtime", self.error.partition("exited with")[0]) is not None
+    def has_etcd_crashed(self) -> bool:
+        """Whether etcd itself has exited. No other failure is evidence against its data."""
+        return re.search("etcd keeps crashing: |; it exited with: ", self.error) is not None
 
     @property
     def remedy(self) -> str:

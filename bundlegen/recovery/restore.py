@@ -81,6 +81,7 @@ def _stop_old_member(runbook: Runbook, change: Change, member: Member, step: pro
     if hosts.needs_clearing(member):
         rescue.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can be restored.")
     elif member.report is not None and member.report.installed is not None:
+        runbook.require_untried(machine, "stop")
         runbook.run_changing_bundle(
             machine,
             change,

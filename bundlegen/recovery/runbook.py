@@ -479,7 +479,8 @@ class Runbook:
         for change in reversed(unstarted):
             self.forecast.withdraw(change.number)
             self.add_workstation_step(
-                f"Withdraw {change.name}, which would block the next change. No report shows that a host has run it.",
+                f"Withdraw {change.name}, which would block the next change. "
+                f"No report shows {change.describe_proof_of_start()}.",
                 Command("withdraw", SPEC, "--change", change.name),
                 "Exit status 0.",
             )

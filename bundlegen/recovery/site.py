@@ -84,6 +84,10 @@ class Change:
         """The name of the change directory."""
         return layout.change_name(self.number, self.operation)
 
+    def describe_proof_of_start(self) -> str:
+        """Return what a report must show for the change to count as started. A restore's ``stop`` is not enough."""
+        return "the data that it restores" if self.operation == "restore" else "that a host has run it"
+
 
 class SourceText(NamedTuple):
     """The position of a value or an item in the specification file. ``text`` is empty for a range of whole lines."""

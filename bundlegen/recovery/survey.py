@@ -41,7 +41,7 @@ class Survey:
     def members(self) -> tuple[Member, ...]:
         """The members of the current change.
 
-        A member that is down becomes suspect once its bundle has failed to start it. If the other members have a
+        A member that is down becomes suspect once etcd has crashed during a run of its bundle. If the others have a
         quorum, a member that crashes with intact files is suspect immediately, because re-creating it loses nothing.
         """
         members = self._assessed_members
@@ -278,8 +278,7 @@ class Survey:
         if member.condition not in (Condition.DOWN, Condition.STOPPED) or report is None or change is None:
             return False
         runs = report.list_failed_runs("install", "" if self.timeline.needs_adoption else change.operation)
-        has_reached_etcd = any(not run.is_refusal and not run.is_host_failure for run in runs)
-        return has_reached_etcd and not remedies.list_obstacles(report, self.site.now)
+        return any(run.has_etcd_crashed for run in runs) and not remedies.list_obstacles(report, self.site.now)
 
     def _crashes_without_cause(self, member: Member) -> bool:
         report = member.report
@@ -350,7 +349,7 @@ class Survey:
         if name in self.lost:
             return Condition.BAD_DATA, "has data that you have given up with --lost"
         if data.cluster_id != self.cluster_id:
-            return Condition.FOREIGN_DATA, "has the data of another cluster, such as the one before a restore"
+            return Condition.FOREIGN_DATA, "has the data of another cluster, as after an incomplete restore"
         if report.installed is not None and report.installed.host != name:
             return Condition.FOREIGN_DATA, f"is a copy of {report.installed.host}"
         is_unlisted = bool(self.serving_reports and self.listed) and (entry is None or entry.id != data.member_id)

@@ -262,6 +262,14 @@ def test_refused_step_follows_the_remedy_of_its_host_once():
     assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
 
 
+def test_stop_that_a_host_keeps_refusing_is_not_repeated():
+    rehearsal = break_site("host_replaced_by_blank_machine db2", "host_replaced_by_blank_machine db3")
+    assert any("-- stop" in command for command in list_commands(rehearsal.diagnose()))
+    refusal = FailedRun(verb="stop", exit_code=11, error="the image is missing", hint="Import it.")
+    edit_reports(rehearsal, failed_runs=(refusal, refusal))
+    assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
+
+
 def test_remedy_of_the_host_replaces_the_bundle_and_new_data():
     remedy, start, _ = break_site("crash_with_a_known_remedy db2").diagnose().steps
     assert "lsattr" in remedy.description
@@ -544,9 +552,19 @@ def test_kubelet_that_crashes_on_an_edited_file_gets_the_bundle_instead_of_a_sta
     assert list_commands(rehearsal.diagnose())[0] == "sh db2.run -- --ignore edits"
 
 
-def test_data_is_kept_if_the_bundle_has_failed_because_of_the_runtime():
+def test_runtime_that_cannot_start_a_container_is_repaired_before_the_member_starts():
     rehearsal = break_site("member_stopped db2")
-    run = FailedRun(verb="install", change="create", exit_code=13, error="the container runtime did not respond")
+    trial = Check(name="containers", verdict="warning", text="runc not found", hint="Install runc.")
+    edit_report(rehearsal, "db2", is_kubelet_active=True, checks=(trial,))
+    remedy, start, _ = rehearsal.diagnose().steps
+    assert "Install runc." in remedy.description
+    assert start.command.endswith("systemctl restart kubelet")
+
+
+@pytest.mark.parametrize("error", ["the container runtime did not respond", "etcd is not responding"])
+def test_data_is_kept_if_the_bundle_has_failed_without_a_crash_of_etcd(error):
+    rehearsal = break_site("member_stopped db2")
+    run = FailedRun(verb="install", change="create", exit_code=13, error=error)
     edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
     assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
 

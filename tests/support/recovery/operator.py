@@ -35,7 +35,8 @@ def require(condition: object, reason: str) -> None:
 
 def fail(machine: Machine, verb: str, change: str = "") -> None:
     hint = "To save the database alone, add --without-wal." if verb == "snapshot" else ""
-    machine.failed_runs.append({"verb": verb, "change": change, "exit_code": 13, "error": "no etcd", "hint": hint})
+    error = "etcd keeps crashing: an error"
+    machine.failed_runs.append({"verb": verb, "change": change, "exit_code": 13, "error": error, "hint": hint})
     raise HiddenFaultError(verb)
 
 
@@ -175,7 +176,7 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
 def _do_by_hand(model: Model, machine: Machine, description: str) -> None:
     if "lsattr" in description:
         machine.obstacle = "" if machine.obstacle == "known" else machine.obstacle
-    elif description.startswith("Allow TCP ports"):
+    elif description.startswith(("Allow TCP ports", "Repair the network")):
         machine.is_cut_off = False
     elif description.startswith("Switch off etcd authentication"):
         model.has_authentication = False
