@@ -105,6 +105,10 @@ def test_append_on_full_disk_leaves_file_unchanged(store: Path, monkeypatch: pyt
         ),
         (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "name": "create"}).encode(), r":2 is damaged"),
         (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "hosts": {}}).encode(), r":2 is damaged"),
+        (
+            json.dumps({**entries.serialize_history_line(ENTRIES[1]), "token": "a'b"}).encode(),
+            r":2 is damaged: token",
+        ),
         (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "cas": []}).encode(), r":2 is damaged"),
     ],
 )
@@ -121,3 +125,12 @@ def test_world_readable_history_raises_store_error(store: Path) -> None:
     (store / history_file.HISTORY_FILE).chmod(0o644)
     with pytest.raises(StoreError):
         history_file.load_history(store)
+
+
+def test_append_never_writes_through_a_symbolic_link(store: Path, tmp_path: Path) -> None:
+    target = tmp_path / "target"
+    target.write_text("other data")
+    (store / "log.jsonl").symlink_to(target)
+    with pytest.raises(StoreError):
+        ledger.append_json_lines(store / "log.jsonl", [{}])
+    assert target.read_text() == "other data"

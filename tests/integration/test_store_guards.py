@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,9 +14,9 @@ from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import NEW_CA, CaSelection, RequiredCertificates
 from bundlegen.pki.issuance import CertKeyPair, certificate_pem
 from bundlegen.spec.model import Cluster
-from bundlegen.store import ca_copies, history_file
+from bundlegen.store import ca_copies, discovery, features, history_file, store_json
 from bundlegen.store.entries import HostKeysEntry, StolenKeysEntry
-from bundlegen.store.store import IssuedCertificates, Store
+from bundlegen.store.store import IssuedCertificates, Store, require_pinned_ca_in_store
 from bundlegen.store.unlock_codes import ensure_unlock_codes, load_unlock_codes
 from tests.support.pki import load_fixture_key, make_external_ca, make_pki_cluster
 from tests.support.planned_cluster import PlannedCluster, generate_public_keys
@@ -168,3 +169,48 @@ def test_directory_of_unlock_codes_that_others_can_write_is_refused(store: Path)
     for access in (lambda: ensure_unlock_codes(store, ["infra0"]), lambda: load_unlock_codes(store)):
         with pytest.raises(StoreError, match="accessible to other users"):
             access()
+
+
+def test_pin_accepts_the_ca_of_a_store_that_has_no_change_yet(store: Path) -> None:
+    require_pinned_ca_in_store(store.parent, make_pki_cluster(1, ca={"fingerprint": issue(store).ca.fingerprint}))
+    with pytest.raises(StoreError, match="fingerprint"):
+        require_pinned_ca_in_store(store.parent, make_pki_cluster(1, ca={"fingerprint": "5c" * 32}))
+
+
+def test_certificate_of_another_host_is_refused(store: Path) -> None:
+    cluster = make_pki_cluster(2)
+    issue(store, cluster=cluster)
+    own, other = sorted(store.glob("hosts/*/etcd-peer-*"))
+    shutil.copytree(other, own, dirs_exist_ok=True)
+    with pytest.raises(StoreError, match="hosts/infra0"):
+        issue(store, cluster=cluster)
+
+
+def test_rebuild_refuses_a_store_that_has_lost_certificates(store: Path) -> None:
+    issue(store)
+    shutil.rmtree(store / "hosts/infra0")
+    with Store.open(store.parent, store.name) as opened, pytest.raises(StoreError, match="no longer contains"):
+        opened.load_issued(RequiredCertificates(CLUSTER), "create", NOW)
+
+
+def test_feature_is_recorded_once_and_locks_out_releases_without_a_history(store: Path) -> None:
+    issue(store)
+    for _ in range(2):
+        features.record_features(store, history_file.load_history(store), ["encrypted-ca-key"])
+        assert (store / history_file.HISTORY_FILE).read_text().count("encrypted-ca-key") == 1
+    assert json.loads((store / "store.json").read_text())["format"] == store_json.FEATURES_FORMAT
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "is_store"),
+    [
+        ("store.json", "", True),
+        ("changes.jsonl", "damaged\n", True),
+        ("changes.jsonl", "", False),
+        ("notes", "", False),
+    ],
+)
+def test_any_remains_of_a_store_count_as_a_store(tmp_path: Path, name: str, content: str, is_store: bool) -> None:
+    (tmp_path / name).touch(0o600)
+    (tmp_path / name).write_text(content)
+    assert discovery.is_store(tmp_path) is is_store

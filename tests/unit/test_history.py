@@ -9,7 +9,14 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.plan.operations.registry import OPERATIONS
-from bundlegen.store.entries import HistoryLine, NamedAddress, Request, parse_history_line, serialize_history_line
+from bundlegen.store.entries import (
+    HistoryEntry,
+    HistoryLine,
+    NamedAddress,
+    Request,
+    parse_history_line,
+    serialize_history_line,
+)
 from bundlegen.store.history import History
 from tests.support.histories import DIGEST, make_history_entry, make_history_receipt, make_withdrawal
 
@@ -207,6 +214,31 @@ def test_removed_member_may_be_running_until_a_receipt_confirms_removal() -> Non
     ):
         assert History((CREATE, *confirmed)).possibly_running_members == ()
     assert History((CREATE, leaving, make_history_entry(3, "add"))).possibly_running_members == ()
+
+
+def test_member_that_a_withdrawn_change_added_may_be_running_until_its_address_is_reused() -> None:
+    def at_new_address(change: HistoryEntry) -> HistoryEntry:
+        moved = change.members[-1].model_copy(update={"address": "10.0.0.9", "state": "existing"})
+        return change.model_copy(update={"members": (*change.members[:-1], moved)})
+
+    three = ("infra0", "infra1", "infra2")
+    added = at_new_address(make_history_entry(2, "add", members=(*three, "infra3"), before=three))
+    entries = (CREATE, added, make_withdrawal(2), make_history_entry(3, "renew"))
+    assert History(entries).possibly_listed_members == (NamedAddress(name="infra3", address="10.0.0.9"),)
+    reused = at_new_address(make_history_entry(4, "add", members=(*three, "infra4"), before=three))
+    assert History((*entries, reused)).possibly_listed_members == ()
+
+
+def test_certificate_generation_is_never_reused_even_after_a_withdrawal() -> None:
+    renewal = make_history_entry(2, "renew", issues={"infra0": 1})
+    history = History((CREATE, renewal, make_withdrawal(2)))
+    assert [history.next_cert_generation(host) for host in ("infra0", "infra1", "unknown")] == [2, 1, 0]
+
+
+def test_verifier_is_installed_only_on_a_host_that_ran_a_change_with_trust() -> None:
+    trusting = make_history_entry(2, "configure", spec={"name": "prod", "trust": {"signers": "allowed_signers"}})
+    history = History((CREATE, trusting, make_history_receipt(2, "infra0"), make_history_receipt(1, "infra1")))
+    assert [history.has_installed_verifier(host) for host in ("infra0", "infra1")] == [True, False]
 
 
 @pytest.mark.parametrize("removes_itself", [True, False], ids=["removed by itself", "removed by another host"])
