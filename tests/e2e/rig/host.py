@@ -68,7 +68,7 @@ class Host:
     # Power
 
     def boot(self) -> None:
-        """Boot the host, and wait until systemd has reached multi-user.target and any enabled containerd responds."""
+        """Boot the host, and wait until systemd has reached multi-user.target and containerd responds or has failed."""
         assert self._container is None, f"{self.name} is up"
         self._mount()
         self._groups = cgroups.host(self._session_groups, self.name)
@@ -244,7 +244,10 @@ class Host:
 
     def _wait_until_up(self) -> None:
         deadline = time.monotonic() + BOOT_PATIENCE
-        runtime_is_up = "! systemctl is-enabled --quiet containerd || ctr version > /dev/null"
+        runtime_is_up = (
+            "! systemctl is-enabled --quiet containerd || ctr version > /dev/null"
+            " || [ $(systemctl show --value --property NRestarts containerd) -gt 0 ]"
+        )
         up = ["sh", "-c", f"systemctl is-active --quiet multi-user.target && {{ {runtime_is_up}; }}"]
         while time.monotonic() < deadline:
             if self.exec(up, check=False).returncode == 0:
