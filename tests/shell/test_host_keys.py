@@ -135,6 +135,16 @@ def test_deleted_key_is_reported_and_reinstalled(host):
 
 
 @LONG
+def test_key_of_a_damaged_certificate_is_not_reported_as_modified(member):
+    member.write(f"{PKI}/apiserver-etcd-client.crt", "")
+    assert ".key" not in read_health_report(member).messages["files"]
+    member.path(f"{PKI}/apiserver-etcd-client.crt").unlink()
+    next_keys = read_next_keys(member)
+    member.expect_exit(0, with_host_keys(renew_payload(), next_keys))
+    assert read_installed_keys(member) == next_keys
+
+
+@LONG
 def test_installed_keys_are_certified_again_after_the_key_directory_was_lost(member):
     current_keys = read_installed_keys(member)
     shutil.rmtree(member.path(KEY_DIR))

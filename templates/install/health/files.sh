@@ -24,6 +24,9 @@ report_installed_files() {
       exposed+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
+    elif [[ ${ENTRY_SHA[index]} == unknown ]] && is_saved_host_key "${path}"; then
+      # Only its certificate says which key belongs here, and that is missing or damaged.
+      continue
     elif is_issued_by_cluster_ca "${path}" && ! is_issued_for_other_host "${path}"; then
       reissued+=" ${path}"
     else
