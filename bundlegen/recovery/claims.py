@@ -40,9 +40,14 @@ class Gap(NamedTuple):
 
 def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
     """Return the largest gap between the most complete of the ``kept`` machines and any report of the same cluster."""
+    return next(iter(_list_gaps(survey, kept)), None)
+
+
+def _list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
+    """Return all such gaps, the largest first."""
     best = max(kept, key=lambda report: report.position, default=None)
     if best is None or best.data is None or best.position == (0, 0):
-        return None
+        return []
     gaps = []
     for witness in (*survey.reports, *(item.report for item in survey.set_aside)):
         if any(_may_have_caught_up(survey, report, witness) for report in kept):
@@ -55,7 +60,7 @@ def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
             # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
             if (data.commit or data.index) > best.data.index
         ]
-    return max(gaps, key=lambda gap: gap.data.index, default=None)
+    return sorted(gaps, key=lambda gap: -gap.data.index)
 
 
 def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
@@ -67,7 +72,7 @@ def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool
     return was_in_contact or is_from_earlier_round(report, witness, survey.site.now)
 
 
-def find_reverted_majority(survey: Survey) -> tuple[list[str], Gap] | None:
+def find_reverted_majority(survey: Survey) -> tuple[list[str], list[Gap]] | None:
     """Return the voters that lack committed entries if they are a majority, which Raft alone never allows."""
     holders = [
         (member, member.report)
@@ -76,12 +81,11 @@ def find_reverted_majority(survey: Survey) -> tuple[list[str], Gap] | None:
     ]
     holders.sort(key=lambda item: item[1].position[1])
     behind = [(member, report) for member, report in holders if report.position > (0, 0)][: survey.quorum]
-    if len(behind) < survey.quorum or (gap := find_gap(survey, [report for _, report in behind])) is None:
-        return None
     # Entries that were never committed, such as the last ones of a former leader, prove nothing.
-    if not gap.data.commit:
+    gaps = [gap for gap in _list_gaps(survey, [report for _, report in behind]) if gap.data.commit]
+    if len(behind) < survey.quorum or not gaps:
         return None
-    return sorted(member.name for member, _ in behind), gap
+    return sorted(member.name for member, _ in behind), gaps
 
 
 def describe_gap(survey: Survey, gap: Gap) -> str:

@@ -177,20 +177,7 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
         message = f"These groups of members hold different data, and none is a majority: {groups}. {choice}"
         yield Finding("", "disputed-data", message)
     if reverted := claims.find_reverted_majority(survey):
-        behind, gap = reverted
-        witness = survey.find_target(gap.witness).name
-        # Otherwise there is nothing to choose, and the claim about the loss names the gap.
-        is_available = gap.data is gap.witness.data and any(gap.witness is report for report in survey.reports)
-        if witness not in (*survey.lost, "") and is_available:
-            yield Finding(
-                "",
-                "disputed-data",
-                f"A majority of the voters ({', '.join(behind)}) lacks writes that the cluster has acknowledged, as "
-                f"after a reverted disk or --force-new-cluster. {claims.describe_gap(survey, gap)} That majority may "
-                f"have accepted other writes since. To keep its data, run diagnose again with --lost {witness}. To "
-                f"keep that of {witness}, add {' '.join(f'--lost {name}' for name in behind)} instead. The other data "
-                "is kept on disk.",
-            )
+        yield from _ask_about_reverted_majority(survey, *reverted)
     for member in survey.members:
         if not member.target.address and member.report is not None:
             addresses = ", ".join(truncate_list(member.report.machine.addresses)) or "none"
@@ -200,3 +187,28 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
                 f"Set the new address of {member.name} in {survey.site.spec}, and run diagnose again. Its machine "
                 f"has these addresses: {addresses}.",
             )
+
+
+def _ask_about_reverted_majority(survey: Survey, behind: list[str], gaps: list[claims.Gap]) -> Iterator[Finding]:
+    """Yield the choice between the data of the majority and that of all members that are ahead of it.
+
+    If no such data is available, there is nothing to choose, and the claim about the loss names the gap.
+    """
+    available = {
+        name: gap
+        for gap in gaps
+        if gap.data is gap.witness.data and any(gap.witness is report for report in survey.reports)
+        if (name := survey.find_target(gap.witness).name) not in (*survey.lost, "")
+    }
+    if not available:
+        return
+    ahead, largest_gap = sorted(available), next(iter(available.values()))
+    give_up_ahead, give_up_behind = (" ".join(f"--lost {name}" for name in names) for names in (ahead, behind))
+    yield Finding(
+        "",
+        "disputed-data",
+        f"A majority of the voters ({', '.join(behind)}) lacks writes that the cluster has acknowledged, as after a "
+        f"reverted disk or --force-new-cluster. {claims.describe_gap(survey, largest_gap)} That majority may have "
+        f"accepted other writes since. To keep its data, run diagnose again with {give_up_ahead}. To keep that of "
+        f"{', '.join(ahead)}, add {give_up_behind} instead. The other data is kept on disk.",
+    )

@@ -124,6 +124,17 @@ def test_reverted_majority_is_a_question_and_then_a_named_loss():
     assert "rejoin --accept-loss" in list_commands(recovery)[0]
 
 
+def test_reverted_majority_never_starts_next_to_a_member_that_is_ahead():
+    rehearsal = break_site("majority_reverted_while_stopped", members=5)
+    for machine in rehearsal.model.machines[:2]:
+        machine.data.commit += 1000
+        machine.data.log *= 100
+    rehearsal.collect_reports()
+    assert "again with --lost db1 --lost db2." in rehearsal.diagnose().findings[-1].message
+    rehearsal.model.lost.add("db1")
+    assert "again with --lost db2." in rehearsal.diagnose().findings[-1].message
+
+
 def test_report_that_was_set_aside_still_proves_a_loss():
     faults = ["member_stopped db1", "report", "host_switched_off db2", "host_switched_off db3"]
     recovery = break_site(*faults, lost=["db2", "db3"]).diagnose()

@@ -16,7 +16,8 @@ from tests.support.recovery.model import Machine, Model
 from tests.support.recovery.observations import describe_site, write_report
 from tests.support.recovery.operator import HiddenFaultError, StepError, carry_out, has_hidden_fault
 
-MAX_DIAGNOSES = 10
+# Hidden damage shows only when a step fails, so each of five members can cost a start and two snapshots.
+MAX_DIAGNOSES = 20
 SURPRISES = ("hosts_return", "members_started_by_someone_else", "member_stopped", "wal_damaged", "data_deleted")
 
 
