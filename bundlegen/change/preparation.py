@@ -156,7 +156,10 @@ def _require_trusted_signing_key(plan: Plan, settings: BuildSettings) -> None:
     if plan.previous_cluster is None:
         return
     if problem := signature.check_signing_key(settings.sign_key, plan.previous_cluster.trust):
-        hint = "sign with a trusted key; to switch keys, edit trust and sign that change with the current key"
+        hint = (
+            "sign with a trusted key; to switch keys, edit trust and sign that change with the current key; if that "
+            "key is lost, omit --sign-key and run the bundles with sh"
+        )
         raise UsageError(f"{problem}, so they would refuse this change", hint=hint)
 
 

@@ -12,6 +12,7 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json, format_recovery
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.host_files import report_files
+from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
 from bundlegen.recovery.result import Finding, Recovery, SetAsideFile
 from bundlegen.recovery.site import Site
@@ -23,6 +24,7 @@ from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
+from bundlegen.verify.signature import check_signing_key
 
 JsonOutput = DiagnoseOutput
 
@@ -44,8 +46,8 @@ def run(arguments: Arguments, console: Console) -> int:
         check_snapshot_file(site.snapshot, site.spec)
     unused = (SetAsideFile(file.name, f"it {file.reason}") for file in files.unused if not _is_own(file.name))
     recovery = replace(recovery, unused_files=(*unused, *recovery.unused_files))
-    if site.cluster.trust is not None and arguments.sign_key is None and _builds_files(recovery):
-        recovery = _ask_for_signing_key(recovery, site.cluster.trust.signer)
+    if _builds_files(recovery) and (problem := _find_signing_key_problem(site, arguments.sign_key, recovery)):
+        recovery = _ask_for_signing_key(recovery, problem)
     if arguments.json:
         console.print_json(convert_to_json(site.cluster.name, recovery))
     else:
@@ -89,11 +91,27 @@ def _find_default_reports(site: Site) -> tuple[Path, ...]:
     return (directory,) if any(directory.rglob(f"*{layout.REPORT_SUFFIX}")) else ()
 
 
-def _ask_for_signing_key(recovery: Recovery, signer: str) -> Recovery:
+def _find_signing_key_problem(site: Site, key: Path | None, recovery: Recovery) -> str:
+    """Return why the steps could not sign their files for the hosts, or an empty string."""
+    trust, latest = site.cluster.trust, site.history.latest
+    if trust is None:
+        return ""
+    if key is None:
+        return f"The hosts require a signature from {trust.signer}."
+    # The specification may already name a key that the hosts have not received.
+    is_store_outdated = any(finding.kind == "store" for finding in recovery.findings)
+    if latest is not None and not is_store_outdated:
+        trust = parse_recorded_spec(latest).trust
+    problem = check_signing_key(key, trust)
+    return problem and f"{problem}."
+
+
+def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
     """Withhold the steps, because they would build files that the hosts refuse."""
     message = (
-        f"The hosts require a signature from {signer}. To get the steps as complete commands, run the same command "
-        "with --sign-key KEY. The diagnosis itself does not use the key."
+        f"{problem} To get the steps as complete commands, run the same command with --sign-key and a key that they "
+        "trust. The diagnosis itself signs nothing. If every such key is lost, remove trust from the specification "
+        "and omit --sign-key, to get steps that run unsigned bundles."
     )
     findings = (*recovery.findings, Finding("", "signing-key", message))
     return replace(recovery, outcome="needs-input", findings=findings, steps=(), loss=None, given_up=())

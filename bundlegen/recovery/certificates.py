@@ -25,15 +25,7 @@ def rebuild_store(runbook: Runbook) -> None:
     site, change = runbook.site, runbook.survey.timeline.current
     machines = runbook.machines
     suffix = f"outdated-{site.now:%Y%m%dT%H%M%SZ}"
-    for directory in (site.store, site.output):
-        old, new = quote_path(directory), quote_path(f"{directory}.{suffix}")
-        if directory == site.output or site.has_store:
-            runbook.add_workstation_step(
-                f"Move {directory} aside, because it does not match the hosts. If you find a backup of the store that "
-                "has the hosts' latest change, restore that instead and run diagnose again.",
-                f"test ! -e {old} || mv {old} {new}",
-                "No output.",
-            )
+    _set_outdated_files_aside(runbook, suffix)
     runbook.forecast.start_new_store()
     keeps_ca = _provide_current_ca(runbook, machines, Path(f"{site.store}.{suffix}"))
     if not keeps_ca:
@@ -55,6 +47,26 @@ def rebuild_store(runbook: Runbook) -> None:
         # The new store already has an external CA as its active one.
         rotation = Request(operation="rotate-ca", now=True, new=site.cluster.pki.ca_files is not None)
         runbook.build_change("Replace the hosts' CA in one round.", rotation)
+
+
+def _set_outdated_files_aside(runbook: Runbook, suffix: str) -> None:
+    site = runbook.site
+    reason = (
+        "If you find a backup of the store that has the hosts' latest change, restore that instead and run diagnose "
+        "again."
+    )
+    if site.has_store:
+        old, new = quote_path(site.store), quote_path(f"{site.store}.{suffix}")
+        description = f"Move {site.store} aside, because it does not match the hosts. {reason}"
+        runbook.add_workstation_step(description, f"test ! -e {old} || mv {old} {new}", "No output.")
+    # The reports, enrollment files and snapshots stay, because later steps refer to them.
+    old, new = quote_path(site.output), quote_path(f"{site.output}.{suffix}")
+    changes = f"find {old}/ -mindepth 1 -maxdepth 1 -type d \\( -name create -o -name '[0-9]*-*' \\)"
+    runbook.add_workstation_step(
+        f"Move the changes in {site.output} aside, because the new store will not have them. {reason}",
+        f"mkdir -p {old} {new} && {changes} -exec mv {{}} {new} \\;",
+        "No output.",
+    )
 
 
 def _provide_current_ca(runbook: Runbook, machines: Sequence[Machine], old_store: Path) -> bool:

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -205,7 +206,10 @@ def test_lost_store_is_rebuilt_without_a_restore(site, has_ca_key, changes):
     reports[0]["installed"]["hasCaKey"] = has_ca_key
     write_reports(site, *reports)
     (site.directory / PKI).rename(site.directory / "backup")
-    assert run_workstation_steps(site, diagnose(site, "reports")) == changes
+    directory = (site.directory / "reports").rename(site.directory / OUTPUT / "prod/report")
+    assert run_workstation_steps(site, diagnose(site)) == changes
+    # Later steps may read enrollment files or a snapshot from there.
+    assert len(list(directory.glob("*.report.txt"))) == len(reports)
 
 
 def test_signed_site_gets_no_steps_without_the_signing_key(tmp_path):
@@ -213,6 +217,26 @@ def test_signed_site_gets_no_steps_without_the_signing_key(tmp_path):
     del site.options["--sign-key"]
     diagnosis = diagnose(site)
     assert (diagnosis["findings"][-1]["kind"], diagnosis["steps"]) == ("signing-key", [])
+
+
+def test_lost_signing_key_is_named_and_leads_to_steps_without_signatures(tmp_path):
+    site = create_site(tmp_path, PLAIN_SITE._replace(signatures="signed"))
+    write_reports(site, *(describe_member(site, name) for name in site.host_names[:2]))
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "new-key"], check=True)
+    site.options["--sign-key"] = str(tmp_path / "new-key")
+    finding = diagnose(site, "reports", "--lost", "infra2")["findings"][-1]
+    assert "is not a key that the hosts trust" in finding["message"]
+
+    del site.options["--sign-key"]
+    spec = site.directory / SPEC_FILE
+    original = spec.read_text()
+    spec.write_text(yaml.safe_dump({key: value for key, value in yaml.safe_load(original).items() if key != "trust"}))
+    diagnosis = diagnose(site, "reports", "--lost", "infra2")
+    (undo,) = (step for step in diagnosis["steps"] if "undo the edits" in step["description"])
+    diagnosis["steps"].remove(undo)
+    spec.write_text(original)
+    assert any(step["command"].startswith("sh infra2.run") for step in diagnosis["steps"] if step["command"])
+    assert run_workstation_steps(site, diagnosis) == ["create", "2-replace"]
 
 
 def test_report_that_windows_has_saved_under_another_name_is_read(site):

@@ -80,7 +80,7 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
     elif command.startswith("bundlegen "):
         _run_bundlegen(model, *(word for word in shlex.split(command)[1:] if word != "SPEC"))
     else:
-        assert re.match(r"\(umask 077 && mkdir|chmod 600|test ! -e out/prod ", command), "unknown command"
+        assert re.match(r"\(umask 077 && mkdir|chmod 600|mkdir -p out/prod ", command), "unknown command"
 
 
 def _run_bundlegen(model: Model, command: str, *words: str) -> None:
