@@ -153,7 +153,8 @@ class Rehearsal:
             if step.description.startswith("Write a report"):
                 machine = model.find_machine(step.target.address)
                 machine = machine or next((other for other in model.machines if other.host == step.target.name), None)
-                if machine is None:
+                # Nothing ties an uninstalled machine at another address to its former member.
+                if machine is None or (machine.address != step.target.address and not machine.installed):
                     model.lost.add(step.target.name)
                 else:
                     machines.append(machine)
