@@ -233,8 +233,13 @@ def _doubt_identity(survey: Survey, cluster_id: str) -> str:
         )
     if survey.serving_reports and cluster_id == survey.cluster_id:
         return ""
+    # A store that has replaced a lost one starts with a change that no host runs, so only the hosts know the ID.
+    records = [report.recorded_data.cluster_id for report in survey.reports if report.recorded_data]
+    was_restored = any(change.operation == "restore" for change in survey.site.changes)
+    if not was_restored and records.count(cluster_id) >= survey.quorum and current.cluster_id not in records:
+        return ""
     return (
-        f"The data belongs to the etcd cluster {cluster_id}, but the store has created {current.cluster_id}. Continue "
+        f"The data belongs to the etcd cluster {cluster_id}, but the store expects {current.cluster_id}. Continue "
         "only if you know that it is the right data, for example because it was restored by hand."
     )
 

@@ -563,6 +563,23 @@ def test_kubelet_that_crashes_on_an_edited_file_gets_the_bundle_instead_of_a_sta
     assert list_commands(rehearsal.diagnose())[0] == "sh db2.run -- --ignore edits"
 
 
+def test_bundle_may_replace_a_modified_binary():
+    rehearsal = break_site("member_stopped db2")
+    hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
+    edit_report(rehearsal, "db2", checks=(Check(name="files", verdict="failed", text="runc was modified", hint=hint),))
+    assert "sh db2.run -- --ignore edits" in list_commands(rehearsal.diagnose())
+
+
+@pytest.mark.parametrize(("has_records", "claim"), [(True, NoLoss), (False, UnknownLoss)])
+def test_cluster_id_that_the_store_does_not_know_is_doubted_unless_the_hosts_recorded_it(has_records, claim):
+    rehearsal = break_site("all_members_stopped")
+    for machine in rehearsal.model.machines:
+        machine.data.cluster_id = "abc"
+        machine.record = ("abc", machine.data.member_id) if has_records else None
+    rehearsal.collect_reports()
+    assert isinstance(rehearsal.diagnose().loss, claim)
+
+
 def test_runtime_that_cannot_start_a_container_is_repaired_before_the_member_starts():
     rehearsal = break_site("member_stopped db2")
     trial = Check(name="containers", verdict="warning", text="runc not found", hint="Install runc.")
