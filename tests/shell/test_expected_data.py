@@ -123,21 +123,38 @@ def test_local_stop_works_without_the_address(member):
     member.expect_exit(0, CREATE, "stop", "--local", "--expect-data", POSITION)
 
 
-@pytest.mark.parametrize(
-    ("payload", "verb"),
-    [
-        (CREATE, "uninstall"),
-        (RESTORE, "stop"),
-        pytest.param(CREATE, "stop --local", marks=LONG),
-        pytest.param(CREATE, "uninstall --local", marks=LONG),
-    ],
-)
-def test_terminal_is_told_what_a_serving_member_holds_before_the_question(member, payload, verb):
+def decline_on_terminal(member, payload, verb):
+    """Run a verb on a terminal, answer its question with "no", and return what it has printed before it."""
     command = shlex.join(member.command(["/bin/bash", "-p", f"{member.unpack(payload)}/install.sh", *verb.split()]))
     result = subprocess.run(
         ["script", "--quiet", "--return", "--command", command, "/dev/null"],
         input="no\n", capture_output=True, text=True, timeout=200, check=False,
     )  # fmt: skip
     assert result.returncode == 2, result.stdout
-    assert "member 1 of cluster 4d at revision 42, with a database of 20 KiB" in result.stdout.partition("Type yes")[0]
+    return result.stdout.partition("Type yes")[0]
+
+
+@LONG
+def test_terminal_is_asked_before_a_restore_is_rolled_back(member):
+    snapshot = put_snapshot(member)
+    run_restore(member, "stop")
+    kill_peers(member, *PEER_NAMES)
+    run_restore(member, "--snapshot", snapshot)
+    assert "rolls back a restore" in decline_on_terminal(member, RESTORE, "rollback")
+    assert is_running(member)
+
+
+@pytest.mark.parametrize(
+    ("payload", "verb"),
+    [
+        (CREATE, "uninstall"),
+        (RESTORE, "stop"),
+        pytest.param(CREATE, "rollback", marks=LONG),
+        pytest.param(CREATE, "stop --local", marks=LONG),
+        pytest.param(CREATE, "uninstall --local", marks=LONG),
+    ],
+)
+def test_terminal_is_told_what_a_serving_member_holds_before_the_question(member, payload, verb):
+    output = decline_on_terminal(member, payload, verb)
+    assert "member 1 of cluster 4d at revision 42, with a database of 20 KiB" in output
     assert is_running(member)

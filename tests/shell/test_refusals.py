@@ -106,7 +106,7 @@ def test_usage_error_exits_with_status_2_without_changes(host):
     for arguments in (
         "frobnicate", "install health", "--wait", "--wait x", "--root etc", "--cluster", "install --json", "--ignore",
         "--metrics /srv/etcd.prom", "health --metrics etcd.prom", "health --metrics /srv/../etcd.prom",
-        "rollback --yes", "install --to create", "stop", "health --control-planes-ready",
+        "health --yes", "install --to create", "stop", "health --control-planes-ready",
     ):  # fmt: skip
         result = host.install(Payload(), *arguments.split())
         assert (result.returncode, host.tree(times=True) == before) == (2, True), (arguments, result.stderr)

@@ -213,8 +213,9 @@ print_crash_remedy() {
         "${restart}"
       ;;
     flag)
-      printf 'etcd rejects a flag in %s. Undo the edit, or roll back the last change: %s rollback' \
-        "${POD_MANIFEST}" "${INSTALLED_COMMAND}"
+      # A change with such a flag rolls itself back. Rolling back an older one could undo a restore.
+      printf 'etcd rejects a flag of its Pod. Find the file that has it in %s, and undo that edit.\n%s' \
+        "${POD_MANIFEST%/*}" "${restart}"
       ;;
     data)
       printf 'This member cannot use its data again. Restarting will not repair it.\n'

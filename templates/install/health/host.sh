@@ -146,7 +146,7 @@ report_disk_space() {
     fi
     problem="only $((free_kib / 1024)) MiB is free for ${paths[index]}"
     hint="Free up space or enlarge the file system. Never delete files in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
-    hint+=$'\n'"To find large directories: du -xh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
+    hint+=$'\n'"To find large files: du -axh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
       fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then

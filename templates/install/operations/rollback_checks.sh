@@ -14,11 +14,10 @@ require_safe_rollback() {
   load_rollback_state "$@"
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     warn_if_quorum_will_be_lost "$@"
-    if [[ ${VERB} == uninstall ]]; then
-      confirm_end_of_service
-    fi
+    confirm_end_of_service
     return 0
   fi
+  confirm_rollback_of_restore "$@"
   require_same_data_after_rollback
   if problem=$(explain_rollback_version_conflict "$@"); then
     refuse "${problem}" "$(print_steps_to_restore_previous_version)"
@@ -161,4 +160,19 @@ require_matching_installation() {
     "this bundle was built for a different member (${CONF[HOST]}), or it predates a restore of the cluster" \
     "Nothing was changed. Run this bundle on the host that it was built for." \
     "To undo the installation on this host, run: ${INSTALLED_COMMAND} ${VERB}"
+}
+
+# On a terminal, asks before the rollback of a restore gives up the member's current data, unless --yes was given.
+# Call load_rollback_state first.
+# Arguments: the directories of the journals to roll back.
+confirm_rollback_of_restore() {
+  if [[ ! -t 0 || ${ASSUME_YES} == yes || " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]; then
+    return 0
+  fi
+  # A restore that has only stopped the member has moved no data yet.
+  if grep -q -s '^aside ' -- "${@/%//journal}"; then
+    warn "this rolls back a restore, and moves aside everything that this member has written since" \
+      "Continue only if you roll back all members, because they would otherwise belong to different clusters."
+    ask_for_confirmation
+  fi
 }

@@ -89,8 +89,8 @@ Options for rejoin:
 Options for rollback and uninstall:
   --to CHANGE             Roll back every change after CHANGE. Shows the impact and asks for
                           confirmation (rollback only).
-  --yes                   Do not ask for confirmation. rollback asks with --to, and uninstall asks on
-                          a terminal if the member is serving.
+  --yes                   Do not ask for confirmation. rollback asks with --to. On a terminal, the
+                          installer also asks before it stops a serving member or undoes a restore.
   --no-etcd               Leave no etcd on this host, not even one that ran here before bundlegen
                           (uninstall only).
   --local                 Clear this machine without changing the cluster, and move any etcd data

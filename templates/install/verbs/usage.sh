@@ -89,9 +89,6 @@ require_compatible_options() {
   if [[ ${SCHEDULED} == yes && -n ${DATA_DIR_OPTION} ]]; then
     die_usage "--scheduled cannot be combined with --data-dir, because it saves only the running member"
   fi
-  if [[ ${ASSUME_YES} == yes && ${VERB} == rollback && -z ${ROLLBACK_TARGET} ]]; then
-    die_usage "--yes can only be used with rollback --to, uninstall and stop"
-  fi
   if [[ -n ${ROOT} ]] && verb_requires live; then
     die_usage "${VERB} works only on the running system and cannot be combined with --root"
   fi
