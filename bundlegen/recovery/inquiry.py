@@ -27,7 +27,7 @@ class Inquiry(NamedTuple):
 def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
     """Add the steps that lead to the next diagnosis, if this one cannot see enough or must not decide."""
     survey = runbook.survey
-    targets = [*_mount_disks(runbook), *_return_swapped_disks(runbook)]
+    targets = [*_mount_disks(runbook), *(_return_swapped_addresses(runbook) or _return_swapped_disks(runbook))]
     if targets := [*targets, *_list_missing_reports(survey, has_problems=has_problems)]:
         return request_reports(runbook, targets)
     question = next(_list_questions(survey), None)
@@ -93,6 +93,35 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
         description = "Start what depends on these disks. If that fails, the next report shows why."
         runbook.add_host_step(machine, description, command, "Any result.", exit_codes=(0, 1, 5))
         yield machine.target
+
+
+def _return_swapped_addresses(runbook: Runbook) -> list[Target]:
+    """Add the steps that give members their addresses back, if their machines have each other's.
+
+    A clone is no such case, because another machine has the same installation.
+    """
+    survey = runbook.survey
+    installed_hosts = [report.installed.host for report in survey.reports if report.installed]
+    misplaced = {
+        member.report.installed.host: member
+        for member in survey.members
+        if member.report and member.report.installed and member.report.installed.host != member.name
+        if installed_hosts.count(member.report.installed.host) == 1 and member.name not in survey.lost
+    }
+    # Unless the machine at a member's address is misplaced too, that address may not be free.
+    owners = [member for member in misplaced.values() if member.name in misplaced]
+    for owner in owners:
+        holder = misplaced[owner.name]
+        runbook.add_manual_step(
+            runbook.get_member_machine(holder),
+            f"The machine at {holder.address} is installed as {owner.name}. Give it the address {owner.address} again, "
+            "for example in the DHCP server.",
+            f"The machine has the address {owner.address}.",
+        )
+    for owner in owners:
+        machine = runbook.get_member_machine(owner)
+        runbook.add_host_step(machine, "Start the member.", "systemctl restart kubelet", "No output.")
+    return [owner.target for owner in owners]
 
 
 def _return_swapped_disks(runbook: Runbook) -> Iterator[Target]:

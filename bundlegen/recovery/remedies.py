@@ -65,6 +65,8 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
     problems = {check.name for check in report.checks if check.verdict != "ok"}
     # The checks disk, data-dir and ports have a more specific remedy for these errors than the check diagnosis.
     has_better_check = (is_out_of_space and "disk" in problems) or report.has_failed("data-dir")
+    # The error may be that of a Pod from another manifest.
+    has_better_check |= "leftovers" in problems and "flag" in report.etcd.fatal_error
     has_better_check |= "containers" in problems and not report.etcd.fatal_error
     has_better_check |= "address already in use" in report.etcd.fatal_error and "ports" in problems
 

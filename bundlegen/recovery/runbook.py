@@ -169,13 +169,24 @@ class Runbook:
         machine.expected_data = ""
         self.mark_attended(machine)
 
-    def require_untried(self, machine: Machine, verb: str, operation: str = "") -> None:
+    def require_untried(self, machine: Machine, verb: str, change: Change | None = None) -> None:
         """Allow a step that has failed on this machine only after another step has changed the circumstances.
+
+        Args:
+            machine: The machine that the step is for.
+            verb: The verb of the installer.
+            change: The change to install. The failure of any change with the same operation counts.
 
         Raises:
             NoPlanError: The step would be a mere repetition.
         """
+        name, operation = machine.target.name, "" if change is None else change.operation
         failures = [] if machine.report is None else machine.report.list_failed_runs(verb, operation)
+        plan = None if change is None else self.plans.get(change.name)
+        if operation == "replace" and plan is not None and name in plan.request.hosts:
+            # A bundle that kept the member's data says nothing about one that gives it new data.
+            kept_data = {other.name for other in self.site.changes if name not in other.joining}
+            failures = [run for run in failures if run.change not in kept_data]
         if not failures:
             return
         failure = failures[-1]
@@ -297,7 +308,7 @@ class Runbook:
     ) -> None:
         """Run the machine's bundle of ``change``, after rolling back an interrupted run of any other bundle."""
         self.move_foreign_certificates_aside(machine)
-        self.require_untried(machine, "install", change.operation)
+        self.require_untried(machine, "install", change)
         self.roll_back_other_run(machine, change)
         if any(missed.operation == "upgrade" for missed in self.list_missed_changes(machine)):
             machine.has_payload = False

@@ -351,7 +351,10 @@ class Survey:
         if data.cluster_id != self.cluster_id:
             return Condition.FOREIGN_DATA, "has the data of another cluster, as after an incomplete restore"
         if report.installed is not None and report.installed.host != name:
-            return Condition.FOREIGN_DATA, f"is a copy of {report.installed.host}"
+            return (
+                Condition.FOREIGN_DATA,
+                f"is installed as {report.installed.host}, as after cloning or an exchange of addresses",
+            )
         is_unlisted = bool(self.serving_reports and self.listed) and (entry is None or entry.id != data.member_id)
         is_unrecorded = record is not None and record.cluster_id == data.cluster_id
         is_unrecorded &= record is not None and record.member_id != data.member_id

@@ -563,6 +563,30 @@ def test_kubelet_that_crashes_on_an_edited_file_gets_the_bundle_instead_of_a_sta
     assert list_commands(rehearsal.diagnose())[0] == "sh db2.run -- --ignore edits"
 
 
+def test_members_that_have_each_others_address_get_their_own_back():
+    rehearsal = break_site()
+    _, second, third = rehearsal.model.machines
+    second.address, third.address = third.address, second.address
+    rehearsal.reports.clear()
+    rehearsal.collect_reports()
+    steps = [step for step in rehearsal.diagnose().steps if "Give it the address" in step.description]
+    assert {(step.target.address, step.expected) for step in steps} == {
+        (machine.address, f"The machine has the address {rehearsal.model.spec[machine.host]}.")
+        for machine in (second, third)
+    }
+
+
+def test_failed_update_of_a_member_does_not_rule_out_its_replacement():
+    rehearsal = break_site("host_at_new_address db1")
+    steps = rehearsal.diagnose().steps
+    for step in steps[: next(index for index, step in enumerate(steps) if "db3.run" in (step.command or ""))]:
+        carry_out(rehearsal.model, step)
+    rehearsal.strike("wal_damaged", "db3")
+    rehearsal.collect_reports()
+    edit_report(rehearsal, "db3", failed_runs=(FailedRun(verb="install", change="2-replace", exit_code=13),))
+    assert rehearsal.diagnose().outcome == "recoverable"
+
+
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
     hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
