@@ -211,7 +211,9 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
         _install_newest_bundle(runbook, machine, description)
     elif machine.open_change and can_start and not (is_rejected or missed):
         # It may be needed for the quorum from here on, so its files are repaired when all members serve.
-        if not member.is_running:
+        # If the others serve without it, the interrupted run is the likely cause, and nothing depends on it.
+        is_left_out = member.condition is Condition.WAITING and bool(runbook.survey.serving_reports)
+        if not member.is_running or is_left_out:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
     elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
         if _can_install_in_place(runbook, member):

@@ -587,6 +587,12 @@ def test_failed_update_of_a_member_does_not_rule_out_its_replacement():
     assert rehearsal.diagnose().outcome == "recoverable"
 
 
+def test_withdrawn_change_that_keeps_a_member_from_serving_is_rolled_back_at_once():
+    rehearsal = break_site()
+    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), interrupted_change="2-configure")
+    assert list_commands(rehearsal.diagnose())[0].endswith(" rollback")
+
+
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
     hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
