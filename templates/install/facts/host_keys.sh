@@ -74,13 +74,6 @@ find_host_key() {
   return 1
 }
 
-# Tests whether a file holds one of the keys in the key directory.
-# Arguments: the file.
-is_saved_host_key() {
-  local key_id
-  key_id=$(print_key_id -in "$1") && is_key_with_id "${HOST_STATE_DIR}/keys/${key_id}.key" "${key_id}"
-}
-
 # Prints the public half of a key in DER format. An encrypted key is an error instead of a prompt for its passphrase.
 # Arguments: `-in FILE` for a private key, or `-pubin` for a public key on standard input.
 print_public_key() {
