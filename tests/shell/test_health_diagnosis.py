@@ -160,6 +160,27 @@ def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quo
     assert run_with_functions(build_install_script(), script, "\n".join(lines)) == quote
 
 
+EXIT = ["kubelet.service: Main process exited, status=1/FAILURE", "kubelet.service: Failed with result 'exit-code'."]
+
+
+@pytest.mark.parametrize(
+    ("lines", "quote"),
+    [
+        (["E1228 harmless", "E1228 unknown cause", *EXIT, "E1228 harmless"], ["E1228 unknown cause"]),
+        (["F1228 fatal", "E1228 harmless", *EXIT], ["F1228 fatal"]),
+        (EXIT, EXIT[:1]),
+        (["E1228 harmless"], []),
+    ],
+)
+def test_last_error_before_the_exit_of_kubelet_is_quoted(lines, quote):
+    script = """
+        LOG=$1
+        kubelet_log() { echo "${LOG}"; }
+        find_kubelet_exit_cause || true
+    """
+    assert run_with_functions(build_install_script(), script, "\n".join(lines)) == quote
+
+
 @pytest.mark.parametrize(
     "error", ["file descriptor limit of etcd process is too low", "open member/snap/db: too many open files"]
 )

@@ -91,6 +91,20 @@ find_pod_start_error() {
   print_log_line_message "${error:$((${#error} > 300 ? ${#error} - 300 : 0))}"
 }
 
+# Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
+# Returns: 1 if the log shows no failure.
+find_kubelet_exit_cause() {
+  local log
+  log=$(kubelet_log 40)
+  # bundlegen-guard also writes to this log when it keeps kubelet from starting.
+  if grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" <<< "${log}" | tail -n 1; then
+    return 0
+  fi
+  [[ ${log} == *'Failed with result'* ]] || return 1
+  log=${log%Failed with result*}
+  grep -a -E -e '^E[0-9]{4} ' <<< "${log}" | tail -n 1 || grep -a -E -e 'process exited|Failed' <<< "${log}" | tail -n 1
+}
+
 # Tests whether the kernel has recently killed a container for lack of memory, according to containerd's records.
 was_container_oom_killed() {
   local file
@@ -143,8 +157,7 @@ report_diagnosis() {
     record_verdict diagnosis failed "etcd has not finished its start; it last logged: ${error}" \
       "$(print_stalled_start_remedy "${error}")"
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
-    # bundlegen-guard also writes to this log when it keeps kubelet from starting.
-    error=$(kubelet_log 40 | grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" | tail -n 1) || return 0
+    error=$(find_kubelet_exit_cause) || return 0
     record_verdict diagnosis failed "kubelet fails to start: ${error:0:400}" \
       "Fix that error and the problems above, then run: systemctl restart kubelet"
   elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
