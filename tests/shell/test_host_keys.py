@@ -145,6 +145,15 @@ def test_key_of_a_damaged_certificate_is_not_reported_as_modified(member):
 
 
 @LONG
+def test_previous_certificate_that_was_put_back_is_the_modified_file(member):
+    certificate = member.path(f"{PKI}/apiserver-etcd-client.crt")
+    previous = certificate.read_bytes()
+    member.expect_exit(0, with_host_keys(renew_payload(), read_next_keys(member)))
+    certificate.write_bytes(previous)
+    assert read_health_report(member).messages["files"].split("\n")[0].endswith(f"install: {PKI}/{certificate.name}")
+
+
+@LONG
 def test_installed_keys_are_certified_again_after_the_key_directory_was_lost(member):
     current_keys = read_installed_keys(member)
     shutil.rmtree(member.path(KEY_DIR))

@@ -24,10 +24,10 @@ report_installed_files() {
       exposed+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
-    elif [[ ${ENTRY_SHA[index]} == unknown ]] && is_saved_host_key "${path}"; then
-      # Only its certificate says which key belongs here, and that is missing or damaged.
+    elif is_saved_host_key "${path}" && ! is_managed_file "${path%.key}.crt"; then
+      # Only its certificate says which key belongs here, and that is missing or was modified.
       continue
-    elif is_issued_by_cluster_ca "${path}" && ! is_issued_for_other_host "${path}"; then
+    elif is_reissued_key_pair "${path}"; then
       reissued+=" ${path}"
     else
       modified+=" ${path}"
@@ -72,6 +72,17 @@ report_installed_files() {
       "No action is needed; etcd uses these files."
   fi
   pass_check_by_default files "all of the bundle's files are in place"
+}
+
+# Tests whether a file belongs to a working key pair that the cluster's CA has issued for this host.
+# Arguments: the certificate or the key.
+is_reissued_key_pair() {
+  local path=$1 key=${1%.*}.key
+  is_issued_by_cluster_ca "${path}" || return 1
+  if [[ -f ${key} ]] && ! is_issued_by_cluster_ca "${key}"; then
+    return 1
+  fi
+  ! is_issued_for_other_host "${path}"
 }
 
 # Tests whether a server or peer certificate lacks this host's address. For a key, tests its certificate.
