@@ -33,6 +33,8 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
         if member.reason:
             kind = member.condition.name.lower().replace("_", "-")
             yield Finding(member.name, kind, f"{member.name} {member.reason}.")
+        if survey.has_lowered_quota(member):
+            yield Finding(member.name, "quota", f"{member.name} has edited files and a lower quota than others.")
         if member.is_startable or member.condition in (Condition.MOVED, Condition.SUSPECT):
             yield from _list_machine_findings(runbook, runbook.get_member_machine(member))
     for target in survey.former_members:

@@ -55,6 +55,7 @@ def repair_cluster(runbook: Runbook) -> None:
     with hosts.suspend_authentication(runbook):
         _correct_member_list(runbook, first)
         if survey.is_database_full:
+            _reset_lowered_quotas(runbook, startable)
             hosts.reclaim_space(runbook, [*map(runbook.get_member_machine, startable)], is_complete=not broken)
         # New certificates from another CA reach a member only with a bundle.
         if can_rejoin and not any(change.ca_round for change in runbook.changes if change.name in runbook.plans):
@@ -83,6 +84,14 @@ def _correct_member_list(runbook: Runbook, machine: Machine) -> None:
         command = f"{layout.ETCDCTL_COMMAND} member update {entry.id} --peer-urls={url}"
         runbook.add_host_step(machine, f"Correct the peer URL of {member.name}.", command, "It is updated.")
         runbook.mark_changed(machine)
+
+
+def _reset_lowered_quotas(runbook: Runbook, members: Sequence[Member]) -> None:
+    """Undo the edits that have lowered a member's quota, because it would raise the alarm again at once."""
+    for member in members:
+        machine = runbook.get_member_machine(member)
+        if runbook.survey.has_lowered_quota(member) and not machine.has_new_install:
+            _reinstall(runbook, machine)
 
 
 def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
@@ -142,6 +151,7 @@ def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) ->
         ):
             continue
         needs_bundle = missed or _needs_repair(runbook, member) or certificates.has_expired(runbook, machine)
+        needs_bundle = needs_bundle or runbook.survey.has_lowered_quota(member)
         if needs_bundle and certificates.needs_new_bundle(runbook, machine):
             machines.append(machine)
     return machines + hosts.list_control_planes_without_bundle(runbook)

@@ -195,6 +195,13 @@ class Survey:
         data = (member.report.data for member in self.members if member.report and member.has_intact_data)
         return any(item and 0 < item.quota_bytes * _FULL_FRACTION <= item.database_bytes for item in data)
 
+    def has_lowered_quota(self, member: Member) -> bool:
+        """Return whether the database is full, and an edit has given this member a smaller quota than another has."""
+        report = member.report
+        if not self.is_database_full or report is None or report.data is None or not report.edited_files:
+            return False
+        return any(other.data and 0 < report.data.quota_bytes < other.data.quota_bytes for other in self.reports)
+
     def find_report(self, address: str) -> Report | None:
         """Return the report of the machine that has ``address``."""
         return next((report for report in self.reports if address in report.machine.addresses), None)

@@ -593,6 +593,16 @@ def test_withdrawn_change_that_keeps_a_member_from_serving_is_rolled_back_at_onc
     assert list_commands(rehearsal.diagnose())[0].endswith(" rollback")
 
 
+def test_quota_that_an_edit_has_lowered_is_reset_before_the_alarm_is_cleared():
+    rehearsal = break_site("database_full")
+    data = next(report.data for report in rehearsal.reports if report.host == "db3")
+    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    edit_report(rehearsal, "db3", data=data.model_copy(update={"quota_bytes": 1}), checks=(edit,))
+    recovery = rehearsal.diagnose()
+    assert list_kinds(recovery)[-1] == "quota"
+    assert list_commands(recovery)[1:3] == ["sh db3.run -- --ignore edits", "/usr/local/sbin/bundlegen-maintain"]
+
+
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
     hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
