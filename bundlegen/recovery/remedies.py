@@ -27,9 +27,11 @@ _START_CONDITIONS: Final = frozenset(
         "ports",
         "source",
         "swap",
+        "tools",
+        "trust",
     }
 )
-"""The checks that bundlegen-health reports as warnings because they matter only when etcd has to start."""
+"""The checks that bundlegen-health reports as warnings because they matter only when etcd starts or a bundle runs."""
 _CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
 _STORAGE_CHECKS: Final = frozenset({"data-dir", "disk"})
 

@@ -14,6 +14,12 @@ without has_api_server_manifest is_api_server_parked is_announced_in_new_etcd
 """
 
 
+def test_health_notices_that_signatures_can_no_longer_be_verified():
+    setup = "given demands_signature is_live_system report_signature_support has_command; CURRENT_CHECK=trust"
+    table = {"": "no", "without has_command": "yes", "without has_command demands_signature": "no"}
+    assert_decisions("report_trust; ask has_check_problem trust", setup, table)
+
+
 def test_ca_of_an_initialized_member_changes_only_in_a_rotation():
     setup = (
         ": > ca.crt; CA_FILE=ca.crt; given is_same_member_installed has_missed_change; without has_bundle_ca_installed"

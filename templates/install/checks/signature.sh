@@ -25,6 +25,14 @@ check_trust() {
   pass_check_by_default trust "later bundles must be signed and run with bundlegen-apply"
 }
 
+# Records the "trust" health verdict: whether bundlegen-apply can still verify a bundle. A host that requires no
+# signatures gets no verdict.
+report_trust() {
+  if demands_signature; then
+    check_trust
+  fi
+}
+
 # Records a problem for the current check if ssh-keygen cannot verify the signatures of the allowed signers.
 # OpenSSH before 8.1 (RHEL 8) has no -Y option, and OpenSSH in FIPS mode refuses Ed25519 keys.
 report_signature_support() {

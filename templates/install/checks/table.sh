@@ -41,6 +41,7 @@ disk               report_disk_space           preflight tree
 data-dir           report_data_dir             preflight mandatory tree
 data-mount         report_data_mount           preflight mandatory tree
 profile            report_profile              preflight advisory
+trust              report_trust                preflight advisory tree
 container          report_etcd_process
 ports              report_ports                preflight advisory
 data               health_data
@@ -58,7 +59,6 @@ sandbox-image      -                           preflight binaries
 image-file         -                           preflight
 destinations       -                           preflight tree
 node               -                           preflight mandatory tree
-trust              -                           preflight tree
 edits              -                           preflight tree
 certificate-names  -                           preflight tree
 quota              -                           preflight mandatory tree
