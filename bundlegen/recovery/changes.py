@@ -21,7 +21,7 @@ _RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 
 def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iterator[tuple[Change, Cluster]]:
     """Yield each active change and its specification, without the facts that only the disk has."""
-    cluster_id = ""
+    cluster_id, previous_trust = "", None
     for entry in history.changes:
         operation, transition = decide_rebuild(history, entry, spec)
         # In a first restore, the hosts derive the ID from the snapshot. It stays unknown, as after an adoption.
@@ -45,7 +45,9 @@ def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iter
             etcd_version=get_etcd_version(transition.cluster),
             payload_id=repr((entry.spec.get("binaries"), entry.payload and entry.payload.archives)),
             edited_fields=list_edited_fields(transition.differences),
+            signed_for=previous_trust or transition.cluster.trust,
         )
+        previous_trust = transition.cluster.trust
         yield change, transition.cluster
 
 

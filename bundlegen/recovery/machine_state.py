@@ -59,7 +59,7 @@ class Machine:
     expected_data: str = ""
     has_foreign_history: bool = False
     has_verifier: bool = False
-    has_signers: bool = False
+    signers_command: str = ""
     has_payload: bool = False
     has_rescue_commands: bool = False
     has_used_enrollment: bool = False
@@ -103,7 +103,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         open_change=report.interrupted_change,
         expected_data=_format_expected_data(survey, target, report, is_restore=is_restore),
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
-        has_verifier=installed is not None and installed.has_verifier,
+        has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
         has_edited_files=_has_edited_files(report),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
@@ -119,6 +119,12 @@ def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]
     """Return the foreign certificates and keys, unless a new store adopts the CA that has issued them."""
     paths = remedies.list_foreign_certificates(report)
     return [] if is_adopted and any(path.endswith("/ca.crt") for path in paths) else paths
+
+
+def _has_damaged_verifier(report: Report) -> bool:
+    """Return whether bundlegen-apply or its list of keys is missing or modified."""
+    text = " ".join(check.text for check in report.checks if check.name == "files" and check.verdict != "ok")
+    return layout.ALLOWED_SIGNERS in text or layout.APPLY_COMMAND in text
 
 
 def _has_edited_files(report: Report) -> bool:

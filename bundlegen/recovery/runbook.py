@@ -23,6 +23,7 @@ from bundlegen.recovery.result import Fetch, NoPlanError, RecoveryStep, Target
 from bundlegen.recovery.site import BundleFacts, CaState, Change
 from bundlegen.recovery.spec_edits import SpecEditor
 from bundlegen.recovery.survey import Survey
+from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import SPEC, Command
 
@@ -281,7 +282,8 @@ class Runbook:
         self.add_workstation_step(
             "Import the new public keys.",
             Command("enroll", SPEC, *filter(None, files.values()), without=("--sign-key",)),
-            "Each fingerprint is the one that its host printed. If one differs, stop, and enroll that host again.",
+            "Each fingerprint is the one that its host printed. If one differs, stop, and enroll that host again. "
+            "Otherwise, continue here, not with the steps that it prints.",
         )
 
     def provide_report_script(self) -> Path:
@@ -381,6 +383,7 @@ class Runbook:
             copy=copy,
             fetch=fetch,
             has_verifier=machine.has_verifier and is_accepted,
+            signed_for=change.signed_for,
         )
 
     def move_foreign_certificates_aside(self, machine: Machine) -> None:
@@ -410,17 +413,18 @@ class Runbook:
         copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
         has_verifier: bool = False,
+        signed_for: Trust | None = None,
         exit_codes: tuple[int, ...] = (0,),
     ) -> None:
         """Copy a self-extracting file to a machine and run it, verifying its signature if the site has a signer."""
         trust, files = self.site.cluster.trust, [file, *copy]
         if trust is not None:
             files += [file.with_name(layout.CHECKSUMS_FILE), file.with_name(layout.SIGNATURE_FILE)]
-            if not has_verifier and not machine.has_signers:
-                machine.has_signers = True
-                self.add_host_step(
-                    machine, "Name the trusted signing keys.", format_signers_command(trust), "No output."
-                )
+            trust = signed_for or trust
+            signers_command = format_signers_command(trust)
+            if not has_verifier and machine.signers_command != signers_command:
+                machine.signers_command = signers_command
+                self.add_host_step(machine, "Name the trusted signing keys.", signers_command, "No output.")
         signer = "" if trust is None else trust.signer
         command = format_bundle_command(file.name, arguments, signer=signer, has_verifier=has_verifier and bool(signer))
         self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch, exit_codes=exit_codes)

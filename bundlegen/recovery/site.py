@@ -14,6 +14,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.sections import Trust
 from bundlegen.store.history import History
 
 
@@ -62,6 +63,7 @@ class Change:
         etcd_version: The major and minor version of its etcd, or zeros if the image tag does not show them.
         payload_id: A value that is the same for changes with the same binaries and images.
         edited_fields: The fields of the specification that it changes, apart from the identity of a member.
+        signed_for: The keys of which one has signed it. A change that replaces the keys is signed with a previous one.
     """
 
     number: int
@@ -78,6 +80,7 @@ class Change:
     etcd_version: tuple[int, int] = (0, 0)
     payload_id: str = ""
     edited_fields: tuple[str, ...] = ()
+    signed_for: Trust | None = None
 
     @property
     def name(self) -> str:

@@ -239,6 +239,20 @@ def test_lost_signing_key_is_named_and_leads_to_steps_without_signatures(tmp_pat
     assert run_workstation_steps(site, diagnosis) == ["create", "2-replace"]
 
 
+def test_change_that_replaces_the_signing_key_is_verified_with_the_previous_key(tmp_path):
+    site = create_site(tmp_path, PLAIN_SITE._replace(signatures="signed"))
+    reports = [describe_member(site, name) for name in site.host_names]
+    signers = site.directory / "signers"
+    identity, _, previous_key, *_ = signers.read_text().split()
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "new-key"], check=True)
+    signers.write_text(f"{identity} {(tmp_path / 'new-key.pub').read_text()}")
+    site.run("build")
+    reports[0]["installed"]["change"] = "2-configure"
+    write_reports(site, *reports)
+    commands = [step["command"] for step in diagnose(site, "reports")["steps"] if "signing keys" in step["description"]]
+    assert [previous_key in command for command in commands] == [True, True]
+
+
 def test_report_that_windows_has_saved_under_another_name_is_read(site):
     write_reports(site, *(describe_member(site, name) for name in site.host_names))
     for file in list((site.directory / "reports").iterdir()):

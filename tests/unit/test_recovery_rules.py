@@ -603,6 +603,14 @@ def test_quota_that_an_edit_has_lowered_is_reset_before_the_alarm_is_cleared():
     assert list_commands(recovery)[1:3] == ["sh db3.run -- --ignore edits", "/usr/local/sbin/bundlegen-maintain"]
 
 
+def test_host_without_its_list_of_signers_verifies_the_bundle_with_ssh_keygen():
+    rehearsal = break_site("member_stopped db2", choices=FULL_SITE)
+    missing = Check(name="files", verdict="failed", text="missing files: /etc/bundlegen/allowed_signers")
+    edit_report(rehearsal, "db2", is_kubelet_active=True, checks=(missing,))
+    (command,) = (command for command in list_commands(rehearsal.diagnose()) if "db2.run" in command)
+    assert command.startswith("ssh-keygen -Y verify")
+
+
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
     hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
