@@ -9,9 +9,10 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
 from bundlegen.recovery import certificates, remedies, rescue
-from bundlegen.recovery.evidence import is_from_earlier_round
+from bundlegen.recovery.evidence import find_view, is_from_earlier_round
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import NoPlanError
 from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Runbook
 from bundlegen.system.text import truncate_list
@@ -104,8 +105,14 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         if report.has_failed("diagnosis"):
             # etcd has stalled during its start, so a restart would stall too.
             continue
-        if not report.etcd.members and not blocked:
-            rescue.stop_member(runbook, machine, "Stop the member, because its etcd runs but does not answer.")
+        if not report.etcd.members and _is_healthy_for_others(runbook, report):
+            description = (
+                "Let this host connect to itself. The other members find its etcd healthy, so it needs no restart. "
+                "Check that the loopback interface is up (ip address show lo), and that no firewall rule blocks it."
+            )
+            runbook.add_manual_step(machine, description, "bundlegen-health reaches the local member.")
+        elif not report.etcd.members and not blocked:
+            rescue.stop_member(runbook, machine, "Stop the member, because its etcd did not answer the report.")
             start_kubelet(runbook, machine)
         elif blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
@@ -121,6 +128,14 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
             "a minute. Otherwise, look for a stalled disk, a wrong clock, or a network that loses large packets."
         )
+
+
+def _is_healthy_for_others(runbook: Runbook, report: Report) -> bool:
+    """Return whether every member that has reported since, or on the same occasion, found this one healthy."""
+    now = runbook.site.now
+    observers = (other for other in runbook.survey.serving_reports if not is_from_earlier_round(other, report, now))
+    views = [view for other in observers if (view := find_view(other, report))]
+    return bool(views) and all(view.is_healthy for view in views)
 
 
 def start_kubelet(runbook: Runbook, machine: Machine, *, has_remedy: bool = False) -> None:

@@ -391,7 +391,8 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:
-        return Condition.WAITING, "runs, but has no leader" if report.etcd.members else "runs, but lists no members"
+        problem = "has no leader" if report.etcd.members else "its report could not get the member list from it"
+        return Condition.WAITING, f"runs, but {problem}"
     is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
     has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")
     if is_complete and not report.is_kubelet_active and not has_crashed:

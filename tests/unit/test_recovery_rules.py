@@ -611,6 +611,13 @@ def test_host_without_its_list_of_signers_verifies_the_bundle_with_ssh_keygen():
     assert command.startswith("ssh-keygen -Y verify")
 
 
+def test_member_that_only_its_own_host_cannot_reach_is_not_restarted():
+    rehearsal = break_site()
+    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True))
+    remedy, _ = rehearsal.diagnose().steps
+    assert "loopback" in remedy.description
+
+
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
     hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
