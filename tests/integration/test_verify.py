@@ -212,3 +212,35 @@ def test_verify_extract_and_diff_execute_no_subprocess(change: Path, tmp_path: P
         argv = ["strace", "-f", "-qq", "-e", "trace=execve,execveat", "-o", log, sys.executable, "-m", "bundlegen"]
         subprocess.run([*argv, *arguments], capture_output=True, check=False)
         assert len([line for line in log.read_text().splitlines() if "exec" in line and "= 0" in line]) == 1
+
+
+@pytest.mark.parametrize("is_edited", [False, True])
+def test_inspect_vouches_only_for_an_unedited_installer_and_stub(
+    change: Path, capsys: pytest.CaptureFixture[str], is_edited: bool
+) -> None:
+    path = change / "infra0.run"
+    if is_edited:
+        edit = replace_in_file(layout.INSTALLER, b"set -E", b"set  -E")
+        path.write_bytes(repack_bundle(path, edit, lambda stub: stub.replace(b"umask 077", b"umask 000", 1)))
+    assert call_main(["inspect", str(path)]) == (6 if is_edited else 0)
+    output = capsys.readouterr().out
+    assert ["matches bundlegen" in output, "stub: matches" in output] == [not is_edited] * 2
+    call_main(["inspect", str(path), "--json"])
+    assert f'"stubKnown": {json.dumps(not is_edited)}' in capsys.readouterr().out
+
+
+def test_audit_table_marks_the_bundle_that_has_the_ca_key(
+    built_change: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert call_main(["audit", str(built_change)]) == 0
+    (row,) = (line for line in capsys.readouterr().out.splitlines() if "ca.key" in line)
+    assert row.split()[-3:] == ["x", "-", "-"]
+
+
+def test_key_of_another_version_must_match_its_certificate(change: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bundlegen.verify.check_bundle.__version__", "0.0.1")
+    monkeypatch.setattr("bundlegen.store.formats.__version__", "0.0.1")
+    path = change / "infra1.run"
+    edit = copy_from_bundle(f"{PKI}/etcd/peer.key", f"{PKI}/etcd/peer.key")(change)
+    replace_bundle(change, path.name, repack_bundle(path, edit))
+    assert fatal_locations(path) == {path.name}
