@@ -247,10 +247,12 @@ def test_change_that_replaces_the_signing_key_is_verified_with_the_previous_key(
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "new-key"], check=True)
     signers.write_text(f"{identity} {(tmp_path / 'new-key.pub').read_text()}")
     site.run("build")
-    reports[0]["installed"]["change"] = "2-configure"
+    site.options["--sign-key"] = str(tmp_path / "new-key")
+    reports[0]["installed"] |= {"change": "2-configure", "hasVerifier": True}
+    reports[0]["checks"] = [{"name": "files", "verdict": "failed", "text": "missing files: /etc/kubernetes/a.yaml"}]
     write_reports(site, *reports)
-    commands = [step["command"] for step in diagnose(site, "reports")["steps"] if "signing keys" in step["description"]]
-    assert [previous_key in command for command in commands] == [True, True]
+    steps = diagnose(site, "reports")["steps"]
+    assert {step["host"] for step in steps if previous_key in (step["command"] or "")} == set(site.host_names)
 
 
 def test_report_that_windows_has_saved_under_another_name_is_read(site):

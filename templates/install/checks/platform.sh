@@ -63,7 +63,7 @@ check_tools() {
     fail_check "these tools are missing or lack required features:${missing}" \
       "Install the packages ${REQUIRED_PACKAGES}. Importing images also requires containerd or podman."
   fi
-  pass_check_by_default tools "all ${#tools[@]} required tools are installed"
+  pass_check_by_default tools "the ${#tools[@]} tools that the installer runs are installed"
 }
 
 # Checks that the bundled images and binaries, if any, were built for this host's CPU architecture.
