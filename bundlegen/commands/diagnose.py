@@ -110,8 +110,9 @@ def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
     """Withhold the steps, because they would build files that the hosts refuse."""
     message = (
         f"{problem} To get the steps as complete commands, run the same command with --sign-key and a key that they "
-        "trust. The diagnosis itself signs nothing. If every such key is lost, remove trust from the specification "
-        "and omit --sign-key, to get steps that run unsigned bundles."
+        "trust. The diagnosis itself signs nothing. If every such key is lost, omit --sign-key, and comment out trust "
+        "in the specification until a step has you put it back. The steps then run unsigned bundles. Afterward, give "
+        "the hosts a new key: bundlegen help signing"
     )
     findings = (*recovery.findings, Finding("", "signing-key", message))
     return replace(recovery, outcome="needs-input", findings=findings, steps=(), loss=None, given_up=())

@@ -159,9 +159,10 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     gap = find_gap(survey, [report])
     if source.kind is SourceKind.DATABASE:
         text = (
-            f"No usable WAL goes as far as the database file (member/snap/db) of {name}, so the steps restore that as "
-            "a last resort. It lacks the writes that were only in the WAL or on other members, which are usually those "
-            "of the last moment before that member stopped. The step that saves it checks it, and prints its revision."
+            f"The reports show no usable WAL that goes as far as the database file (member/snap/db) of {name}, so the "
+            "steps restore that as a last resort. It lacks the writes that were only in the WAL or on other members, "
+            "which are usually those of the last moment before that member stopped. The step that saves it checks it, "
+            "and prints its revision."
         )
         return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
     if gap is not None:
@@ -209,7 +210,7 @@ def assess_total_loss(survey: Survey) -> Loss:
         for report in survey.reports
         if report.unmounted
     ]
-    return KnownLoss(text, (*basis, *_list_hiding_mounts(survey)))
+    return KnownLoss(text, (*basis, *_list_misplaced_data(survey)))
 
 
 def _find_regression(survey: Survey) -> str:
@@ -246,7 +247,7 @@ def _doubt_identity(survey: Survey, cluster_id: str) -> str:
 
 def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
     """Yield the data that may be more complete than ``source``, and how to choose it instead."""
-    yield from _list_hiding_mounts(survey)
+    yield from _list_misplaced_data(survey)
     on_disk, snapshot = sources.choose_disk(survey), sources.find_newest_snapshot(survey)
     if source.kind is SourceKind.OFFERED_SNAPSHOT and on_disk and on_disk.report:
         name = survey.name_machine(on_disk.report)
@@ -276,15 +277,25 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
         )
 
 
-def _list_hiding_mounts(survey: Survey) -> Iterator[str]:
-    """Yield a warning for each mount that may hide a member's data, because a report cannot look beneath it."""
-    for member in survey.members:
-        report = member.report
-        if report and report.recorded_data and not report.data and report.data_mount not in ("", "/"):
+def _list_misplaced_data(survey: Survey) -> Iterator[str]:
+    """Yield where to look for the data that members used to have. A report finds only complete data directories."""
+    bereft = [
+        (member.name, member.report)
+        for member in survey.members
+        if member.report and member.report.recorded_data and not member.report.data
+    ]
+    for name, report in bereft:
+        if report.data_mount not in ("", "/"):
             yield (
-                f"{member.name} used to have data, and a file system is mounted at {report.data_mount}. If that hides "
-                "the data or is the wrong disk, correct the mount, and write a new report before you continue."
+                f"{name} used to have data, and a file system is mounted at {report.data_mount}. If that hides the "
+                "data or is the wrong disk, correct the mount, and write a new report before you continue."
             )
+    if bereft:
+        yield (
+            f"Before you continue, look on {_join([name for name, _ in bereft])} for parts of the data that were "
+            "moved, as fsck does to lost+found: find / -name '*.wal' -o -name '*.snap' -o -name db -type f. If they "
+            "are the member's, move them back to member/wal and member/snap, and write new reports."
+        )
 
 
 def _has_damaged_wal(report: Report) -> bool:

@@ -18,6 +18,8 @@ from bundlegen.system.text import format_size, format_timestamp, truncate_list
 
 _MAX_REPORT_AGE_HOURS: Final = 24
 
+_MOVED_ASIDE: Final = "in a directory with .bundlegen-TIME in its name"
+
 
 def list_findings(runbook: Runbook) -> Iterator[Finding]:
     """Yield every problem, starting with those of the workstation. Call this before any step is added."""
@@ -148,13 +150,18 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
         report = machine.report
         if report is None or not (stored := report.data or report.database):
             continue
+        if stored.is_set_aside and report.recorded_data and report.data is None:
+            # That database is from an earlier change. The current one is gone, but its WAL may be left.
+            what = f"Whatever is left in the data directory of {survey.name_machine(report)}"
+            yield GivenUpData(machine.target, f"{what} is kept on that machine, {_MOVED_ASIDE}.")
+            continue
         path = stored.path or f"{survey.site.cluster.etcd.data_dir}/member"
         what = f"The database file {path}"
         if report.data is not None:
             position = f"up to Raft index {report.data.index:,}, " if report.data.index else ""
             size = format_size(report.data.database_bytes)
             what = f"The data in {path} (cluster {report.data.cluster_id}, {position}{size})"
-        place = "where it is" if stored.is_set_aside else "in a directory with .bundlegen-TIME in its name"
+        place = "where it is" if stored.is_set_aside else _MOVED_ASIDE
         yield GivenUpData(machine.target, f"{what} on {survey.name_machine(report)} is kept on that machine, {place}.")
     for member in survey.members:
         if member.name in survey.lost and member.report is None:

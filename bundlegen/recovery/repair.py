@@ -43,7 +43,11 @@ def repair_cluster(runbook: Runbook) -> None:
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
     # The other running members come next, because the quorum may depend on them once the stopped members have started.
-    for member in sorted(startable, key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running)):
+    # Within each group, those that serve come last, because they may be the whole quorum.
+    for member in sorted(
+        startable,
+        key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running, item.condition in _HEALTHY),
+    ):
         _start_member(runbook, member, has_remedy=member in attended)
     hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
 
@@ -261,7 +265,8 @@ def _catch_up(runbook: Runbook, member: Member) -> None:
 def _install_missed_changes(runbook: Runbook, machine: Machine) -> None:
     for change in runbook.list_missed_changes(machine):
         options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
-        runbook.install(machine, change, f"Install {change.name}.", *options)
+        downtime = " The cluster may be down until a majority has it." if "--accept-downtime" in options else ""
+        runbook.install(machine, change, f"Install {change.name}.{downtime}", *options)
 
 
 def _reinstall(runbook: Runbook, machine: Machine) -> None:

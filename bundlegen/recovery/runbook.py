@@ -506,9 +506,10 @@ class Runbook:
         fields = [*(name for change in unstarted for name in change.edited_fields), *self.site.unbuilt_edits]
         if fields and not self.survey.timeline.needs_adoption:
             self.forecast.undo_edits()
+            remark = " trust.signers is what the allowed signers file contains." if "trust.signers" in fields else ""
             self.add_workstation_step(
                 f"In {self.site.spec}, undo the edits since {self.survey.timeline.current.name}: "
-                f"{', '.join(dict.fromkeys(fields))}. Make them again after the recovery.",
+                f"{', '.join(dict.fromkeys(fields))}.{remark} After the recovery, repeat those that you still want.",
                 None,
                 "These fields have their previous values.",
             )

@@ -317,7 +317,7 @@ class Survey:
             if report.database is None or report.database.is_set_aside:
                 return Condition.NO_DATA, "has no etcd database in its data directory"
             database = "a database" if report.database.revision else "an empty or unreadable database"
-            return Condition.NO_DATA, f"has {database}, and no readable WAL"
+            return Condition.NO_DATA, f"has {database}, and no readable WAL, in its data directory"
         if problem := self._judge_data(name, address, report, report.data):
             return problem
         if address not in report.machine.addresses:

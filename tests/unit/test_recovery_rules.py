@@ -618,6 +618,11 @@ def test_member_that_only_its_own_host_cannot_reach_is_not_restarted():
     assert "loopback" in remedy.description
 
 
+def test_restore_that_may_lose_writes_says_where_to_look_for_missing_data():
+    recovery = break_site("data_deleted db1", "data_deleted db2").diagnose()
+    assert any("look on db1, db2" in text and "lost+found" in text for text in recovery.loss.basis)
+
+
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
     hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"

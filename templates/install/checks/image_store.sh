@@ -148,8 +148,10 @@ report_containers() {
   find_runtime_fault
   if [[ ${IS_STORE_DAMAGED} == yes ]]; then
     hint=$(print_store_repair_hint)
+  elif [[ ${RUNTIME_FAULT} == *'no space left on device'* ]]; then
+    hint="Free up space on the file system that the error names."
   elif [[ ${RUNTIME_FAULT} =~ ${RUNTIME_PROGRAM_PATTERN} ]]; then
-    hint="Make runc and containerd-shim-runc-v2 executable, or install them again."
+    hint="Check that runc and containerd-shim-runc-v2 are intact and executable."
   fi
   # The host's own containerd may use another snapshotter than ctr, so the trial proves less there.
   if [[ ${IS_STORE_DAMAGED} == yes ]] && has_managed_binaries; then

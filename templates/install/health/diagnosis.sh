@@ -146,7 +146,7 @@ print_fatal_log_message() {
 # Call probe_cluster_health first.
 # Globals: HEALTH_REASON (extended with etcd's fatal error)
 report_diagnosis() {
-  local error
+  local error fix_hint='Fix that error and any failed check, then run: systemctl restart kubelet'
   if [[ ${HEALTH_LEVEL} != down || -n ${ETCD_REPORTED_FAULT} ]] || is_stopped_for_restore; then
     return 0
   fi
@@ -159,7 +159,7 @@ report_diagnosis() {
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
     error=$(find_kubelet_exit_cause) || return 0
     record_verdict diagnosis failed "kubelet fails to start: ${error:0:400}" \
-      "Fix that error and the problems above, then run: systemctl restart kubelet"
+      "If it concerns the container runtime, see: journalctl -u $(print_runtime_unit) -n 50"$'\n'"${fix_hint}"
   elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
     report_silent_failure
   fi
