@@ -1,7 +1,12 @@
 """Decision tables for the guards of CAs, signatures and control planes."""
 
+import os
+
+import pytest
+
 from tests.support.shell.decision_tables import assert_decisions
 
+NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="the installer skips this check for other users")
 CERTIFICATES = """
 declare -A chain=()
 stub has_trusted_certificate 'return "${chain[m${1##*.}:$2]-0}"'
@@ -125,3 +130,49 @@ def test_switch_is_rolled_back_only_with_consent_and_while_no_api_server_writes(
         "VERB=uninstall; given has_api_server_manifest": "refused",
     }
     assert_decisions("require_safe_switch_rollback journal", setup, table, control_plane=True)
+
+
+def test_one_round_rotation_needs_the_accepted_downtime():
+    assert_decisions("check downtime", "", {"DOWNTIME=no": "refused", "DOWNTIME=yes": "ok"})
+
+
+@NEEDS_ROOT
+def test_certificate_is_not_installed_without_its_host_key():
+    setup = "KEY_PAIRS=(etcd-peer=peer) CONF[PKI_DIR]=/pki"
+    table = {"HOST_KEY_FILES[/pki/peer.key]=/keys/1.key": "ok", "HOST_KEY_FILES[/pki/peer.key]=": "refused"}
+    assert_decisions("check host-keys", setup, table)
+
+
+def test_renewal_is_refused_if_it_would_leave_out_a_skipped_change():
+    setup = "prints list_outdated_configuration ' /file'"
+    table = {
+        "": "warning",
+        "INCLUDED_SKIPPED_CHANGE=2-configure": "refused",
+        "INCLUDED_SKIPPED_CHANGE=2-renew; prints list_outdated_configuration ''": "ok",
+    }
+    assert_decisions("check configuration", setup, table)
+
+
+def test_only_a_later_change_than_the_installed_one_was_missed():
+    table = {"change=3-renew": "yes", "change=2-renew": "no", "change=create": "no", "change=": "no"}
+    assert_decisions('ask has_missed_change "${change}"', "prints installed_conf_value 2-renew", table)
+
+
+@NEEDS_ROOT
+def test_api_server_is_switched_only_if_the_bundle_can_edit_and_watch_it():
+    setup = """
+        prints print_api_server_manifest_path manifest; prints print_api_server_port 6443
+        prints print_api_server_address "${CONF[ADDRESS]}"; prints print_mounted_pki_dir /pki
+        prints read_api_server_flag ''; given has_replaceable_etcd_flags; CURRENT_CHECK=api-server
+    """
+    table = {
+        "": "no",
+        "without has_replaceable_etcd_flags": "yes",
+        "prints read_api_server_flag /events": "yes",
+        "prints print_api_server_port 8443": "yes",
+        "prints print_api_server_address 10.0.0.9": "yes",
+        "prints print_mounted_pki_dir ''": "yes",
+    }
+    assert_decisions(
+        "report_unswitchable_api_server; ask has_check_problem api-server", setup, table, control_plane=True
+    )
