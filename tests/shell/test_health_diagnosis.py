@@ -34,7 +34,7 @@ def set_member_list(host):
             '{"level":"fatal","msg":"failed to create WAL","error":"no space left on device"}',
             "failed to create WAL: no space left", "The disk is full", marks=LONG,
         ),
-        pytest.param("flag provided but not defined: -x", "not defined: -x", "install.sh rollback", marks=LONG),
+        pytest.param("flag provided but not defined: -x", "not defined: -x", "undo that edit", marks=LONG),
         pytest.param(
             '{"level":"warn","msg":"server error","error":"the member has been permanently removed from the cluster"}',
             "permanently removed", DIAGNOSE, marks=LONG,
