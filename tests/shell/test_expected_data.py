@@ -134,7 +134,6 @@ def decline_on_terminal(member, payload, verb):
     return result.stdout.partition("Type yes")[0]
 
 
-@LONG
 def test_terminal_is_asked_before_a_restore_is_rolled_back(member):
     snapshot = put_snapshot(member)
     run_restore(member, "stop")

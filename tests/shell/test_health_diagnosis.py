@@ -142,6 +142,11 @@ def test_containerd_that_has_booted_without_its_database_is_damaged_until_its_ne
     assert run_with_functions(build_install_script(), script, log) == [is_damaged]
 
 
+def search_kubelet_log(function, lines):
+    script = f'LOG=$1; kubelet_log() {{ echo "${{LOG}}"; }}; {function} || true'
+    return run_with_functions(build_install_script(), script, "\n".join(lines))
+
+
 SYNC_ERROR = 'E1228 pod_workers.go:1324] "Error syncing pod, skipping" err="{}" pod="kube-system/etcd-infra0"'
 NO_SANDBOX = SYNC_ERROR.format(r"failed to \"CreatePodSandbox\": rpc error: code = Unknown desc = no \"runc\"")
 BACK_OFF = SYNC_ERROR.format("CrashLoopBackOff: back-off 10s")
@@ -152,12 +157,7 @@ BACK_OFF = SYNC_ERROR.format("CrashLoopBackOff: back-off 10s")
     [([NO_SANDBOX, BACK_OFF], ["no runc"]), ([BACK_OFF], []), ([NO_SANDBOX, 'I1228 "Started kubelet"'], [])],
 )
 def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quote):
-    script = """
-        LOG=$1
-        kubelet_log() { echo "${LOG}"; }
-        find_pod_start_error || true
-    """
-    assert run_with_functions(build_install_script(), script, "\n".join(lines)) == quote
+    assert search_kubelet_log("find_pod_start_error", lines) == quote
 
 
 EXIT = ["kubelet.service: Main process exited, status=1/FAILURE", "kubelet.service: Failed with result 'exit-code'."]
@@ -173,12 +173,7 @@ EXIT = ["kubelet.service: Main process exited, status=1/FAILURE", "kubelet.servi
     ],
 )
 def test_last_error_before_the_exit_of_kubelet_is_quoted(lines, quote):
-    script = """
-        LOG=$1
-        kubelet_log() { echo "${LOG}"; }
-        find_kubelet_exit_cause || true
-    """
-    assert run_with_functions(build_install_script(), script, "\n".join(lines)) == quote
+    assert search_kubelet_log("find_kubelet_exit_cause", lines) == quote
 
 
 @pytest.mark.parametrize(
