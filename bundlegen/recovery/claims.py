@@ -279,20 +279,20 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
 
 def _list_misplaced_data(survey: Survey) -> Iterator[str]:
     """Yield where to look for the data that members used to have. A report finds only complete data directories."""
-    bereft = [
+    without_data = [
         (member.name, member.report)
         for member in survey.members
         if member.report and member.report.recorded_data and not member.report.data
     ]
-    for name, report in bereft:
+    for name, report in without_data:
         if report.data_mount not in ("", "/"):
             yield (
                 f"{name} used to have data, and a file system is mounted at {report.data_mount}. If that hides the "
                 "data or is the wrong disk, correct the mount, and write a new report before you continue."
             )
-    if bereft:
+    if without_data:
         yield (
-            f"Before you continue, look on {_join([name for name, _ in bereft])} for parts of the data that were "
+            f"Before you continue, look on {_join([name for name, _ in without_data])} for parts of the data that were "
             "moved, as fsck does to lost+found: find / -name '*.wal' -o -name '*.snap' -o -name db -type f. If they "
             "are the member's, move them back to member/wal and member/snap, and write new reports."
         )

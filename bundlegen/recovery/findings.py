@@ -151,7 +151,7 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
         if report is None or not (stored := report.data or report.database):
             continue
         if stored.is_set_aside and report.recorded_data and report.data is None:
-            # That database is from an earlier change. The current one is gone, but its WAL may be left.
+            # An earlier change moved this database aside. The current database is gone, but its WAL may remain.
             what = f"Whatever is left in the data directory of {survey.name_machine(report)}"
             yield GivenUpData(machine.target, f"{what} is kept on that machine, {_MOVED_ASIDE}.")
             continue

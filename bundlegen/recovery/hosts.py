@@ -118,7 +118,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         elif blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
         elif verdict and not has_other_steps:
-            # The ports are open, and the fault may be on any host or between them.
+            # The members can connect to each other, so the step covers the whole network instead of one firewall.
             description = f"Repair the network between all members. The check network reports: {verdict.quotation}"
             runbook.add_manual_step(machine, description, "Every member has a leader.")
         elif not all(view.is_reachable for view in views):

@@ -96,9 +96,9 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
 
 
 def _return_swapped_addresses(runbook: Runbook) -> list[Target]:
-    """Add the steps that give members their addresses back, if their machines have each other's.
+    """Add the steps that restore the original addresses of members whose addresses were swapped.
 
-    A clone is no such case, because another machine has the same installation.
+    Clones are skipped, because the original machine still needs its address.
     """
     survey = runbook.survey
     installed_hosts = [report.installed.host for report in survey.reports if report.installed]
@@ -108,7 +108,7 @@ def _return_swapped_addresses(runbook: Runbook) -> list[Target]:
         if member.report and member.report.installed and member.report.installed.host != member.name
         if installed_hosts.count(member.report.installed.host) == 1 and member.name not in survey.lost
     }
-    # Unless the machine at a member's address is misplaced too, that address may not be free.
+    # A member's address becomes free only if the machine that now has it is readdressed too.
     owners = [member for member in misplaced.values() if member.name in misplaced]
     for owner in owners:
         holder = misplaced[owner.name]

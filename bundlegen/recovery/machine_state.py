@@ -131,7 +131,7 @@ def _has_edited_files(report: Report) -> bool:
     """Return whether a machine has edited files, or may have them."""
     # Before 0.6, the health check listed no edits if a file was also missing.
     lists_all = report.installed is not None and has_release(report.installed.version, 0, 6)
-    # Modified binaries are not in that list, but the remedy for them has the option.
+    # edited_files omits modified binaries, but the host's remedy for them includes --ignore edits.
     is_advised = any(check.name == "files" and "--ignore edits" in check.remedy for check in report.checks)
     return bool(report.edited_files) or is_advised or (report.has_failed("files") and not lists_all)
 

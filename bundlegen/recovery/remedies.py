@@ -31,7 +31,7 @@ _START_CONDITIONS: Final = frozenset(
         "trust",
     }
 )
-"""The checks that bundlegen-health reports as warnings because they matter only when etcd starts or a bundle runs."""
+"""The checks whose warnings do not affect a running etcd, but can block its next start or the next bundle."""
 _CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
 _STORAGE_CHECKS: Final = frozenset({"data-dir", "disk"})
 

@@ -43,7 +43,7 @@ def repair_cluster(runbook: Runbook) -> None:
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
     # The other running members come next, because the quorum may depend on them once the stopped members have started.
-    # Within each group, those that serve come last, because they may be the whole quorum.
+    # Serving members restart last in each group, because the quorum may depend on every one of them.
     for member in sorted(
         startable,
         key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running, item.condition in _HEALTHY),
@@ -224,8 +224,8 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
             description += " Its files are intact, so first fix any cause on this host that etcd's error names."
         _install_newest_bundle(runbook, machine, description)
     elif machine.open_change and can_start and not (is_rejected or missed):
-        # It may be needed for the quorum from here on, so its files are repaired when all members serve.
-        # If the others serve without it, the interrupted run is the likely cause, and nothing depends on it.
+        # The quorum may depend on a running member, so its rollback waits until all members serve. That wait would
+        # never end if the interrupted run is what keeps this member from serving.
         is_left_out = member.condition is Condition.WAITING and bool(runbook.survey.serving_reports)
         if not member.is_running or is_left_out:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))

@@ -185,7 +185,7 @@ class Runbook:
         failures = [] if machine.report is None else machine.report.list_failed_runs(verb, operation)
         plan = None if change is None else self.plans.get(change.name)
         if operation == "replace" and plan is not None and name in plan.request.hosts:
-            # A bundle that kept the member's data says nothing about one that gives it new data.
+            # A failure with the member's old data does not predict the result of replacing that data.
             kept_data = {other.name for other in self.site.changes if name not in other.joining}
             failures = [run for run in failures if run.change not in kept_data]
         if not failures:

@@ -4,7 +4,7 @@
 # The messages of containerd, bbolt and runc about a damaged database, and about missing or damaged layers.
 readonly DATABASE_DAMAGE_PATTERN='bbolt|meta(data)?\.db|invalid database|checksum error'
 readonly LAYER_DAMAGE_PATTERN='no such file|not found|does not exist|not a directory|with status (1|12[67]|13[259])$'
-# The messages about a shim or a runc that cannot be run. They contain the same words.
+# Errors from running runc or the shim. They also match LAYER_DAMAGE_PATTERN, but the image store is intact.
 readonly RUNTIME_PROGRAM_PATTERN='unable to retrieve OCI runtime error|failed to start shim|binary not installed'
 
 RUNTIME_FAULT=''    # why containerd cannot start a container; empty if it can, or if that is unknown

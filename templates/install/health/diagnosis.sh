@@ -73,7 +73,7 @@ print_stalled_start_remedy() {
 }
 
 # Prints the last error with which the running kubelet has failed to start the etcd Pod.
-# Returns: 1 if there is none.
+# Returns: 1 if kubelet has logged no such error since it started.
 find_pod_start_error() {
   local line error=''
   while IFS= read -r line; do
@@ -84,7 +84,7 @@ find_pod_start_error() {
     fi
   done < <(kubelet_log 40)
   [[ -n ${error} ]] || return 1
-  # Each layer adds a prefix, so the cause is at the end.
+  # kubelet, gRPC and containerd each prepend their own context, so the root cause is at the end of the message.
   error=${error#*err=\"}
   error=${error##*desc = }
   error=${error//[\\\"]/}
@@ -226,7 +226,7 @@ print_crash_remedy() {
         "${restart}"
       ;;
     flag)
-      # A change with such a flag rolls itself back. Rolling back an older one could undo a restore.
+      # Do not advise a rollback. A bundle with an invalid flag rolls itself back, so this would undo an older change.
       printf 'etcd rejects a flag of its Pod. Find the file that has it in %s, and undo that edit.\n%s' \
         "${POD_MANIFEST%/*}" "${restart}"
       ;;

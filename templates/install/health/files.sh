@@ -25,7 +25,7 @@ report_installed_files() {
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
     elif is_saved_host_key "${path}" && ! is_managed_file "${path%.key}.crt"; then
-      # Only its certificate says which key belongs here, and that is missing or was modified.
+      # A host key is identified by its certificate, so it cannot be checked if that is missing or modified.
       continue
     elif is_reissued_key_pair "${path}"; then
       reissued+=" ${path}"

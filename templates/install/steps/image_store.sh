@@ -23,7 +23,7 @@ repair_image_store() {
 # Finds out whether the image store has to be replaced.
 # Arguments: result variable, which gets the state that kubelet had before the repair began.
 # Globals: sets RUNTIME_FAULT.
-# Returns: 1 if the store is intact, or if that is unknown.
+# Returns: 1 if the image store is intact or cannot be checked.
 find_store_damage() {
   local _result=$1
   if ! is_live_system || ! has_managed_binaries || [[ ! -f ${CONTAINERD_UNIT} ]]; then
