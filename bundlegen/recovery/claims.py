@@ -20,8 +20,8 @@ from bundlegen.recovery.survey import Survey
 from bundlegen.system.text import format_timestamp, truncate_list
 
 _NO_REVERT: Final = (
-    "This assumes that no disk was reverted to an earlier state, as by a snapshot of a virtual machine, and that no "
-    "member was started with --force-new-cluster. No report shows that, but a report cannot rule it out."
+    "This assumes that no disk has silently lost or changed data, for example because it was reverted to a snapshot, "
+    "and that no member was started with --force-new-cluster. A report cannot rule that out."
 )
 
 
@@ -65,11 +65,12 @@ def _list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
 
 def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
     """Return whether a serving member may have received the witness's entries after it wrote its report."""
-    if not report.etcd.has_leader or is_from_earlier_round(witness, report, survey.site.now):
+    may_serve = report.etcd.has_leader or report.etcd.is_silent
+    if not may_serve or is_from_earlier_round(witness, report, survey.site.now):
         return False
     view = find_view(report, witness)
     was_in_contact = witness.etcd.has_leader or (view is not None and view.is_healthy)
-    return was_in_contact or is_from_earlier_round(report, witness, survey.site.now)
+    return was_in_contact or (report.etcd.has_leader and is_from_earlier_round(report, witness, survey.site.now))
 
 
 def find_reverted_majority(survey: Survey) -> tuple[list[str], list[Gap]] | None:

@@ -223,12 +223,16 @@ def _list_contradicted(site: Site, reports: Sequence[Report]) -> Iterator[SetAsi
             # Within one round, a firewall between two members is the more likely explanation.
             if report.etcd.has_leader and not view.is_reachable and is_from_earlier_round(report, newer, site.now):
                 yield SetAside(report, Doubt.CONTRADICTED, f"the later {newer.file} cannot reach that member")
-            elif view.is_healthy and not report.etcd.has_leader and not _has_same_time(report, newer):
+            elif view.is_healthy and _denies_serving(report, newer, site.now):
                 yield SetAside(report, Doubt.CONTRADICTED, f"the later {newer.file} shows that member serving")
 
 
-def _has_same_time(first: Report, second: Report) -> bool:
-    return (first.requested_at, first.created_at) == (second.requested_at, second.created_at)
+def _denies_serving(report: Report, newer: Report, now: datetime) -> bool:
+    """Return whether ``report`` shows that its member was not serving at a time before ``newer`` was written."""
+    if report.etcd.has_leader or (report.requested_at, report.created_at) == (newer.requested_at, newer.created_at):
+        return False
+    # A member that does not answer its own host may serve all others, and a new report would be no different.
+    return not report.etcd.is_silent or is_from_earlier_round(report, newer, now)
 
 
 def _list_outnumbered(site: Site, reports: Sequence[Report]) -> Iterator[SetAside]:

@@ -25,12 +25,12 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     """Yield every problem, starting with those of the workstation. Call this before any step is added."""
     survey, site = runbook.survey, runbook.site
     if survey.timeline.needs_adoption:
-        problem = "does not have the change or the CA that the hosts run" if site.changes else "has no changes"
-        yield Finding("", "store", f"The store {site.store} {problem}.")
+        yield Finding("", "store", f"The store {site.store} {survey.timeline.store_problem}.")
     if site.is_passphrase_lost:
         yield Finding("", "passphrase", "The passphrase of the CA key is lost, so no certificate can be issued.")
     if survey.is_database_full:
-        yield Finding("", "database-full", "The database is full, so etcd rejects writes.")
+        alarm = "etcd has raised the alarm NOSPACE for a full database, so it rejects writes."
+        yield Finding("", "database-full", alarm if survey.serving_reports else "A database is close to its quota.")
     for member in survey.members:
         if member.reason:
             kind = member.condition.name.lower().replace("_", "-")
@@ -42,14 +42,14 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     for target in survey.former_members:
         yield Finding(target.name, "former-member", f"{target.name} was to be removed, but etcd still lists it.")
     for entry in survey.phantom_members:
-        message = f"etcd lists a member at {entry.address} that bundlegen has not added, and that has never started."
+        message = f"etcd lists a member at {entry.address} that is not in the store, and that has never started."
         yield Finding("", "unknown-member", message)
     for member, entry in survey.wrong_peer_urls:
         message = f"etcd lists {member.name} at {entry.peer_url} instead of {survey.format_peer_url(member)}."
         yield Finding(member.name, "check", message)
     for report in survey.strays:
         owner = report.installed.host if report.installed else "a member"
-        yield Finding("", "clone", f"{report.label.capitalize()} has a copy of the data of {owner}.")
+        yield Finding("", "clone", f"{report.label.capitalize()} is no member, but has the data of {owner} or a copy.")
     for machine in runbook.control_planes:
         yield from _list_control_plane_findings(runbook, machine)
 
@@ -64,21 +64,22 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         return
     yield from (Finding(name, "check", f"{unit} is masked on {name}.") for unit in report.masked_units)
     if has_expired_certificates(report, runbook.site.now):
-        yield Finding(name, "expired", f"The certificates of {name} have expired.")
+        yield Finding(name, "expired", f"A certificate on {name} has expired, by the workstation's clock.")
     if report.interrupted_change:
         yield Finding(name, "interrupted", f"The run of {report.interrupted_change} on {name} has not finished.")
     elif report.installed and (missed := runbook.list_missed_changes(machine)):
         names = ", ".join(truncate_list([change.name for change in missed]))
-        yield Finding(name, "missed-change", f"{name} has not run {names}.")
+        yield Finding(name, "missed-change", f"{name} does not have {names} installed.")
     if report.installed and not report.has_payload:
         is_runtime_down = any(check.name == "runtime" and check.verdict != "ok" for check in report.checks)
-        problem = "has a container runtime that does not answer" if is_runtime_down else "lacks a binary or an image"
-        yield Finding(name, "payload", f"{name} {problem}.")
+        problem = "the container runtime does not answer" if is_runtime_down else "a binary or an image is unavailable"
+        yield Finding(name, "payload", f"On {name}, {problem}.")
     damage = [
         check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
     ]
     if remedies.has_foreign_certificates(report) or (report.data and not report.etcd.has_leader):
         damage += [check for check in report.checks if check not in damage and check.edited_files]
+    damage += filter(None, [remedies.find_peer_error(report)])
     for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
         # The member's own finding quotes the error with which etcd has exited.
         if check.name != "diagnosis" or not report.etcd.fatal_error:
@@ -94,11 +95,13 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
     yield from _list_machine_findings(runbook, machine)
     api_server = report.api_server
     if report.installed is None:
-        yield Finding(name, "control-plane", f"{name} has no installation.")
-    elif api_server is not None and (api_server.is_parked or not report.is_kubelet_active):
-        yield Finding(name, "control-plane", f"The API server on {name} is stopped.")
+        yield Finding(name, "control-plane", f"{name} has no record of a bundle.")
+    elif api_server is not None and api_server.is_parked:
+        yield Finding(name, "control-plane", f"The manifest of the API server on {name} was moved away.")
+    elif api_server is not None and not report.is_kubelet_active:
+        yield Finding(name, "control-plane", f"kubelet is not running on {name}.")
     elif api_server and set(api_server.etcd_addresses) != set(runbook.survey.timeline.current.members.values()):
-        yield Finding(name, "control-plane", f"The API server on {name} has outdated etcd endpoints.")
+        yield Finding(name, "control-plane", f"The etcd endpoints of the API server on {name} are not the members.")
 
 
 def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
@@ -115,7 +118,7 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
             name = survey.name_machine(subject)
             message = (
                 f"{name} was serving when it wrote its report, but {', '.join(truncate_list(observers))} could not "
-                "reach it afterward. Either it has stopped since, so write new reports, or a firewall is in the way."
+                "reach it afterward. If it has stopped since, write new reports. Otherwise, check the network."
             )
             yield Finding(survey.find_target(subject).name, "unreachable", message)
 

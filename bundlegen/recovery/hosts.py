@@ -9,7 +9,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
 from bundlegen.recovery import certificates, remedies, rescue
-from bundlegen.recovery.evidence import find_view, is_from_earlier_round
+from bundlegen.recovery.evidence import is_from_earlier_round
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.report import Report
@@ -106,9 +106,9 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         if report.has_failed("diagnosis"):
             # etcd has stalled during its start, so a restart would stall too.
             continue
-        if not report.etcd.members and _is_healthy_for_others(runbook, report):
+        if not report.etcd.members and _is_seen_healthy(runbook, report):
             description = (
-                "Let this host connect to itself. The other members find its etcd healthy, so it needs no restart. "
+                "Let this host connect to its own etcd. A report shows that member serving, so do not restart it. "
                 "Check that the loopback interface is up (ip address show lo), and that no firewall rule blocks it."
             )
             runbook.add_manual_step(machine, description, "bundlegen-health reaches the local member.")
@@ -117,6 +117,13 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             start_kubelet(runbook, machine)
         elif blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
+        elif (error := remedies.find_peer_error(report)) and not has_other_steps:
+            description = (
+                f"Remove the cause of this error, which may be on another member or in the network: {error.quotation} "
+                "For a TLS error, check the certificates, the clocks and any address translation. For a timeout, "
+                "check the firewalls, the MTU and the rate limits."
+            )
+            runbook.add_manual_step(machine, description, "The member has a leader.")
         elif verdict and not has_other_steps:
             # The members can connect to each other, so the step covers the whole network instead of one firewall.
             description = f"Repair the network between all members. The check network reports: {verdict.quotation}"
@@ -131,12 +138,14 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         )
 
 
-def _is_healthy_for_others(runbook: Runbook, report: Report) -> bool:
-    """Return whether every member that has reported since, or on the same occasion, found this one healthy."""
-    now = runbook.site.now
-    observers = (other for other in runbook.survey.serving_reports if not is_from_earlier_round(other, report, now))
-    views = [view for other in observers if (view := find_view(other, report))]
-    return bool(views) and all(view.is_healthy for view in views)
+def _is_seen_healthy(runbook: Runbook, report: Report) -> bool:
+    """Return whether any report from the same occasion or a later one, including its own, found a member healthy."""
+    observers = (
+        other for other in runbook.survey.reports if not is_from_earlier_round(other, report, runbook.site.now)
+    )
+    return any(
+        peer.is_healthy and peer.address in report.machine.addresses for other in observers for peer in other.peers
+    )
 
 
 def start_kubelet(runbook: Runbook, machine: Machine, *, has_remedy: bool = False) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery import claims, evidence, rescue
+from bundlegen.recovery import claims, evidence, remedies, rescue
 from bundlegen.recovery.evidence import Doubt
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.result import Finding, Target
@@ -27,6 +27,7 @@ class Inquiry(NamedTuple):
 def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
     """Add the steps that lead to the next diagnosis, if this one cannot see enough or must not decide."""
     survey = runbook.survey
+    _repair_tools(runbook)
     targets = [*_mount_disks(runbook), *(_return_swapped_addresses(runbook) or _return_swapped_disks(runbook))]
     if targets := [*targets, *_list_missing_reports(survey, has_problems=has_problems)]:
         return request_reports(runbook, targets)
@@ -37,6 +38,8 @@ def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
 def settle_data(runbook: Runbook) -> Inquiry | None:
     """Add the steps after which the members' data can be compared for a restore, if it cannot be yet."""
     survey = runbook.survey
+    if targets := list(_return_misplaced_wals(runbook)):
+        return request_reports(runbook, targets)
     # The data of a member that has a leader keeps changing, so its report cannot show who has the most.
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
@@ -77,6 +80,15 @@ def request_reports(runbook: Runbook, targets: Sequence[Target]) -> Inquiry:
     return Inquiry(targets)
 
 
+def _repair_tools(runbook: Runbook) -> None:
+    """Add a step for each member whose report cannot be trusted, because a tool that writes it does not work."""
+    for member in runbook.survey.members:
+        check = member.report and remedies.find_broken_tools(member.report)
+        if check and member.condition is Condition.UNKNOWN:
+            description = f"Fix what the check tools reports: {check.quotation}"
+            runbook.add_manual_step(runbook.get_member_machine(member), description, "The check tools passes.")
+
+
 def _mount_disks(runbook: Runbook) -> Iterator[Target]:
     """Add the steps that mount what a host lacks. Its report shows nothing of what is on these disks."""
     for machine in runbook.machines:
@@ -85,7 +97,7 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
             continue
         runbook.add_host_step(
             machine,
-            f"Mount what /etc/fstab lists. If that fails, the disk is lost: run diagnose again with --lost {name}.",
+            f"Mount what /etc/fstab lists. If the disk is lost, run diagnose again with --lost {name}.",
             " && ".join(f"mount {shlex.quote(path)}" for path in report.unmounted),
             "No output.",
         )
@@ -93,6 +105,30 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
         description = "Start what depends on these disks. If that fails, the next report shows why."
         runbook.add_host_step(machine, description, command, "Any result.", exit_codes=(0, 1, 5))
         yield machine.target
+
+
+def _return_misplaced_wals(runbook: Runbook) -> Iterator[Target]:
+    """Add the steps that move a member's WAL back to its database, unless it is an older copy that ends before that."""
+    etcd = runbook.site.cluster.etcd
+    wal_dir = shlex.quote(etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal")
+    for member in runbook.survey.members:
+        report = member.report
+        if (
+            report is None
+            or report.database is None
+            or report.database.is_set_aside
+            or member.name in runbook.survey.lost
+        ):
+            continue
+        wal = report.misplaced_wal
+        if wal is not None and 0 < report.database.applied_index <= wal.index:
+            runbook.add_host_step(
+                runbook.get_member_machine(member),
+                f"Move this member's WAL back to its data. It has the entries up to Raft index {wal.index:,}.",
+                f"systemctl stop kubelet && mv -T {shlex.quote(wal.path)} {wal_dir}",
+                "No output.",
+            )
+            yield member.target
 
 
 def _return_swapped_addresses(runbook: Runbook) -> list[Target]:

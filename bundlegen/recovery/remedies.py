@@ -21,7 +21,9 @@ _START_CONDITIONS: Final = frozenset(
         "clock",
         "cri",
         "drop-ins",
+        "hostname",
         "kubelet-files",
+        "kubelet-flags",
         "kubelet-host",
         "leftovers",
         "ports",
@@ -110,6 +112,18 @@ def list_side_failures(report: Report, now: datetime) -> list[Check]:
     covered = {*_SYMPTOMS, *REPAIRABLE_CHECKS, "diagnosis", "expiry"}
     covered |= {check.name for check in list_obstacles(report, now)}
     return [check for check in report.checks if check.verdict == "failed" and check.name not in covered]
+
+
+def find_broken_tools(report: Report) -> Check | None:
+    """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
+    if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):
+        return None
+    return next((check for check in report.checks if check.name == "tools" and check.verdict != "ok"), None)
+
+
+def find_peer_error(report: Report) -> Check | None:
+    """Return the check that quotes an error of etcd's connections to the other members."""
+    return next((check for check in report.checks if check.name == "diagnosis" and check.verdict == "warning"), None)
 
 
 def find_authentication_warning(report: Report) -> Check | None:

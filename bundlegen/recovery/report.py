@@ -108,6 +108,13 @@ class DatabaseFile(JsonModel):
     is_set_aside: bool = False
 
 
+class MisplacedWal(JsonModel):
+    """A WAL outside its directory, and the Raft index of its last entry. fsck gives directories names such as #1234."""
+
+    path: Annotated[str, Field(pattern=r"^/[A-Za-z0-9._@+/#-]{1,1000}$")]
+    index: _Count = 0
+
+
 class ListedMember(JsonModel):
     """An entry in etcd's member list. ``peer_url`` is empty in the reports of 0.5."""
 
@@ -139,6 +146,11 @@ class EtcdProcess(JsonModel):
     alarms: tuple[Alarm, ...] = Field(default=(), max_length=_MAX_ITEMS)
     fatal_error: _Text = ""
     is_data_damaged: bool = False
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether it runs without a fatal error, but has not answered the report's requests."""
+        return self.is_running and not (self.has_leader or self.members or self.fatal_error)
 
 
 class Peer(JsonModel):
@@ -270,6 +282,7 @@ class Report(JsonModel):
         missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
         recorded_data: The member that has run on the machine, according to bundlegen-guard's record.
         other_data: The data that someone has moved or copied to another directory. A serving member does not search.
+        misplaced_wal: If the member's WAL is missing, the newest directory elsewhere that holds a WAL with its ID.
     """
 
     format: Annotated[int, Field(ge=1)]
@@ -295,6 +308,7 @@ class Report(JsonModel):
     database: DatabaseFile | None = None
     recorded_data: MemberData | None = None
     other_data: tuple[MemberData, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    misplaced_wal: MisplacedWal | None = None
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)

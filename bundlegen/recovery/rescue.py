@@ -49,7 +49,7 @@ def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = 
     runbook.require_untried(machine, "rejoin")
     words = ["rejoin", *(["--accept-loss"] if has_newer_data else []), *machine.guard]
     if must_wait:
-        description = "Take the member out of the cluster. etcd admits it again only when no other member is missing."
+        description = "Remove the member from the cluster. etcd admits it again only when no other member is missing."
         _run(runbook, machine, words, description, "Exit status 14.", exit_codes=(EXIT_UNHEALTHY,))
     else:
         _run(runbook, machine, words, "Re-create the member with the data of the others.", "Exit status 0.")

@@ -127,11 +127,11 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
         machine.files[file.name] = file
         return file
     if source.other_data is not None:
-        description = f"Save the data in {source.other_data.path}, the most complete that is usable. {_CAUTION}"
+        description = f"Save the data in {source.other_data.path}, the most complete usable data found. {_CAUTION}"
         rescue.save_other_data(runbook, machine, source.other_data, file, description)
         return file
     if source.report.etcd.is_running or (source.report.is_kubelet_active and source.report.etcd.fatal_error):
         rescue.stop_member(runbook, machine, "Stop the member, so that its data does not change while it is saved.")
-    description = f"Save the data of this machine, which is the most complete that is usable. {_CAUTION}"
+    description = f"Save the data of this machine, the most complete usable data in the reports. {_CAUTION}"
     rescue.save_data(runbook, machine, file, description, without_wal=source.kind is SourceKind.DATABASE)
     return file

@@ -307,6 +307,8 @@ class Survey:
         """Return a member's condition and the reason for it."""
         if report is None:
             return (Condition.NO_DATA, "is lost") if name in self.lost else self._judge_unreported(address)
+        if (tools := remedies.find_broken_tools(report)) and name not in self.lost:
+            return Condition.UNKNOWN, f'has written an unreliable report: "{tools.text}"'
         if report.is_rejoining and not report.unmounted and self.serving_reports:
             return Condition.BAD_DATA, "has not finished its rejoin"
         if first_start := self._judge_first_start(name, address, report):
@@ -356,7 +358,10 @@ class Survey:
         if name in self.lost:
             return Condition.BAD_DATA, "has data that you have given up with --lost"
         if data.cluster_id != self.cluster_id:
-            return Condition.FOREIGN_DATA, "has the data of another cluster, as after an incomplete restore"
+            return (
+                Condition.FOREIGN_DATA,
+                f"has data with the cluster ID {data.cluster_id} instead of {self.cluster_id}",
+            )
         if report.installed is not None and report.installed.host != name:
             return (
                 Condition.FOREIGN_DATA,
@@ -372,33 +377,33 @@ class Survey:
             whose = owner if owner not in ("", name) else "a member that the cluster does not have at its address"
             return Condition.FOREIGN_DATA, f"has the data of {whose}"
         if report.etcd.is_data_damaged:
-            return Condition.BAD_DATA, f"has unusable data; etcd exited with: {report.etcd.fatal_error}"
+            return Condition.BAD_DATA, f"has exited with an error that points to its data: {report.etcd.fatal_error}"
         if data.is_wal_damaged and not report.etcd.is_running:
             return Condition.BAD_DATA, "has a damaged WAL"
         if report.has_failed("past"):
-            return Condition.BAD_DATA, "runs on an older copy of its data"
+            return Condition.BAD_DATA, "has less data than it has had before, as with an older copy"
         if self.has_diverged(address, data):
             return Condition.BAD_DATA, "holds different data than the other members"
         if entry is not None and entry.is_learner:
-            return Condition.BAD_DATA, "is still a learner, because its attempt to join has not finished"
+            return Condition.BAD_DATA, "is only a learner"
         return None
 
 
 def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     """Return the condition of a member that has intact data and its own address."""
     if report.installed is None:
-        return Condition.DOWN, "was uninstalled" if data.is_set_aside else "has its data, but no installation"
+        return Condition.DOWN, "was uninstalled" if data.is_set_aside else "has its data, but no record of a bundle"
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:
-        problem = "has no leader" if report.etcd.members else "its report could not get the member list from it"
+        problem = "has no leader" if report.etcd.members else "the requests from its own host fail"
         return Condition.WAITING, f"runs, but {problem}"
     is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
     has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")
     if is_complete and not report.is_kubelet_active and not has_crashed:
-        return Condition.STOPPED, "is stopped, because kubelet is not running"
-    cause = f"; etcd exited with: {report.etcd.fatal_error}" if report.etcd.fatal_error else ""
-    return Condition.DOWN, f"does not start{cause}"
+        return Condition.STOPPED, "is stopped, and so is its kubelet"
+    error = report.etcd.fatal_error
+    return Condition.DOWN, f"is down; etcd exited with: {error}" if error else "is down"
 
 
 def survey_cluster(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Survey:

@@ -16,12 +16,17 @@ class Timeline(NamedTuple):
     Attributes:
         started: The changes up to the newest one that any host has started. Never empty.
         unstarted: The later changes. They must be withdrawn before another change is built.
-        needs_adoption: Whether the store does not describe the cluster. ``started`` is then the adoption to build.
+        store_problem: Why the store does not describe the cluster, as a predicate for its path. Empty if it does.
     """
 
     started: tuple[Change, ...]
     unstarted: tuple[Change, ...] = ()
-    needs_adoption: bool = False
+    store_problem: str = ""
+
+    @property
+    def needs_adoption(self) -> bool:
+        """Whether the store does not describe the cluster. ``started`` is then the adoption to build."""
+        return bool(self.store_problem)
 
     @property
     def current(self) -> Change:
@@ -35,8 +40,8 @@ class Timeline(NamedTuple):
 
 def build_timeline(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Timeline:
     """Find out how far the cluster has followed the history."""
-    if not site.changes or _is_store_outdated(site, reports):
-        return Timeline((_plan_adoption(site, reports),), needs_adoption=True)
+    if problem := _find_store_problem(site, reports):
+        return Timeline((_plan_adoption(site, reports),), store_problem=problem)
     count = 1
     for index, change in enumerate(site.changes[1:], start=1):
         is_next = index == count
@@ -58,8 +63,10 @@ def has_expired_certificates(report: Report, now: datetime) -> bool:
     return report.installed is not None and 0 < report.installed.not_after <= now.timestamp()
 
 
-def _is_store_outdated(site: Site, reports: Sequence[Report]) -> bool:
-    """Return whether a host has a change that the store lacks, or no host trusts any of the store's CAs."""
+def _find_store_problem(site: Site, reports: Sequence[Report]) -> str:
+    """Name a host's change that the store lacks, or note that no host trusts any of the store's CAs."""
+    if not site.changes:
+        return "has no changes"
     latest = site.changes[-1].members
     # A machine that has lost its data and whose member has moved on may have any earlier installation.
     installations = [
@@ -69,14 +76,14 @@ def _is_store_outdated(site: Site, reports: Sequence[Report]) -> bool:
         if report.data or latest.get(report.installed.host, report.installed.address) == report.installed.address
     ]
     known_changes = {change.name for change in site.changes} | site.withdrawn
-    names = {installed.change for installed in installations}
+    hosts = {installed.change: installed.host for installed in installations}
     # A machine that left the cluster long ago also has an uninstalled change, so those count only as a last resort.
     if not any(report.installed and report.data for report in reports):
-        names |= {report.uninstalled_change for report in reports}
-    if not names <= {*known_changes, ""}:
-        return True
+        hosts |= {report.uninstalled_change: report.host or report.label for report in reports}
+    if unknown := sorted(hosts.keys() - {*known_changes, ""}):
+        return f"does not have the change {unknown[-1]}, which {hosts[unknown[-1]]} has run"
     cas = {installed.ca_fingerprint for installed in installations} - {""}
-    return bool(cas) and cas.isdisjoint(site.ca_dirs)
+    return "does not have the CA that the hosts trust" if cas and cas.isdisjoint(site.ca_dirs) else ""
 
 
 def _plan_adoption(site: Site, reports: Sequence[Report]) -> Change:

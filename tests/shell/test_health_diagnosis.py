@@ -32,7 +32,7 @@ def set_member_list(host):
         ),
         pytest.param(
             '{"level":"fatal","msg":"failed to create WAL","error":"no space left on device"}',
-            "failed to create WAL: no space left", "The disk is full", marks=LONG,
+            "failed to create WAL: no space left", "Free up space", marks=LONG,
         ),
         pytest.param("flag provided but not defined: -x", "not defined: -x", "undo that edit", marks=LONG),
         pytest.param(
@@ -68,7 +68,7 @@ def test_member_without_leader_is_told_from_dead_member(three):
     three.execute("/bin/bash", "-c", "kill -9 $(< /var/stub/infra2/pid)")
     three.wait_until(lambda: not three.is_listening("10.0.0.8", 2380))
     network = read_health_report(three).messages["network"]
-    assert "infra1 is running, but is cut off" in network
+    assert "infra1 is running, but has no leader" in network
     assert "infra2 refuses connections" in network
 
 
@@ -174,6 +174,40 @@ EXIT = ["kubelet.service: Main process exited, status=1/FAILURE", "kubelet.servi
 )
 def test_last_error_before_the_exit_of_kubelet_is_quoted(lines, quote):
     assert search_kubelet_log("find_kubelet_exit_cause", lines) == quote
+
+
+CRI_FAILURE = 'level=warning msg="failed to load plugin io.containerd.grpc.v1.cri" error="no snapshotter \\"zfs\\""'
+UNUSED_PLUGIN = (
+    'level=warning msg="failed to load plugin io.containerd.snapshotter.v1.devmapper" error="not configured"'
+)
+
+
+@pytest.mark.parametrize(
+    ("lines", "is_quoted"),
+    [
+        ([CRI_FAILURE, UNUSED_PLUGIN], True),
+        ([UNUSED_PLUGIN], False),
+        ([CRI_FAILURE, 'msg="starting containerd"'], False),
+    ],
+)
+def test_only_the_error_that_has_disabled_the_runtime_since_its_last_start_is_quoted(lines, is_quoted):
+    script = """
+        LOG=$1
+        journalctl() { echo "${LOG}"; }
+        is_runtime() { false; }
+        find_runtime_start_error || true
+    """
+    quotes = run_with_functions(build_install_script(), script, "\n".join(lines))
+    assert ["no snapshotter zfs" in quote for quote in quotes] == [True] * is_quoted
+
+
+def test_member_without_leader_quotes_the_rejected_connection_but_not_the_probes(three):
+    three.set_stub("etcd-mode", "waiting")
+    rejection = '{{"level":"warn","msg":"rejected connection on peer endpoint","error":"{}"}}'
+    write_etcd_log(three, rejection.format("remote error: tls: bad certificate"), rejection.format("EOF"))
+    report = read_health_report(three)
+    assert report.problems["diagnosis"] == "warning"
+    assert "tls: bad certificate" in report.messages["diagnosis"]
 
 
 @pytest.mark.parametrize(

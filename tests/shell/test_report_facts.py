@@ -88,6 +88,15 @@ def test_data_outside_the_data_directory_is_reported_unless_the_member_serves_or
     assert (other["path"], other["index"]) == ("/srv/old/member", 70)
 
 
+def test_missing_wal_is_found_elsewhere_if_it_has_the_id_of_the_member(member):
+    stop_local_member(member)
+    member.write(f"{CLUSTER_STATE_DIR}/member", "DATA_DIR='/var/lib/etcd'\nMEMBER_ID='7'\nCLUSTER_ID='9'\n")
+    for member_id, index, directory in ((7, 70, "/srv/#12"), (8, 80, "/srv/#13")):
+        write_member_data(member, member=member_id, cluster=9, index=index)
+        shutil.move(member.path(f"{MEMBER_DIR}/wal"), member.path(directory))
+    assert list_items(member, "print_misplaced_wal_facts") == [{"path": "/srv/#12", "index": 70}]
+
+
 def test_foreign_key_and_ca_are_listed_beside_a_missing_file_and_replaced_once_they_are_moved_aside(member):
     foreign = [f"{PKI}/etcd/ca.crt", f"{PKI}/etcd/peer.key"]
     for path in foreign:

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember
+from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember, MisplacedWal
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.model import Entry, Model
 from tests.support.recovery.observations import describe_site
@@ -616,6 +616,45 @@ def test_member_that_only_its_own_host_cannot_reach_is_not_restarted():
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True))
     remedy, _ = rehearsal.diagnose().steps
     assert "loopback" in remedy.description
+
+
+def test_members_that_no_host_can_probe_locally_are_neither_restarted_nor_asked_to_report_again():
+    rehearsal = break_site()
+    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True))
+    for seconds, host in enumerate(("db1", "db2", "db3")):
+        edit_report(rehearsal, host, created_at=rehearsal.reports[-1].created_at + timedelta(seconds=seconds))
+    *remedies, _ = rehearsal.diagnose().steps
+    assert ["loopback" in step.description for step in remedies] == [True] * 3
+
+
+def test_report_that_was_written_with_broken_tools_decides_nothing():
+    rehearsal = break_site("data_deleted db1", "data_deleted db2")
+    tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
+    edit_report(rehearsal, "db2", checks=(tools,))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, recovery.missing_reports, recovery.loss) == ("needs-input", ("db2",), None)
+    assert any("Install coreutils." in step.description for step in recovery.steps)
+
+
+def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_the_outage():
+    members = break_site().reports[0].etcd.members
+    rehearsal = break_site("all_members_stopped")
+    error = Check(name="diagnosis", verdict="warning", text="etcd has logged: tls: bad certificate")
+    peers = tuple(peer.model_copy(update={"is_reachable": True}) for peer in rehearsal.reports[0].peers)
+    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
+    *remedies, _ = rehearsal.diagnose().steps
+    assert [error.text in step.description for step in remedies] == [True] * 3
+
+
+@pytest.mark.parametrize(("lead", "is_moved_back"), [(0, True), (-1, False)])
+def test_misplaced_wal_is_moved_back_before_a_restore_unless_it_ends_before_the_database(lead, is_moved_back):
+    rehearsal = break_site("all_members_stopped", "data_deleted db1", "data_deleted db2")
+    (database,) = (report.database for report in rehearsal.reports if report.host == "db3")
+    wal = MisplacedWal(path="/lost+found/#12", index=database.applied_index + lead)
+    edit_report(rehearsal, "db2", database=database, misplaced_wal=wal)
+    recovery = rehearsal.diagnose()
+    command = "systemctl stop kubelet && mv -T '/lost+found/#12' /var/lib/etcd/member/wal"
+    assert (command in list_commands(recovery), recovery.strategy == "restore") == (is_moved_back, not is_moved_back)
 
 
 def test_restore_that_may_lose_writes_says_where_to_look_for_missing_data():

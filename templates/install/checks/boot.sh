@@ -32,7 +32,7 @@ check_kubelet_host() {
   fi
   report_manager_policy_change cpu
   report_manager_policy_change memory
-  pass_check_by_default kubelet-host "kernel parameters, /dev/kmsg and kubelet's state files allow kubelet to start"
+  pass_check_by_default kubelet-host "no problems found with kernel parameters, /dev/kmsg or kubelet's state files"
 }
 
 # Succeeds if a sysctl configuration file sets a kernel parameter to the given value at boot.

@@ -132,7 +132,7 @@ check_drop_ins() {
     fail_check "these systemd drop-ins would override the bundle's kubelet command line:${overriding}" \
       "Remove them, or rename them so that they sort before ${own_name}. Then run: systemctl daemon-reload"
   fi
-  pass_check_by_default drop-ins "no other drop-in overrides ${own_name}"
+  pass_check_by_default drop-ins "no later drop-in replaces the command line in ${own_name}"
 }
 
 # Checks that no run of a different bundle was interrupted on this host.

@@ -115,7 +115,7 @@ find_database_damage() {
     fi
   done < <(journalctl --unit containerd.service --boot --lines 2000 --no-pager --output cat 2> /dev/null || true)
   if [[ -n ${evidence} ]]; then
-    RUNTIME_FAULT="containerd does not work, because its database in $(image_store_dir) is damaged: ${evidence:0:200}"
+    RUNTIME_FAULT="containerd cannot use its database in $(image_store_dir), which may be damaged: ${evidence:0:200}"
     IS_STORE_DAMAGED=yes
   fi
 }
@@ -161,7 +161,7 @@ report_containers() {
   elif ! kube_ctr images list --quiet > /dev/null 2>&1; then
     record_verdict containers ok "skipped: containerd does not respond"
   fi
-  pass_check_by_default containers "containerd can start containers"
+  pass_check_by_default containers "no trial container has failed"
 }
 
 # Prints the path of one of the container runtime's programs, even if it is not executable.

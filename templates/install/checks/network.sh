@@ -92,7 +92,7 @@ check_source() {
       "these members would reject this host, because its source address is not in its certificate:${mismatches%;}" \
       "Set the source of those routes to ${CONF[ADDRESS]}, or add their current source to extraSANs and rebuild."
   fi
-  pass_check_by_default source "the peer certificate covers the source addresses used to reach the other members"
+  pass_check_by_default source "the peer certificate covers the source addresses in this host's routes to the members"
 }
 
 # Warns if a connection to another member's peer port gets no response at all.

@@ -22,7 +22,7 @@ detect_outage() {
     return 1
   fi
   HEALTH_LEVEL=outage
-  HEALTH_REASON='the cluster was working before, but has no leader now'
+  HEALTH_REASON='the cluster was working before, but this member has no leader now'
   NEXT_STEP_HINT=$(print_outage_hint)
 }
 
@@ -66,7 +66,8 @@ print_next_step() {
       printf 'Next, run the newest bundle on that host.'
     elif find_member_id "${MEMBER_PEER_URL[${name}]}" member_id \
       && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
-      print_diagnose_hint "Start ${name} (${address}), and ${firewall_hint}. If the problem remains"
+      printf 'If %s (%s) is down, start it. If it is up, %s. ' "${name}" "${address}" "${firewall_hint}"
+      print_diagnose_hint 'If the problem remains'
     else
       printf 'If it is not installed yet, run %s.run on %s (%s) next. ' "${name}" "${name}" "${address}"
       printf 'If it is already installed, %s.' "${firewall_hint}"
@@ -82,7 +83,7 @@ print_next_step() {
 
 # Prints the hint for a member whose data is missing.
 print_data_loss_hint() {
-  printf 'Mount the data disk, and kubelet will start automatically.\n'
+  printf 'If the data disk is not mounted, mount it, and kubelet will start automatically.\n'
   print_rejoin_hint 'If the data is lost and the other members are serving'
 }
 

@@ -49,7 +49,7 @@ require_basic_tools() {
 
 # Checks that every tool that this run needs is installed.
 check_tools() {
-  local missing
+  local missing output
   local -a tools=("${REQUIRED_TOOLS[@]}")
   if ((${#IMAGE_ARCHIVES[@]} > 0)); then
     tools+=(dd gzip head tar)
@@ -62,6 +62,8 @@ check_tools() {
   if [[ -n ${missing} ]]; then
     fail_check "these tools are missing or lack required features:${missing}" \
       "Install the packages ${REQUIRED_PACKAGES}. Importing images also requires containerd or podman."
+  elif [[ ${VERB} == health ]] && ! output=$(openssl dgst -sha256 < /dev/null 2>&1); then
+    fail_check "openssl does not work: ${output%%$'\n'*}" "Repair its configuration, or install the package again."
   fi
   pass_check_by_default tools "the ${#tools[@]} tools that the installer runs are installed"
 }

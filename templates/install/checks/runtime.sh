@@ -161,7 +161,7 @@ check_runtime() {
     hint="Start it: systemctl restart containerd"
     find_database_damage
     if [[ ${IS_STORE_DAMAGED} == yes ]]; then
-      hint="A restart will not help. See the containers check."
+      hint="See the containers check."
     fi
   fi
   probe_runtime || status=$?

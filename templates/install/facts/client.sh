@@ -162,14 +162,19 @@ etcd_request_all() {
 # Connects to a member's client port and prints the reason that openssl gives for the failure.
 # Arguments: address.
 describe_connection_failure() {
-  local address=$1 errors
+  local address=$1 errors status=0
   local pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
   errors=$(connect_tls "${address}" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "${address}" \
-    2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || true
+    2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || status=$?
   if [[ ${errors} =~ ${pattern} ]]; then
     printf '%s' "${BASH_REMATCH[1]}"
-  else
+  elif ((status == TIMEOUT_STATUS)); then
     printf 'no response within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
+  else
+    errors=$(grep -a -v -E '^(depth=|verify return:|Connecting to )' <<< "${errors}") || errors='no valid response'
+    errors=${errors%%$'\n'*}
+    errors=${errors//[^[:print:]]/?}
+    printf '%s' "${errors:0:200}"
   fi
 }
 

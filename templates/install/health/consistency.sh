@@ -62,9 +62,9 @@ report_revision_regression() {
     regression="Raft index ${STATUS_INDEX} but had already reached ${MEMBER_RECORD[RAFT_INDEX]}"
   fi
   if [[ -n ${regression} ]]; then
-    record_divergence past "this member is at ${regression}, so its data is an older copy"
+    record_divergence past "this member is at ${regression}, as with an older copy of its data"
   fi
-  pass_check_by_default past "this member has not lost any data since the last check (revision ${STATUS_REVISION})"
+  pass_check_by_default past "the revision has not decreased since the last check (it is ${STATUS_REVISION})"
 }
 
 # Exits with EXIT_UNHEALTHY if this member is serving from an older copy of its data, which etcd itself does not notice.

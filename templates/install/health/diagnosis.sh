@@ -7,6 +7,12 @@ readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within 
 # Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
 
+# Matches the lines with which containerd exits, or starts without its CRI plugin.
+readonly RUNTIME_START_ERROR_PATTERN='^containerd: |level=fatal|Failed at step|failed to load plugin.*[.]cri[." ]'
+
+# Matches etcd's reports of a failed connection (server/embed/config_logging.go, server/etcdserver/api/rafthttp).
+readonly PEER_ERROR_PATTERN='"msg":"(rejected connection|prober detected unhealthy status|request cluster ID mismatch)'
+
 # Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member and
 # invalid flags cause only a warning.
 readonly FATAL_LOG_PATTERNS=(
@@ -105,6 +111,32 @@ find_kubelet_exit_cause() {
   grep -a -E -e '^E[0-9]{4} ' <<< "${log}" | tail -n 1 || grep -a -E -e 'process exited|Failed' <<< "${log}" | tail -n 1
 }
 
+# Prints the last error that the container runtime has logged since its last start and that disables it or its CRI.
+# Returns: 1 if there is none.
+find_runtime_start_error() {
+  local line error=''
+  while IFS= read -r line; do
+    if [[ ${line} == *'msg="starting containerd"'* ]]; then
+      error=''
+    elif [[ ${line} =~ ${RUNTIME_START_ERROR_PATTERN} ]]; then
+      error=${line#time=* }
+    fi
+  done < <(journalctl --unit "$(print_runtime_unit)" --boot --lines 300 --no-pager --output cat 2> /dev/null || true)
+  [[ -n ${error} ]] || return 1
+  print_log_line_message "${error//[\\\"]/}"
+}
+
+# Prints the last error in etcd's recent log about a connection to or from another member.
+# A member that is down and the probes of this script also cause errors, which do not count.
+# Returns: 1 if there is none.
+find_peer_connection_error() {
+  local newest previous line
+  find_etcd_logs newest previous || return 1
+  line=$(tail -n 100 -- "${newest}" | grep -a -E -e "${PEER_ERROR_PATTERN}" \
+    | grep -a -v -E -e '"error":"[^"]*(EOF|connection refused|connection reset by peer)"' | tail -n 1) || return 1
+  print_log_line_message "${line#* std* [FP] }"
+}
+
 # Tests whether the kernel has recently killed a container for lack of memory, according to containerd's records.
 was_container_oom_killed() {
   local file
@@ -142,11 +174,14 @@ print_fatal_log_message() {
   print_log_line_message "${message}"
 }
 
-# Records the "diagnosis" verdict, which appears if the logs show why the local member does not respond.
+# Records the "diagnosis" verdict, which quotes the logs if they show why the local member does not serve.
 # Call probe_cluster_health first.
 # Globals: HEALTH_REASON (extended with etcd's fatal error)
 report_diagnosis() {
-  local error fix_hint='Fix that error and any failed check, then run: systemctl restart kubelet'
+  local error runtime_error fix_hint='Fix that error, then run: systemctl restart kubelet'
+  if [[ ${HEALTH_LEVEL} == @(outage|waiting) ]] && error=$(find_peer_connection_error); then
+    record_verdict diagnosis warning "etcd has logged: ${error}"
+  fi
   if [[ ${HEALTH_LEVEL} != down || -n ${ETCD_REPORTED_FAULT} ]] || is_stopped_for_restore; then
     return 0
   fi
@@ -158,8 +193,11 @@ report_diagnosis() {
       "$(print_stalled_start_remedy "${error}")"
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
     error=$(find_kubelet_exit_cause) || return 0
-    record_verdict diagnosis failed "kubelet fails to start: ${error:0:400}" \
-      "If it concerns the container runtime, see: journalctl -u $(print_runtime_unit) -n 50"$'\n'"${fix_hint}"
+    error=${error:0:400}
+    if runtime_error=$(find_runtime_start_error); then
+      error+="; the container runtime has logged: ${runtime_error}"
+    fi
+    record_verdict diagnosis failed "kubelet fails to start: ${error}" "${fix_hint}"
   elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
     report_silent_failure
   fi
@@ -205,8 +243,8 @@ print_crash_remedy() {
   local restart='Then restart etcd without waiting for the back-off: systemctl restart kubelet'
   case $(classify_etcd_error "$1") in
     full-disk)
-      printf 'The disk is full. Free up space, but do not delete anything in %s/member.\n%s' "${CONF[DATA_DIR]}" \
-        "${restart}"
+      printf 'Free up space or inodes on that file system, but do not delete anything in %s/member.\n%s' \
+        "${CONF[DATA_DIR]}" "${restart}"
       ;;
     disk)
       printf '%s\n' "$(print_failed_disk_hint)"
@@ -217,12 +255,12 @@ print_crash_remedy() {
       printf '%s' "${restart}"
       ;;
     limit)
-      printf 'etcd has reached a resource limit. Check the free memory (free -m), and the limits of the container '
+      printf 'Check the free memory (free -m), and the resource limits of the container '
       printf 'runtime and the Pods (systemctl cat %s kubepods.slice).\n' "$(print_runtime_unit)"
       printf 'Raise the limit, and restart the container runtime if it was one of its own.\n%s' "${restart}"
       ;;
     conflict)
-      printf 'Another process is using an etcd port or the data directory. Find and stop that process: ss -ltnp\n%s' \
+      printf 'Find and stop any other process that uses an etcd port or the data directory: ss -ltnp\n%s' \
         "${restart}"
       ;;
     flag)
@@ -231,7 +269,7 @@ print_crash_remedy() {
         "${POD_MANIFEST%/*}" "${restart}"
       ;;
     data)
-      printf 'This member cannot use its data again. Restarting will not repair it.\n'
+      printf '%s\n' "This error points to the member's data, which a restart does not repair."
       print_rejoin_hint
       ;;
     *) print_diagnose_hint ;;

@@ -49,6 +49,9 @@ report_installed_files() {
   if ((${#broken_binaries[@]} > 0)); then
     record_verdict files failed "these binaries are missing or were modified: ${broken_binaries[*]}${edits}" \
       "$(print_binary_repair_hint)"
+  elif [[ "${missing} " == *" ${ALLOWED_SIGNERS} "* ]]; then
+    # Without that file, bundlegen-apply refuses every bundle.
+    record_verdict files failed "missing files:${missing}${edits}" "$(print_diagnose_hint)"
   elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}${edits}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
@@ -69,7 +72,7 @@ report_installed_files() {
     record_verdict files "${NEXT_START_VERDICT}" "modified since the install:${modified}" "${hint}"
   elif [[ -n ${reissued} ]]; then
     record_verdict files warning "these certificates were reissued outside bundlegen by this cluster's CA:${reissued}" \
-      "No action is needed; etcd uses these files."
+      "No action is needed if the member is healthy."
   fi
   pass_check_by_default files "all of the bundle's files are in place"
 }
@@ -107,8 +110,8 @@ report_certificate_expiry() {
     [[ ${path} == *.crt && -f ${path} ]] || continue
     if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) \
       || ! parse_openssl_time "${line#notAfter=}" expires_at; then
-      record_verdict expiry failed "${path} is not a valid certificate" \
-        "To restore it, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+      record_verdict expiry failed "openssl cannot read ${path} as a certificate" \
+        "If the file is damaged, run the bundle again: ${RUN} ${CONF[HOST]}.run"
       return 0
     fi
     if [[ -z ${earliest_expiry} ]] || ((expires_at < earliest_expiry)); then

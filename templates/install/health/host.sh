@@ -54,9 +54,10 @@ report_duplicate_manifests() {
 
 # Prints the remedy for a data disk that is read-only or reports I/O errors.
 print_failed_disk_hint() {
-  printf 'The kernel remounts a file system read-only after an I/O error. Check its log: journalctl -k -p err -n 50\n'
-  printf 'Stop kubelet, and repair the file system. If the disk has failed, copy %s to a new disk' "${CONF[DATA_DIR]}"
-  printf ' with cp -a, as far as it can be read, and mount that disk in its place.'
+  printf 'Check the mount options (findmnt -T %s) and the attributes (lsattr -d).\n' "${CONF[DATA_DIR]}"
+  printf 'An I/O error can make a file system read-only. To look for one: journalctl -k -p err -n 50\n'
+  printf 'After such an error, stop kubelet, and repair the file system. If the disk has failed, copy'
+  printf ' %s to a new disk with cp -a, as far as it can be read, and mount that disk in its place.' "${CONF[DATA_DIR]}"
 }
 
 # Prints a part of the member's data that is a symbolic link to a place outside the data directory.

@@ -24,6 +24,7 @@ print_role_facts() {
   fi
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
+  printf '"misplacedWal": %s,\n' "$(print_misplaced_wal_facts || printf null)"
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
     printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
@@ -73,6 +74,26 @@ list_other_data_facts() {
       count=$((count + 1))
     fi
   done < <(list_other_member_dirs)
+}
+
+# Prints, as a JSON object, the newest directory elsewhere that holds the WAL of this member.
+# Returns: 1, without any output, if the WAL is in its place or none was found.
+print_misplaced_wal_facts() {
+  local file index is_damaged
+  if has_wal || ! read_member_record "${HOST_STATE_DIR}/member" || [[ -z ${MEMBER_RECORD[MEMBER_ID]-} ]]; then
+    return 1
+  fi
+  while IFS= read -r file; do
+    if [[ ! ${file} =~ ^[A-Za-z0-9._@+/#-]{1,1000}$ ]] || ! read_wal_identity "${file}" || is_wal_of_other_member; then
+      continue
+    fi
+    read -r _ index _ is_damaged <<< "$(print_wal_summary "${file%/*}")"
+    if [[ ${is_damaged} == false ]] && parse_number index "${index}"; then
+      printf '{"path": "%s", "index": %d}' "${file%/*}" "${index}"
+      return 0
+    fi
+  done < <(search_local_disks '*.wal')
+  return 1
 }
 
 # Prints the database file as a JSON object.

@@ -1,19 +1,18 @@
 # shellcheck shell=bash
-# Diagnosis of the other members, which tells a member that is cut off by the network from one that is down.
+# Diagnosis of the other members. A host sees only its own connections, so the verdicts name a cause as a possibility.
 
-# Records the "network" verdict, which reports whether an unhealthy member is down, or is running but cut off, for
-# example by a firewall or a wrong MTU. If a host does not respond at all, either is possible.
+# Records the "network" verdict, which reports how each unhealthy member reacts to connections from this host.
 # Call probe_cluster_health first.
 report_reachability() {
   local member line fd connected_ids findings='' hint=''
   local -a fds=()
   if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
-    record_verdict network failed "this member is cut off: it has no leader, but the other members are serving" \
+    record_verdict network failed "this member has no leader, but a majority of the members is serving" \
       "$(print_packet_size_hint)"
     return 0
   fi
   if [[ ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]] && ((${#OTHER_MEMBERS[@]} > 0)); then
-    record_verdict network failed "this member is running, but is cut off from the leader's data and cannot catch up" \
+    record_verdict network failed "this member is running, but its reads time out" \
       "$(print_packet_size_hint)"$'\n'"If the network is intact, look for a stalled disk: journalctl -k -n 50"
     return 0
   fi
@@ -36,11 +35,9 @@ report_reachability() {
     fi
     exec {fd}<&-
   done
-  if [[ ${findings} == *'cut off'* ]]; then
-    hint="A member that is cut off needs no repair. Open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} "
-    hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"
-  fi
   if [[ -n ${findings} ]]; then
+    hint="If etcd is running there, check that TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} are open "
+    hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"
     record_verdict network warning "${findings%; }" "${hint}"
   fi
 }
@@ -69,33 +66,36 @@ list_connected_peer_ids() {
   done
 }
 
-# Prints one line that says whether a member is down or cut off, or nothing if that is not its problem.
+# Prints one line on how a member reacts to connections, or nothing if it responds and reports another problem.
 # Arguments: one of OTHER_MEMBERS; the output of list_connected_peer_ids, with a space at both ends.
 describe_member_reachability() {
   local name=$1 address=${MEMBER_ADDRESS[$1]} connected_ids=$2 member_id hex_id=unknown port_status=0
   if [[ ${MEMBER_STATE[${name}]} == unhealthy ]]; then
     if [[ ${HEALTH_LEVEL} == member ]] && etcd_request "${address}" GET /health \
       && [[ ${HTTP_BODY} == *'NO LEADER'* ]]; then
-      printf '%s is running, but is cut off from the leader\n' "${name}"
+      printf '%s is running, but has no leader\n' "${name}"
     fi
     return 0
   fi
   # Unlike /health, /version does not wait for the leader.
   if etcd_request "${address}" GET /version; then
-    printf '%s is running, but its reads time out, so it is cut off from the leader or its disk has stalled\n' "${name}"
+    printf '%s is running, but its reads time out, as with a slow network or a stalled disk\n' "${name}"
     return 0
   fi
   if find_member_id "${MEMBER_PEER_URL[${name}]}" member_id && is_uint64 "${member_id}"; then
     printf -v hex_id '%x' "${member_id}"
   fi
   if [[ ${connected_ids} == *" ${hex_id} "* ]]; then
-    printf '%s is running and connected to the cluster, but requests from this host do not reach it\n' "${name}"
+    printf '%s is running and connected to the cluster, but requests from this host fail\n' "${name}"
     return 0
   fi
   is_peer_port_open "${address}" || port_status=$?
   case ${port_status} in
-    0) printf '%s accepts connections but no requests, so etcd hangs or is cut off by lost packets\n' "${name}" ;;
-    1) printf '%s refuses connections, so its host is up but etcd is down or behind a firewall\n' "${name}" ;;
-    *) printf '%s does not answer at all, so its host is either down or cut off\n' "${name}" ;;
+    0)
+      printf '%s accepts connections on its peer port, but requests from this host fail: %s\n' "${name}" \
+        "$(describe_connection_failure "${address}")"
+      ;;
+    1) printf '%s refuses connections, as when etcd is down or a firewall rejects them\n' "${name}" ;;
+    *) printf '%s cannot be reached from this host, as when it is down or the network is broken\n' "${name}" ;;
   esac
 }

@@ -14,7 +14,7 @@ report_kubelet() {
     record_verdict kubelet failed "kubelet is ${state}" "Check its log: journalctl -u kubelet -n 50"
   elif ! is_kubelet_using_bundle_config; then
     record_verdict kubelet failed "kubelet is not using ${CONF[KUBELET_CONFIG]}" \
-      "Another drop-in overrides the one from bundlegen. To find it: systemctl cat kubelet"
+      "The drop-in from bundlegen may be missing or overridden. To check: systemctl cat kubelet"
   elif ! is_kubelet_enabled_at_boot; then
     record_verdict kubelet "${NEXT_START_VERDICT}" \
       "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
@@ -60,7 +60,7 @@ report_member_health() {
       ;;
   esac
   if ((HEALTHY_MEMBER_COUNT != ${#MEMBERS[@]})); then
-    summary="${HEALTHY_MEMBER_COUNT} of ${#MEMBERS[@]} members are healthy"
+    summary="${HEALTHY_MEMBER_COUNT} of ${#MEMBERS[@]} members are healthy, as seen from this host"
     record_verdict members "${severity}" "${summary}:$(describe_unhealthy_members "${MEMBERS[@]}")" "${NEXT_STEP_HINT}"
   fi
   pass_check_by_default members "all members are healthy"
@@ -118,7 +118,7 @@ report_alarms() {
   METRIC_VALUES[alarms]=1
   case ${ALARM} in
     NOSPACE)
-      hint="The database is full. To reclaim space and clear the alarm, run this on every host: "
+      hint="etcd raises it when a database is full. To reclaim space and clear the alarm, run this on every host: "
       hint+=$(print_tool_command maintain)
       ;;
     CORRUPT) hint="The members hold different data. $(print_diagnose_hint)" ;;
@@ -185,7 +185,7 @@ print_health_result() {
   elif has_passed_health_checks || [[ ${HEALTH_LEVEL} != @(cluster|member|waiting) ]]; then
     print_health_summary
   elif [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != cluster ]]; then
-    printf 'The cluster %s is not healthy: %d of %d members are serving. %s' \
+    printf 'The cluster %s is not healthy: %d of %d members are serving, as seen from this host. %s' \
       "${CONF[CLUSTER]}" "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" "${NEXT_STEP_HINT}"
   else
     printf 'This member is not healthy: these checks failed: %s' "$(list_failed_checks)"
