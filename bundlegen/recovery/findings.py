@@ -100,6 +100,8 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
         yield Finding(name, "control-plane", f"The manifest of the API server on {name} was moved away.")
     elif api_server is not None and not report.is_kubelet_active:
         yield Finding(name, "control-plane", f"kubelet is not running on {name}.")
+    elif remedies.needs_api_server_restart(report):
+        yield Finding(name, "control-plane", f"The API server on {name} fails, and is older than its etcd CA file.")
     elif api_server and set(api_server.etcd_addresses) != set(runbook.survey.timeline.current.members.values()):
         yield Finding(name, "control-plane", f"The etcd endpoints of the API server on {name} are not the members.")
 

@@ -143,7 +143,8 @@ def _describe_api_server(survey: Survey, target: Target, report: Report | None) 
     if report.api_server is None:
         return None
     is_stopped = report.api_server.is_parked or not report.is_kubelet_active
-    return ApiServerState(frozenset(report.api_server.etcd_addresses), members, is_stopped)
+    endpoints = frozenset(report.api_server.etcd_addresses)
+    return ApiServerState(endpoints, members, is_stopped, remedies.needs_api_server_restart(report))
 
 
 def _format_expected_data(survey: Survey, target: Target, report: Report, *, is_restore: bool) -> str:

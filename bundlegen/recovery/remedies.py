@@ -114,6 +114,11 @@ def list_side_failures(report: Report, now: datetime) -> list[Check]:
     return [check for check in report.checks if check.verdict == "failed" and check.name not in covered]
 
 
+def needs_api_server_restart(report: Report) -> bool:
+    """Return whether an API server fails, and has not read the installed CA."""
+    return report.api_server is not None and report.api_server.has_outdated_ca and report.has_failed("api-server")
+
+
 def find_broken_tools(report: Report) -> Check | None:
     """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
     if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):

@@ -187,10 +187,12 @@ class ApiServer(JsonModel):
 
     Attributes:
         is_parked: Whether its manifest was moved out of the manifest directory, as for a restore.
+        has_outdated_ca: Whether the file with etcd's CA was modified after it started, which is when it reads that.
         etcd_addresses: The addresses of the members that it connects to.
     """
 
     is_parked: bool = False
+    has_outdated_ca: bool = False
     etcd_addresses: tuple[_Address, ...] = Field(default=(), max_length=_MAX_ITEMS)
 
 

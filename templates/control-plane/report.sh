@@ -16,7 +16,8 @@ print_role_facts() {
       etcd_addresses+=("${BASH_REMATCH[1]}")
     fi
   done
-  printf '"apiServer": {"isParked": %s, "etcdAddresses": %s},\n' "$(print_json_boolean is_api_server_parked)" \
+  printf '"apiServer": {"isParked": %s, "hasOutdatedCa": %s, "etcdAddresses": %s},\n' \
+    "$(print_json_boolean is_api_server_parked)" "$(print_json_boolean is_api_server_restart_needed)" \
     "$(json_list "${etcd_addresses[@]}")"
 }
 

@@ -627,6 +627,15 @@ def test_members_that_no_host_can_probe_locally_are_neither_restarted_nor_asked_
     assert ["loopback" in step.description for step in remedies] == [True] * 3
 
 
+@pytest.mark.parametrize("verdict", ["failed", "warning"])
+def test_api_server_that_is_older_than_its_ca_file_is_restarted_only_if_it_fails(verdict):
+    rehearsal = break_site(choices=FULL_SITE)
+    (api_server,) = (report.api_server for report in rehearsal.reports if report.host == "cp1")
+    api_server = api_server.model_copy(update={"has_outdated_ca": True})
+    edit_report(rehearsal, "cp1", api_server=api_server, checks=(Check(name="api-server", verdict=verdict),))
+    assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == (verdict == "failed")
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")

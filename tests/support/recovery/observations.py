@@ -74,6 +74,9 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
         }
     if machine.api_endpoints is not None:
         facts["api_server"] = {"is_parked": machine.is_api_parked, "etcd_addresses": machine.api_endpoints}
+        if installed and machine.api_ca != installed.ca and not machine.is_api_parked:
+            facts["api_server"]["has_outdated_ca"] = True
+            facts["checks"].append({"name": "api-server", "verdict": "failed"})
     if host not in model.control_planes:
         facts |= _describe_disk(machine)
         facts["etcd"] = _describe_etcd(model, machine, facts["checks"])
