@@ -20,6 +20,7 @@ _START_CONDITIONS: Final = frozenset(
         "cgroup-version",
         "clock",
         "cri",
+        "destinations",
         "drop-ins",
         "hostname",
         "kubelet-files",

@@ -6,7 +6,7 @@ from bundlegen.bundle.install_script import build_install_script
 from tests.support.parametrization import LONG
 from tests.support.shell.functions import run_with_functions
 from tests.support.shell.health_report import read_health_report, stop_etcd, write_etcd_log
-from tests.support.shell.payload import Payload
+from tests.support.shell.payload import PKI, Payload
 
 DIAGNOSE = "bundlegen diagnose"
 DAMAGED = "panic: freepages: failed to get all reachable pages (page 2: invalid type: unknown<7878>)"
@@ -182,12 +182,18 @@ UNUSED_PLUGIN = (
 )
 
 
+STARTING = 'msg="starting containerd"'
+RUNTIME_EXIT = "containerd: no snapshotter zfs"
+
+
 @pytest.mark.parametrize(
     ("lines", "is_quoted"),
     [
         ([CRI_FAILURE, UNUSED_PLUGIN], True),
         ([UNUSED_PLUGIN], False),
-        ([CRI_FAILURE, 'msg="starting containerd"'], False),
+        ([CRI_FAILURE, STARTING], False),
+        ([RUNTIME_EXIT, STARTING], True),
+        ([RUNTIME_EXIT, STARTING, "containerd successfully booted"], False),
     ],
 )
 def test_only_the_error_that_has_disabled_the_runtime_since_its_last_start_is_quoted(lines, is_quoted):
@@ -215,6 +221,13 @@ def test_member_without_leader_quotes_the_rejected_connection_but_not_the_probes
 )
 def test_resource_limit_is_not_blamed_on_the_data(error):
     assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == ["limit"]
+
+
+def test_certificate_with_another_mode_is_not_called_modified_or_reissued(host):
+    host.ensure_installed(Payload())
+    host.path(f"{PKI}/etcd/server.crt").chmod(0o600)
+    message = read_health_report(host).messages["files"]
+    assert f"another mode or owner than the bundle's: {PKI}/etcd/server.crt" in message
 
 
 def test_killed_container_is_named_if_etcd_has_logged_no_error(host):

@@ -98,8 +98,8 @@ def test_annex_exists_only_when_the_record_exceeds_the_ticket_limit(record: dict
     assert ("The long tables of this section are in `CHANGE-annex.md`" in text) == ("CHANGE-annex.md" in files)
 
 
-@pytest.mark.parametrize(("count", "commands_move"), [(40, False), pytest.param(200, True, marks=LONG)])
-def test_markdown_fits_a_ticket_for_any_number_of_hosts(count: int, commands_move: bool) -> None:
+@pytest.mark.parametrize(("count", "sections_move"), [(40, False), pytest.param(200, True, marks=LONG)])
+def test_markdown_fits_a_ticket_for_any_number_of_hosts(count: int, sections_move: bool) -> None:
     """If moving tables is not enough, the longest sections move to the annex and leave a reference."""
     hosts = [
         {"name": f"infra{number}", "address": f"10.0.{number // 250}.{6 + number % 250}"} for number in range(count)
@@ -109,7 +109,8 @@ def test_markdown_fits_a_ticket_for_any_number_of_hosts(count: int, commands_mov
     assert len(text) + text.count("\n") <= 32767
     assert re.findall("^## (.*)$", text, re.MULTILINE) == SECTIONS
     assert "CHANGE-annex.md" in text
-    assert f"`sh infra{count - 1}.run`" in (annex if commands_move else text)
+    assert ("This section is in `CHANGE-annex.md`" in text) == sections_move
+    assert f"`sh infra{count - 1}.run`" in text + annex
 
 
 MARKUP = "<script>alert(1)</script> | *b* [x](http://y) _z_ ~s~ # \\ &amp;"

@@ -148,7 +148,7 @@ verify_newer_kubeadm() {
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
 # Globals: sets HAS_RUNTIME_TIMED_OUT.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint error
   hint="Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
   if has_managed_binaries; then
     if [[ ${VERB} != health ]]; then
@@ -175,7 +175,8 @@ check_runtime() {
     fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
-    fail_check "the container runtime does not respond on ${socket}" "${hint}"
+    error=$(find_runtime_start_error) || error=''
+    fail_check "the container runtime does not respond on ${socket}${error:+; it has logged: ${error}}" "${hint}"
   fi
   pass_check_by_default runtime "found the container runtime at ${socket}"
 }

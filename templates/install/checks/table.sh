@@ -18,6 +18,7 @@
 # The health checks that query etcd depend on each other, and are listed in run_health_checks instead.
 readonly CHECK_TABLE='
 files              report_installed_files
+destinations       report_destinations         preflight advisory tree
 expiry             report_certificate_expiry
 backup             report_backup_age           preflight
 kubelet            report_kubelet              preflight binaries
@@ -57,7 +58,6 @@ kubeadm            -                           preflight binaries
 images             -                           preflight binaries
 sandbox-image      -                           preflight binaries
 image-file         -                           preflight
-destinations       -                           preflight tree
 node               -                           preflight mandatory tree
 edits              -                           preflight tree
 certificate-names  -                           preflight tree

@@ -7,9 +7,6 @@ readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within 
 # Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
 
-# Matches the lines with which containerd exits, or starts without its CRI plugin.
-readonly RUNTIME_START_ERROR_PATTERN='^containerd: |level=fatal|Failed at step|failed to load plugin.*[.]cri[." ]'
-
 # Matches etcd's reports of a failed connection (server/embed/config_logging.go, server/etcdserver/api/rafthttp).
 readonly PEER_ERROR_PATTERN='"msg":"(rejected connection|prober detected unhealthy status|request cluster ID mismatch)'
 
@@ -109,21 +106,6 @@ find_kubelet_exit_cause() {
   [[ ${log} == *'Failed with result'* ]] || return 1
   log=${log%Failed with result*}
   grep -a -E -e '^E[0-9]{4} ' <<< "${log}" | tail -n 1 || grep -a -E -e 'process exited|Failed' <<< "${log}" | tail -n 1
-}
-
-# Prints the last error that the container runtime has logged since its last start and that disables it or its CRI.
-# Returns: 1 if there is none.
-find_runtime_start_error() {
-  local line error=''
-  while IFS= read -r line; do
-    if [[ ${line} == *'msg="starting containerd"'* ]]; then
-      error=''
-    elif [[ ${line} =~ ${RUNTIME_START_ERROR_PATTERN} ]]; then
-      error=${line#time=* }
-    fi
-  done < <(journalctl --unit "$(print_runtime_unit)" --boot --lines 300 --no-pager --output cat 2> /dev/null || true)
-  [[ -n ${error} ]] || return 1
-  print_log_line_message "${error//[\\\"]/}"
 }
 
 # Prints the last error in etcd's recent log about a connection to or from another member.

@@ -7,13 +7,14 @@ readonly EXPIRY_WARNING_DAYS=30
 # keys. Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits,
 # and fails if the Pod manifest has --force-new-cluster.
 report_installed_files() {
-  local index path mode change hint missing='' exposed='' reissued='' modified='' edits
+  local index path mode checksum change hint missing='' exposed='' drifted='' reissued='' modified='' edits
   local -a broken_binaries=()
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     [[ ${path} == /* ]] || continue
     get_file_attribute "${path}" mode mode
+    get_file_attribute "${path}" sha256 checksum
     if is_binary_path "${path}" && ! has_interrupted_transaction; then
       if ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
         broken_binaries+=("${path}")
@@ -24,6 +25,8 @@ report_installed_files() {
       exposed+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
+    elif [[ ${checksum} == "${ENTRY_SHA[index]}" ]]; then
+      drifted+=" ${path}"
     elif is_saved_host_key "${path}" && ! is_managed_file "${path%.key}.crt"; then
       # A host key is identified by its certificate, so it cannot be checked if that is missing or modified.
       continue
@@ -70,8 +73,11 @@ report_installed_files() {
     hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     hint+=$'\n'"If the edit was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     record_verdict files "${NEXT_START_VERDICT}" "modified since the install:${modified}" "${hint}"
+  elif [[ -n ${drifted} ]]; then
+    record_verdict files "${NEXT_START_VERDICT}" "these files have another mode or owner than the bundle's:${drifted}" \
+      "To reset them, run the bundle again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${reissued} ]]; then
-    record_verdict files warning "these certificates were reissued outside bundlegen by this cluster's CA:${reissued}" \
+    record_verdict files warning "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
   fi
   pass_check_by_default files "all of the bundle's files are in place"

@@ -16,6 +16,13 @@ report_boot() {
   check_boot
 }
 
+# Records the "destinations" verdict if the "files" check has found a problem: whether a bundle could repair that.
+report_destinations() {
+  if has_check_problem files; then
+    check_destinations
+  fi
+}
+
 # Records the "clock" verdict. The "expiry" check covers a clock that is ahead.
 report_clock() {
   local now
