@@ -148,10 +148,12 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
         runbook.prepare_spec(members)
         _unpin_ca(runbook)
         exposed = [machine for machine in runbook.machines if machine.target.name in site.exposed_hosts]
-        runbook.enroll([*_list_keyless(runbook, machines, exposed), *exposed])
+        # Every host runs this change, except for a machine that gets a new member afterward.
+        runners = [item for item in runbook.machines if item in machines or (item.report and item.report.installed)]
+        runbook.enroll([*_list_keyless(runbook, runners, exposed), *exposed])
         is_renewal = runbook.ca_state is CaState.RENEWED and not has_lost_key
         runbook.build_change(
-            "Issue certificates under the renewed CA." if is_renewal else "Replace the CA in one round.",
+            "Issue certificates under the renewed CA." if is_renewal else _explain_new_ca(runbook),
             Request(operation="rotate-ca", now=not is_renewal),
             *(["--encrypt-ca-key"] if has_lost_key else []),
         )
@@ -162,6 +164,19 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
         runbook.build_change("Build bundles with new certificates.", Request(operation="renew", hosts=names))
 
 
+def _explain_new_ca(runbook: Runbook) -> str:
+    """Return the description of the step that replaces the CA, with its reason and any way to avoid it."""
+    reason = "The recovery needs new certificates, but the CA has expired or would expire before them."
+    if runbook.site.is_passphrase_lost:
+        reason = "The key of the CA cannot be used without its passphrase."
+    elif runbook.ca_state is CaState.REPLACED:
+        reason = (
+            "The recovery needs new certificates, but pki.ca no longer holds the CA certificate that the hosts have. "
+            "If that has not expired and you still have its files, put them back and run diagnose again instead."
+        )
+    return f"Replace the CA in one round, which causes downtime. {reason}"
+
+
 def lacks_keys(runbook: Runbook, machine: Machine) -> bool:
     """Return whether the next change would certify keys that the machine does not hold."""
     name, timeline = machine.target.name, runbook.survey.timeline
@@ -170,7 +185,9 @@ def lacks_keys(runbook: Runbook, machine: Machine) -> bool:
     change = timeline.find_newest_change(name)
     if change is None or machine.report is None:
         return change is None or name in runbook.survey.lost
-    return not runbook.site.enrolled_key_ids.get(name, change.bundles[name].key_ids) <= machine.report.key_ids
+    site = runbook.site
+    needed = site.enrolled_key_ids.get(name) or change.bundles[name].key_ids | site.next_key_ids.get(name, frozenset())
+    return not needed <= machine.report.key_ids
 
 
 def _list_keyless(runbook: Runbook, machines: Sequence[Machine], excluded: Sequence[Machine] = ()) -> list[Machine]:

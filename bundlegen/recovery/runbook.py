@@ -188,7 +188,8 @@ class Runbook:
             # A failure with the member's old data does not predict the result of replacing that data.
             kept_data = {other.name for other in self.site.changes if name not in other.joining}
             failures = [run for run in failures if run.change not in kept_data]
-        if not failures:
+        # Whoever has withdrawn the change that failed last has dealt with that failure.
+        if not failures or (verb == "install" and failures[-1].change in self.site.withdrawn):
             return
         failure = failures[-1]
         has_other_circumstances = machine.target in self._attended or bool(self._changed - {machine.target})

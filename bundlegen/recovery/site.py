@@ -127,6 +127,7 @@ class Site:
         external_ca: The fingerprint of the CA in ``pki.ca``, if there is one and it can be read.
         unbuilt_edits: The edits to the specification since the latest change, apart from the identity of a member.
         enrolled_key_ids: The key IDs of each host's enrollment that no change has used yet.
+        next_key_ids: The key IDs of each host's next keys from a receipt, which a renewal prefers to its current ones.
         exposed_hosts: The hosts whose current keys were in a bundle or stolen, so that a new CA must not certify them.
         carried_options: The options of the latest change that a new change should have too, such as ``--seal``.
         sources: The position of each member's list item (``""``), ``address`` and ``machineID``, by host and field.
@@ -153,6 +154,7 @@ class Site:
     external_ca: str = ""
     unbuilt_edits: tuple[str, ...] = ()
     enrolled_key_ids: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    next_key_ids: Mapping[str, frozenset[str]] = field(default_factory=dict)
     exposed_hosts: frozenset[str] = frozenset()
     carried_options: tuple[str, ...] = ()
     sources: Mapping[tuple[str, str], SourceText] = field(default_factory=dict)

@@ -392,7 +392,8 @@ class Survey:
 def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     """Return the condition of a member that has intact data and its own address."""
     if report.installed is None:
-        return Condition.DOWN, "was uninstalled" if data.is_set_aside else "has its data, but no record of a bundle"
+        state = "" if report.etcd.is_running else "is down, and "
+        return Condition.DOWN, "was uninstalled" if data.is_set_aside else f"{state}has data, but no record of a bundle"
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:

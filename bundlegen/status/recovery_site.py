@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -66,6 +66,10 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     edits = list_host_differences(recorded, keep_ca_key_host(recorded, _with_recorded_binaries(cluster, recorded)))
     cas = {ca: authorities.ca_certificate_path(store, info, ca) for change in history.changes for ca in change.cas}
     withdrawn = (history.find_by_number(number) for number in range(1, history.next_number))
+    offers = history.key_offers_by_host
+    inventories = {
+        host.name: list_host_keys(host.name, history, offers.get(host.name, ())) for host in cluster.all_hosts
+    }
     return replace(
         site,
         changes=tuple(_describe_changes(site, info, history, external)),
@@ -77,7 +81,8 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         ca_problem=ca_problem or _find_passphrase_problem(cas[latest.cas[-1]]),
         ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},
         unbuilt_edits=list_edited_fields(edits),
-        enrolled_key_ids=_list_enrolled_key_ids(cluster, history),
+        enrolled_key_ids={name: compute_key_ids(keys.enrolled) for name, keys in inventories.items() if keys.enrolled},
+        next_key_ids={name: compute_key_ids(keys.next) for name, keys in inventories.items() if keys.next},
         exposed_hosts=frozenset(
             name
             for name, keys in latest.public_keys.items()
@@ -110,14 +115,6 @@ def _with_recorded_binaries(cluster: Cluster, recorded: Cluster) -> Cluster:
         if cluster.binaries and recorded.binaries
         else cluster
     )
-
-
-def _list_enrolled_key_ids(cluster: Cluster, history: History) -> Mapping[str, frozenset[str]]:
-    offers = history.key_offers_by_host
-    inventories = {
-        host.name: list_host_keys(host.name, history, offers.get(host.name, ())) for host in cluster.all_hosts
-    }
-    return {name: compute_key_ids(keys.enrolled) for name, keys in inventories.items() if keys.enrolled}
 
 
 def _list_carried_options(request: Request) -> tuple[str, ...]:

@@ -100,7 +100,7 @@ list_old_etcd_flags() {
   fi
   # A flag overrides an environment variable, and a configuration file replaces both (etcd server/etcdmain/config.go).
   flags=$(
-    while IFS='=' read -r -d '' variable value; do
+    while IFS='=' read -r -d $'\0' variable value; do
       if [[ ${variable} == ETCD_* ]]; then
         name=${variable#ETCD_} name=${name//_/-}
         printf -- '--%s=%s\n' "${name,,}" "${value}"

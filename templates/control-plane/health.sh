@@ -71,7 +71,7 @@ report_etcd_connectivity() {
   done
   if ((METRIC_VALUES[members_healthy] == 0)); then
     record_verdict etcd failed "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
-      "Run this on one of the members: ${CONF[HEALTH_COMMAND]}"
+      "If no other check shows a cause on this host, run this on one of the members: ${CONF[HEALTH_COMMAND]}"
   elif [[ -n ${failures} ]]; then
     record_verdict etcd warning "no response from${failures%;}" \
       "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"
@@ -91,7 +91,7 @@ report_api_server_readiness() {
       "$(print_finish_switch_hint)"
     return 0
   elif ! has_api_server_manifest; then
-    record_verdict api-server warning "this host has no API server yet" \
+    record_verdict api-server warning "this host has no manifest for an API server" \
       "To see the next step, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     return 0
   fi

@@ -6,7 +6,10 @@ IS_UPDATE=no # Whether a bundle of this cluster was installed on this host befor
 # Prints the command that makes Kubernetes use the installed files, or nothing if it already uses them.
 print_next_step() {
   local reconfigure_step
-  if ! has_api_server_manifest; then
+  if is_api_server_parked; then
+    log_info "The API server on this host was stopped for a restore. Start it when the steps of that restore say so."
+    return 0
+  elif ! has_api_server_manifest; then
     print_bootstrap_step
     return 0
   fi

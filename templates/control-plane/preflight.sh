@@ -239,7 +239,7 @@ check_runtime() {
 
 # Checks that the file systems which the install writes to are mounted.
 check_destinations() {
-  report_missing_mounts
+  report_missing_mounts ''
   pass_check_by_default destinations "the file systems that the install writes to are mounted"
 }
 

@@ -51,7 +51,9 @@ def choose_request(rng: random.Random, spec: dict[str, Any]) -> tuple[list[str],
 
 
 def list_errors(result: CompletedProcess[str]) -> list[str]:
-    return [line for line in result.stderr.splitlines() if line.startswith("bundlegen: error:")]
+    """Return the error messages, without the snapshot that their remedies repeat, because ``plan`` is given none."""
+    lines = result.stderr.replace(f" --snapshot {SNAPSHOT}", "").splitlines()
+    return [line for line in lines if line.startswith("bundlegen: error:")]
 
 
 def list_files_by_host(hosts: list[dict[str, Any]]) -> dict[str, list[tuple[str, str, str]]]:

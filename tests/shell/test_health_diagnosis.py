@@ -160,6 +160,18 @@ def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quo
     assert search_kubelet_log("find_pod_start_error", lines) == quote
 
 
+@pytest.mark.parametrize(
+    ("delay", "later_line", "quote"),
+    [("40s", "", ["last"]), ("1m20s", "", ["last"]), ("10s", "", []), ("40s", 'I1228 "Started kubelet"', [])],
+)
+def test_last_message_is_quoted_after_repeated_exits_without_an_error(tmp_path, delay, later_line, quote):
+    log = tmp_path / "1.log"
+    log.write_text("first\nlast\n")
+    function = f"find_etcd_logs() {{ newest={log}; }}; find_message_before_repeated_exits"
+    line = SYNC_ERROR.format(f"CrashLoopBackOff: back-off {delay} restarting failed container=etcd pod=etcd-infra0")
+    assert search_kubelet_log(function, [line, later_line]) == quote
+
+
 EXIT = ["kubelet.service: Main process exited, status=1/FAILURE", "kubelet.service: Failed with result 'exit-code'."]
 
 

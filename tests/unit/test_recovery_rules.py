@@ -8,6 +8,7 @@ import pytest
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember, MisplacedWal
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
+from bundlegen.recovery.site import CaState
 from tests.support.recovery.model import Entry, Model
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
@@ -634,6 +635,31 @@ def test_api_server_that_is_older_than_its_ca_file_is_restarted_only_if_it_fails
     api_server = api_server.model_copy(update={"has_outdated_ca": True})
     edit_report(rehearsal, "cp1", api_server=api_server, checks=(Check(name="api-server", verdict=verdict),))
     assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == (verdict == "failed")
+
+
+def test_host_that_has_lost_its_next_keys_enrolls_before_the_ca_is_replaced():
+    rehearsal = break_site("ca_expired", choices=FULL_SITE._replace(ca="generated"))
+    site = replace(describe_site(rehearsal.model), next_key_ids={"db2": frozenset({"abc"})})
+    commands = list_commands(plan_recovery(site, rehearsal.reports, ()))
+    enrollment, rotation = (command for command in commands if command.split()[1] in ("enroll", "rotate-ca"))
+    assert ("db2.enroll.json" in enrollment, "db1" in enrollment, "--now" in rotation) == (True, False, True)
+
+
+def test_replacement_of_the_ca_names_the_files_that_would_avoid_it():
+    rehearsal = break_site("host_replaced_by_blank_machine db1", choices=FULL_SITE)
+    rehearsal.model.ca_state = CaState.REPLACED
+    (step,) = (step for step in rehearsal.diagnose().steps if "bundlegen rotate-ca" in str(step.command))
+    assert "downtime" in step.description
+    assert "put them back" in step.description
+
+
+@pytest.mark.parametrize(("withdrawn", "outcome"), [(set(), "needs-input"), ({"7-create"}, "recoverable")])
+def test_failed_run_of_a_change_no_longer_blocks_the_plan_once_that_is_withdrawn(withdrawn, outcome):
+    rehearsal = break_site("member_stopped db2")
+    run = FailedRun(verb="install", change="7-create", exit_code=13, error="etcd is not responding")
+    edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
+    site = replace(describe_site(rehearsal.model), withdrawn=frozenset(withdrawn))
+    assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
 
 
 def test_report_that_was_written_with_broken_tools_decides_nothing():

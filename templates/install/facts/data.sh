@@ -69,10 +69,10 @@ get_initial_member_id() {
 # api/membership, genID).
 # Returns: 1 if the hash could not be computed.
 initial_cluster_id() {
-  local url sorted_ids digest
+  local initial_peer_url sorted_ids digest
   sorted_ids=$(
-    for url in "${INITIAL_PEER_URL[@]}"; do
-      compute_member_id "${url}" && printf '\n'
+    for initial_peer_url in "${INITIAL_PEER_URL[@]}"; do
+      compute_member_id "${initial_peer_url}" && printf '\n'
     done | LC_ALL=C sort
   )
   digest=$(printf '%b' "$(sed -E 's/../\\x&/g' <<< "${sorted_ids//$'\n'/}")" | sha1sum)

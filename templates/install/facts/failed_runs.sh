@@ -33,17 +33,17 @@ list_failed_runs() {
 # Prints the failed installs after the last receipt of a successful run, in the same format. These include the runs
 # before a reboot, and those of bundles that an earlier release built.
 list_failed_receipts() {
-  local receipt text error lines=''
+  local receipt text error failures=''
   local pattern='"change": "([a-z0-9-]+)",.*"verb": "([a-z]+)",.*"exitCode": ([0-9]+),.*"error": "(([^"\]|\\.)*)"'
   while IFS= read -r receipt; do
     read_text "${receipt}" text
     if [[ ${text} == *'"exitCode": 0,'* ]]; then
-      lines=''
+      failures=''
     elif [[ ${text%%'"machineId"'*} =~ ${pattern} && ${BASH_REMATCH[2]} == @(install|rejoin) ]]; then
       error=${BASH_REMATCH[4]//\\\"/\"}
-      printf -v lines '%s%s\t%s\t%s\t%s\n' "${lines}" "${BASH_REMATCH[2]}" "${BASH_REMATCH[1]}" "${BASH_REMATCH[3]}" \
-        "${error:-the run failed}"
+      printf -v failures '%s%s\t%s\t%s\t%s\n' "${failures}" "${BASH_REMATCH[2]}" "${BASH_REMATCH[1]}" \
+        "${BASH_REMATCH[3]}" "${error:-the run failed}"
     fi
   done < <(list_receipts)
-  printf '%s' "${lines}"
+  printf '%s' "${failures}"
 }

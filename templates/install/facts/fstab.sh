@@ -16,7 +16,7 @@ has_missing_mount() {
 # Prints the mount points in /etc/fstab that are not mounted and lie at or above any of the paths, one per line.
 # Arguments: absolute paths, which may lead through symbolic links.
 list_missing_mounts() {
-  local device mount_point paths=$'\n'
+  local device mount_point listing=$'\n'
   local -a unmounted=()
   [[ -f /etc/fstab && -r /etc/fstab ]] || return 0
   while read -r device mount_point _ || [[ -n ${device} ]]; do
@@ -25,10 +25,10 @@ list_missing_mounts() {
     fi
   done < /etc/fstab
   ((${#unmounted[@]} > 0)) || return 0
-  paths+=$(printf '%s\n' "$@" && readlink -m -- "$@")$'\n'
+  listing+=$(printf '%s\n' "$@" && readlink -m -- "$@")$'\n'
   for mount_point in "${unmounted[@]}"; do
     # The kernel lists a mount under its real path.
-    if [[ ${paths} == *$'\n'"${mount_point}"[/$'\n']* ]] && ! is_mounted "$(readlink -m -- "${mount_point}")"; then
+    if [[ ${listing} == *$'\n'"${mount_point}"[/$'\n']* ]] && ! is_mounted "$(readlink -m -- "${mount_point}")"; then
       printf '%s\n' "${mount_point}"
     fi
   done

@@ -16,11 +16,11 @@ list_open_files() {
 # Tests whether a path leads to one of the files that a process has open.
 # Arguments: the path; the output of list_open_files.
 is_among_open_files() {
-  local path=$1 files=$2 descriptor
+  local path=$1 listing=$2 descriptor
   while read -r descriptor _; do
     if [[ ${descriptor} -ef ${path} ]]; then
       return 0
     fi
-  done <<< "${files}"
+  done <<< "${listing}"
   return 1
 }

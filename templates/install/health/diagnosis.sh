@@ -94,6 +94,19 @@ find_pod_start_error() {
   print_log_line_message "${error:$((${#error} > 300 ? ${#error} - 300 : 0))}"
 }
 
+# Prints the last message of an etcd that the running kubelet delays, because it has exited at least three times.
+# Returns: 1 if kubelet has logged no such delay since it started.
+find_message_before_repeated_exits() {
+  local log newest previous line
+  log=$(kubelet_log 40)
+  log=${log##*\"Started kubelet\"}
+  # The delay starts at ten seconds, and doubles with each exit.
+  [[ ${log} == *'back-off '@([24]0s|?m*([0-9])s)' restarting failed container=etcd '* ]] || return 1
+  find_etcd_logs newest previous || return 1
+  line=$(tail -n 1 -- "${newest}")
+  print_log_line_message "${line#* std* [FP] }"
+}
+
 # Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
 # Returns: 1 if the log shows no failure.
 find_kubelet_exit_cause() {
@@ -194,6 +207,11 @@ report_silent_failure() {
   elif error=$(find_pod_start_error); then
     record_verdict diagnosis failed "kubelet cannot start the etcd Pod: ${error}" \
       "Fix that error, then run: systemctl restart kubelet"
+  elif error=$(find_message_before_repeated_exits); then
+    record_verdict diagnosis failed "etcd has exited several times without a fatal error; it last logged: ${error}" \
+      "Something may be killing it, such as a watchdog, a timer, a lack of memory or kubelet's liveness probe.
+To look for it: journalctl -n 200; systemctl list-timers; ps -ef
+Stop it, then run: systemctl restart kubelet"
   fi
 }
 

@@ -95,7 +95,7 @@ search_local_disks() {
     skipped+=(-o -path "${dir}")
   done
   timeout "${SEARCH_TIME_LIMIT}" find / -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
-    -o -path "${pattern}" -type f -printf '%T@ %p\n' 2> /dev/null | sort -rn | sed 's/^[^ ]* //'
+    -o -path "${pattern}" -type f -printf '%T@ %p\n' 2> /dev/null | sort -rn | sed -E 's/^[^ ]* //'
 }
 
 # Tests whether the source that was found is the one that a report describes, rather than other data in --data-dir.

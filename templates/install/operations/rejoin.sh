@@ -111,13 +111,13 @@ add_own_learner() {
 
 # Prints the value of --initial-cluster with which this host joins the loaded member list.
 print_current_initial_cluster() {
-  local id entries=${CONF[HOST]}=${LOCAL_PEER_URL}
+  local id initial_cluster=${CONF[HOST]}=${LOCAL_PEER_URL}
   for id in "${MEMBER_IDS[@]}"; do
     if [[ ${id} != "${OWN_MEMBER_ID}" ]]; then
-      entries+=",${MEMBER_NAME_BY_ID[${id}]-${id}}=${PEER_URL_BY_ID[${id}]}"
+      initial_cluster+=",${MEMBER_NAME_BY_ID[${id}]-${id}}=${PEER_URL_BY_ID[${id}]}"
     fi
   done
-  printf '%s' "${entries}"
+  printf '%s' "${initial_cluster}"
 }
 
 # Creates the learner's WAL, and records it as this host's member.

@@ -36,24 +36,24 @@ do_enroll() {
 
 # Runs the checks of a first install, except those that an enrollment cannot decide.
 run_enrollment_checks() {
-  local name skipped=${CHECKS_NEEDING_BUNDLE}
+  local name skipped_checks=${CHECKS_NEEDING_BUNDLE}
   clear_verdicts
   if has_managed_binaries; then
-    skipped+=" ${CHECKS_NEEDING_BINARIES}"
+    skipped_checks+=" ${CHECKS_NEEDING_BINARIES}"
   fi
   if [[ -e ${PAYLOAD_DIR}/unknown-items ]]; then
-    skipped+=' images sandbox-image'
+    skipped_checks+=' images sandbox-image'
   fi
   # Which files and data a bundle accepts on such a host depends on a change that has not been built yet.
   if [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf || -e ${HOST_STATE_DIR}/member ]]; then
-    skipped+=" ${CHECKS_NEEDING_NEW_HOST}"
+    skipped_checks+=" ${CHECKS_NEEDING_NEW_HOST}"
   elif [[ ${CONF[KIND]} == host && -e ${POD_MANIFEST} ]]; then
-    skipped+=" ${CHECKS_NEEDING_NEW_HOST}"
+    skipped_checks+=" ${CHECKS_NEEDING_NEW_HOST}"
     record_verdict leftovers warning "${POD_MANIFEST} was not installed for this cluster" \
       "Only the bundle of \`bundlegen adopt\` accepts this host. For any other, first remove that etcd member."
   fi
   for name in ${FIRST_INSTALL_CHECKS}; do
-    if [[ " ${skipped} " != *" ${name} "* ]]; then
+    if [[ " ${skipped_checks} " != *" ${name} "* ]]; then
       run_checks "${name}"
     fi
   done
