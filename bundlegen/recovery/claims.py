@@ -144,9 +144,9 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     if source.snapshot is not None:
         taken_at = format_timestamp(sources.get_snapshot_time(source.snapshot))
         text = (
-            f"The steps restore {source.snapshot.path} from {name}, because no newer data is usable. Everything that "
-            f"was written after it was taken, at {taken_at} by that host's clock, is lost. If you have a newer "
-            "snapshot, run diagnose again with --snapshot FILE."
+            f"The steps restore {source.snapshot.path} from {name}, because the reports show no newer data that "
+            f"bundlegen can restore. Everything that was written after it was taken, at {taken_at} by that host's "
+            "clock, is lost. If you have a newer snapshot, run diagnose again with --snapshot FILE."
         )
         return KnownLoss(text, basis)
     if source.other_data is not None:
@@ -195,7 +195,7 @@ def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives as far as the reports show: they list no etcd database, and no intact snapshot that ends in "
+        "No data survives that bundlegen can restore: the reports list no etcd database, and no intact snapshot that ends in "
         ".db. If you have a snapshot elsewhere, or a hook has compressed them, run diagnose again with --snapshot "
         "FILE. If you can still read an old data disk, or a mount hides the data, put it back on a host and write a "
         "new report there."
@@ -285,6 +285,12 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
         for member in survey.members
         if member.report and member.report.recorded_data and not member.report.data
     ]
+    if holders := [name for name, report in without_data if report.has_wal]:
+        yield (
+            f"The WAL on {_join(holders)} may hold the newest writes, and no step deletes it. bundlegen cannot restore "
+            "a WAL without its database. If you need these writes, copy the data directory before you continue, and "
+            "see: bundlegen help recovery"
+        )
     for name, report in without_data:
         if report.data_mount not in ("", "/"):
             yield (

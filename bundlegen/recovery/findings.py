@@ -215,6 +215,8 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
         yield f"The clock of {name} or that of the workstation is wrong: {report.file} is dated {created_at}."
     elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
+    elif evidence.is_from_earlier_round(report, survey.reports[0], site.now):
+        yield f"{report.file} is from an earlier round than {survey.reports[0].file}, and may be outdated."
     yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)

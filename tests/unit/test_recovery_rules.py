@@ -662,6 +662,12 @@ def test_failed_run_of_a_change_no_longer_blocks_the_plan_once_that_is_withdrawn
     assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
 
 
+def test_restore_names_the_wal_that_has_lost_its_database():
+    rehearsal = break_site("data_deleted db1", "data_deleted db2")
+    edit_report(rehearsal, "db2", has_wal=True)
+    assert any(text.startswith("The WAL on db2 may hold") for text in rehearsal.diagnose().loss.basis)
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")

@@ -24,6 +24,7 @@ print_role_facts() {
   fi
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
+  printf '"hasWal": %s,\n' "$(print_json_boolean has_wal)"
   printf '"misplacedWal": %s,\n' "$(print_misplaced_wal_facts || printf null)"
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
