@@ -140,7 +140,18 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     if report is None:
         text = f"Everything that was written after {survey.site.snapshot} was taken is lost."
         return KnownLoss(text, tuple(_list_alternatives(survey, source)))
-    name, basis = survey.name_machine(report), tuple(_list_alternatives(survey, source))
+    name = survey.name_machine(report)
+    if source.later_wal is not None:
+        holder = survey.name_machine(source.later_wal)
+        base = f"the database of {name}" if source.snapshot is None else f"the snapshot {source.snapshot.path}"
+        text = (
+            f"The WAL of {holder} has no usable database, so the steps apply it to {base}, and restore the result. "
+            f"Writes that had not reached {holder} are lost. If it was in contact with the others until the failure, "
+            "that is at most the last moment before it."
+        )
+        gap = find_gap(survey, [source.later_wal])
+        return UnknownLoss(text, (describe_gap(survey, gap),) if gap else ())
+    basis = tuple(_list_alternatives(survey, source))
     if source.snapshot is not None:
         taken_at = format_timestamp(sources.get_snapshot_time(source.snapshot))
         text = (
@@ -195,10 +206,10 @@ def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives that bundlegen can restore: the reports list no etcd database, and no intact snapshot that ends in "
-        ".db. If you have a snapshot elsewhere, or a hook has compressed them, run diagnose again with --snapshot "
-        "FILE. If you can still read an old data disk, or a mount hides the data, put it back on a host and write a "
-        "new report there."
+        "No data survives that bundlegen can restore: the reports list no etcd database, and no intact snapshot that "
+        "ends in .db. If you have a snapshot elsewhere, or a hook has compressed them, run diagnose again with "
+        "--snapshot FILE. If you can still read an old data disk, or a mount hides the data, put it back on a host and "
+        "write a new report there."
     )
     if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
         text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."
@@ -285,11 +296,10 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
         for member in survey.members
         if member.report and member.report.recorded_data and not member.report.data
     ]
-    if holders := [name for name, report in without_data if report.has_wal]:
+    if holders := [name for name, report in without_data if report.lone_wal]:
         yield (
-            f"The WAL on {_join(holders)} may hold the newest writes, and no step deletes it. bundlegen cannot restore "
-            "a WAL without its database. If you need these writes, copy the data directory before you continue, and "
-            "see: bundlegen help recovery"
+            f"The WAL on {_join(holders)} has no database. No step uses or deletes it, and it may hold newer writes. "
+            "To apply it to a snapshot, run there: bundlegen-snapshot --onto FILE"
         )
     for name, report in without_data:
         if report.data_mount not in ("", "/"):

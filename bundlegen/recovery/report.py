@@ -284,7 +284,7 @@ class Report(JsonModel):
         missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
         recorded_data: The member that has run on the machine, according to bundlegen-guard's record.
         other_data: The data that someone has moved or copied to another directory. A serving member does not search.
-        has_wal: Whether a WAL is in its place, with or without a database. False in the reports of 0.5.
+        lone_wal: The WAL in its place, if the database file is missing or empty.
         misplaced_wal: If the member's WAL is missing, the newest directory elsewhere that holds a WAL with its ID.
     """
 
@@ -311,7 +311,7 @@ class Report(JsonModel):
     database: DatabaseFile | None = None
     recorded_data: MemberData | None = None
     other_data: tuple[MemberData, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    has_wal: bool = False
+    lone_wal: MemberData | None = None
     misplaced_wal: MisplacedWal | None = None
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)

@@ -71,11 +71,18 @@ def save_other_data(runbook: Runbook, machine: Machine, data: MemberData, file: 
     _take_snapshot(runbook, machine, ["--data-dir", data.path, "--expect-data", expected], file, description)
 
 
-def _take_snapshot(runbook: Runbook, machine: Machine, options: Sequence[str], file: Path, description: str) -> None:
+def apply_wal(runbook: Runbook, machine: Machine, base: Path, file: Path, description: str) -> None:
+    """Apply a machine's WAL to the snapshot ``base``, and fetch the result as ``file``."""
+    _take_snapshot(runbook, machine, ["--onto", f"{HOST_DIR}/{base.name}", *machine.guard], file, description, [base])
+
+
+def _take_snapshot(
+    runbook: Runbook, machine: Machine, options: Sequence[str], file: Path, description: str, copy: Sequence[Path] = ()
+) -> None:
     path = f"{HOST_DIR}/{file.name}"
     words = ["snapshot", *options, "--output", path]
     payload = runbook.list_payload_files(machine, runbook.changes[-1])
-    _run(runbook, machine, words, description, f"Snapshot: {path}", copy=payload, fetch=[Fetch(path, file)])
+    _run(runbook, machine, words, description, f"Snapshot: {path}", copy=[*copy, *payload], fetch=[Fetch(path, file)])
     machine.files[file.name] = file
 
 
@@ -92,7 +99,7 @@ def _run(
 ) -> None:
     if machine.has_rescue_commands and machine.has_payload:
         command = shlex.join(["bash", layout.installed_script_path(runbook.site.cluster.name), *words])
-        runbook.add_host_step(machine, description, command, expected, fetch=fetch, exit_codes=exit_codes)
+        runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch, exit_codes=exit_codes)
         return
     runbook.run_file(
         machine,

@@ -11,6 +11,7 @@ from bundlegen.recovery.following import Follower
 from bundlegen.recovery.forecast import make_placeholder_digest
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Fetch, Target
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
 from bundlegen.recovery.site import Change
@@ -119,19 +120,42 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
         runbook.add_workstation_step("Give the snapshot a name that ends in .db.", command, "No output.")
         return file
 
-    machine = runbook.get_reporting_machine(source.report)
+    if source.later_wal is None:
+        _save_source(runbook, source, source.report, file)
+        return file
+    base = file.with_name(f"{file.stem}-base.db")
+    _save_source(runbook, source, source.report, base)
+    machine = _stop_for_saving(runbook, source.later_wal)
+    description = "Add the later writes in the WAL of this machine. If that fails, write new reports."
+    rescue.apply_wal(runbook, machine, base, file, description)
+    return file
+
+
+def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -> None:
+    """Add the steps that fetch the data of the machine that wrote ``report`` as ``file``."""
+    machine = runbook.get_reporting_machine(report)
     if source.snapshot is not None:
         path, description = f"{HOST_DIR}/{file.name}", f"Take the newest snapshot to the workstation. {_CAUTION}"
         command = f"cp {source.snapshot.path} {path}"
         runbook.add_host_step(machine, description, command, "No output.", fetch=[Fetch(path, file)])
         machine.files[file.name] = file
-        return file
-    if source.other_data is not None:
+    elif source.other_data is not None:
         description = f"Save the data in {source.other_data.path}, the most complete usable data found. {_CAUTION}"
         rescue.save_other_data(runbook, machine, source.other_data, file, description)
-        return file
-    if source.report.etcd.is_running or (source.report.is_kubelet_active and source.report.etcd.fatal_error):
+    else:
+        _stop_for_saving(runbook, report)
+        description = f"Save the data of this machine, the most complete usable data in the reports. {_CAUTION}"
+        if source.later_wal is not None:
+            description = f"Save the database of this machine. The next steps add the later writes. {_CAUTION}"
+        # The end of this machine's own WAL may be entries that were never committed.
+        without_wal = source.kind is SourceKind.DATABASE or source.later_wal is not None
+        rescue.save_data(runbook, machine, file, description, without_wal=without_wal)
+
+
+def _stop_for_saving(runbook: Runbook, report: Report) -> Machine:
+    """Return the machine of a report, after a step that stops its etcd if that may be running."""
+    machine = runbook.get_reporting_machine(report)
+    may_run = report.etcd.is_running or (report.is_kubelet_active and report.etcd.fatal_error)
+    if may_run and not machine.was_stopped:
         rescue.stop_member(runbook, machine, "Stop the member, so that its data does not change while it is saved.")
-    description = f"Save the data of this machine, the most complete usable data in the reports. {_CAUTION}"
-    rescue.save_data(runbook, machine, file, description, without_wal=source.kind is SourceKind.DATABASE)
-    return file
+    return machine

@@ -28,12 +28,17 @@ class SourceKind(Enum):
 
 
 class Source(NamedTuple):
-    """The data to restore, and the machine that has it unless the operator has offered it."""
+    """The data to restore, and the machine that has it unless the operator has offered it.
+
+    Attributes:
+        later_wal: The machine whose WAL goes further but has no usable database, so that it is applied to this data.
+    """
 
     kind: SourceKind
     report: Report | None = None
     snapshot: Snapshot | None = None
     other_data: MemberData | None = None
+    later_wal: Report | None = None
 
 
 def choose_source(survey: Survey) -> Source | None:
@@ -41,9 +46,37 @@ def choose_source(survey: Survey) -> Source | None:
     if survey.site.snapshot is not None:
         return Source(SourceKind.OFFERED_SNAPSHOT)
     on_disk, snapshot = choose_disk(survey), find_newest_snapshot(survey)
-    if on_disk is None or (snapshot is not None and _is_newer(survey, snapshot, on_disk)):
-        return snapshot
-    return on_disk
+    source = snapshot if on_disk is None or (snapshot is not None and _is_newer(survey, snapshot, on_disk)) else on_disk
+    return source and source._replace(later_wal=_find_later_wal(survey, source))
+
+
+def _find_later_wal(survey: Survey, source: Source) -> Report | None:
+    """Return the member whose WAL may have writes beyond ``source``, and has only lost its database."""
+    base = source.report
+    if base is None or source.kind is SourceKind.OTHER_DATA or has_every_write(survey):
+        return None
+    if source.snapshot is None and not (_get_cluster_id(base) == survey.cluster_id and _has_usable_database(base)):
+        return None
+    candidates = [
+        (wal, member.report)
+        for member in survey.members
+        if member.report and member.name not in survey.lost
+        if not member.report.list_failed_runs("snapshot-onto") and (wal := _get_wal_without_database(member.report))
+        if wal.cluster_id == survey.cluster_id and wal.position > (0, 0)
+    ]
+    if source.kind is SourceKind.WAL:
+        candidates = [(wal, report) for wal, report in candidates if wal.position > base.position]
+    elif source.kind is SourceKind.DATABASE and base.database is not None:
+        candidates = [(wal, report) for wal, report in candidates if wal.index > base.database.applied_index]
+    return max(candidates, key=lambda item: item[0].position, default=(None, None))[1]
+
+
+def _get_wal_without_database(report: Report) -> MemberData | None:
+    """Return a machine's WAL if its data cannot be used, and nothing shows that the WAL is the cause."""
+    wal = report.lone_wal or report.data
+    if wal is None or wal.is_wal_damaged or wal.is_set_aside or "wal" in report.etcd.fatal_error.lower():
+        return None
+    return None if has_usable_wal(report) else wal
 
 
 def choose_disk(survey: Survey) -> Source | None:

@@ -8,7 +8,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -31,7 +31,7 @@ def run_etcdctl(session: Session, name: str, *arguments: str) -> subprocess.Comp
 
 
 @contextmanager
-def run_until_crash(session: Session, directory: Path, *names: str) -> Iterator[None]:
+def run_until_crash(session: Session, directory: Path, *names: str, extra_flags: Sequence[str] = ()) -> Iterator[None]:
     """Run a plain etcd cluster on the session's loopback interface, and end it with SIGKILL."""
     members = ",".join(f"{name}=http://127.0.0.{name}:2380" for name in names)
     processes = []
@@ -40,7 +40,7 @@ def run_until_crash(session: Session, directory: Path, *names: str) -> Iterator[
             flags = [f"--name={name}", f"--data-dir={directory / name}", f"--initial-cluster={members}"]
             flags += [f"--{kind}-peer-urls=http://127.0.0.{name}:2380" for kind in ("listen", "initial-advertise")]
             flags += [f"--{kind}-client-urls=http://127.0.0.{name}:2379" for kind in ("listen", "advertise")]
-            argv = session.entering([images.etcd_programs() / "usr/bin/etcd", *flags])
+            argv = session.entering([images.etcd_programs() / "usr/bin/etcd", *flags, *extra_flags])
             processes.append(subprocess.Popen(argv, stderr=subprocess.DEVNULL, process_group=0))
         wait_until(lambda: all(run_etcdctl(session, name, "get", "x").returncode == 0 for name in names))
         yield
@@ -184,6 +184,36 @@ def test_database_of_a_damaged_wal_is_saved_only_on_request(
     assert host.exec(describe_data).stdout == before
     assert host.exec(["ls", "-A", "/root/saved"]).stdout == "s.db\n"
     assert read_keys(session, Path(shutil.copy(host.path("/root/saved/s.db"), tmp_path))) == KEYS
+
+
+@pytest.fixture(scope="module")
+def member_with_backup(session: Session, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a `member` directory with KEYS and later .snap files than ../../s.db, which has only the first key."""
+    directory = tmp_path_factory.mktemp("backup")
+    # The address differs from those of the other fixtures, and so does the member ID.
+    with run_until_crash(session, directory, "4", extra_flags=["--snapshot-count=2"]):
+        assert run_etcdctl(session, "4", "put", "first", "x").returncode == 0
+        assert run_etcdctl(session, "4", "snapshot", "save", str(directory / "s.db")).returncode == 0
+        for key in ("second", "second", "second", "last"):
+            assert run_etcdctl(session, "4", "put", key, "x").returncode == 0
+    return directory / "4/member"
+
+
+def test_wal_without_its_database_is_applied_only_to_a_snapshot_of_its_cluster(
+    host: Host, session: Session, cluster: BuiltCluster, member_with_backup: Path, crashed_member: Path, tmp_path: Path
+) -> None:
+    member = host.path("/var/lib/etcd/member")
+    base = host.put(member_with_backup.parents[1] / "s.db")
+    command = ["sh", host.put(cluster.bundle(0)), "--", "snapshot", "--onto", base, "--output", "/root/new.db"]
+    shutil.copytree(crashed_member, member)
+    refusal = host.exec(command, check=False)
+    assert (refusal.returncode, "another cluster" in refusal.stderr) == (11, True), refusal.stderr
+
+    shutil.rmtree(member)
+    shutil.copytree(member_with_backup, member, ignore=shutil.ignore_patterns("db"))
+    host.exec(command)
+    assert not (member / "snap/db").exists()
+    assert read_keys(session, Path(shutil.copy(host.path("/root/new.db"), tmp_path))) == KEYS
 
 
 @pytest.mark.long("etcd itself refuses this database")

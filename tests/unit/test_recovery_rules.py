@@ -149,6 +149,7 @@ def test_loss_counts_every_entry_of_a_damaged_member_and_only_its_intact_databas
     _, damaged, behind = (machine.data for machine in rehearsal.model.machines)
     damaged.commit -= 1
     rehearsal.collect_reports()
+    edit_report(rehearsal, "db2", failed_runs=(FailedRun(verb="snapshot-onto", exit_code=14),))
     loss = rehearsal.diagnose().loss
     assert f"these {len(damaged.log) - len(behind.log)} entries" in loss.description
     assert ("--lost db3" in str(loss.basis)) == is_offered
@@ -662,10 +663,25 @@ def test_failed_run_of_a_change_no_longer_blocks_the_plan_once_that_is_withdrawn
     assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
 
 
-def test_restore_names_the_wal_that_has_lost_its_database():
-    rehearsal = break_site("data_deleted db1", "data_deleted db2")
-    edit_report(rehearsal, "db2", has_wal=True)
-    assert any(text.startswith("The WAL on db2 may hold") for text in rehearsal.diagnose().loss.basis)
+def test_wal_of_a_damaged_database_is_applied_to_that_of_a_member_that_is_behind():
+    rehearsal = break_site("member_stopped db2", "database_damaged db1", "data_deleted db3")
+    base, result = (step for step in rehearsal.diagnose().steps if " snapshot " in str(step.command))
+    assert (base.target.name, "--without-wal" in base.command) == ("db2", True)
+    assert (result.target.name, result.copy) == ("db1", (base.fetch[0].destination,))
+    acknowledged = set(rehearsal.model.acknowledged)
+    assert rehearsal.recover() == "healthy"
+    assert acknowledged <= rehearsal.model.list_serving()[0].data.writes
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_wal_without_a_database_is_applied_to_the_backup_or_else_named(has_failed):
+    wal = next(report.data for report in break_site("snapshot_taken db1").reports if report.host == "db2")
+    rehearsal = break_site("snapshot_taken db1", "data_deleted db1", "data_deleted db2", "data_deleted db3")
+    runs = (FailedRun(verb="snapshot-onto", exit_code=14),) if has_failed else ()
+    edit_report(rehearsal, "db2", lone_wal=wal, failed_runs=runs)
+    recovery = rehearsal.diagnose()
+    assert any("--onto" in command for command in list_commands(recovery)) != has_failed
+    assert any(text.startswith("The WAL on db2 has no database") for text in recovery.loss.basis) == has_failed
 
 
 def test_report_that_was_written_with_broken_tools_decides_nothing():

@@ -21,6 +21,24 @@ copy_member_data() {
   cp -- "${wal_dir}"/*.wal "${target}/wal/"
 }
 
+# Copies a member's WAL, with a snapshot of the cluster in place of its database.
+# etcd replays the WAL from the newest .snap file, and exits if its database is older than that, so later ones are left
+# out. It also exits if the WAL does not go back far enough (etcd server/etcdserver/bootstrap.go, recoverSnapshot).
+# Arguments: the `member` directory; its WAL directory; the data directory to create; the snapshot.
+copy_wal_onto_snapshot() {
+  local source=$1 wal_dir=$2 target=$3/member snapshot=$4 file last_index size
+  mkdir -p -- "${target}"/{snap,wal} || return 1
+  printf -v last_index '%016x' "$(print_database_index "${snapshot}")"
+  for file in "${source}"/snap/*.snap; do
+    if [[ -f ${file} && ! ${file##*-} > ${last_index}.snap ]]; then
+      cp -- "${file}" "${target}/snap/" || return 1
+    fi
+  done
+  size=$(print_database_size "${snapshot}") || return 1
+  cp -- "${snapshot}" "${target}/snap/db" && truncate --size "<${size}" -- "${target}/snap/db" || return 1
+  cp -- "${wal_dir}"/*.wal "${target}/wal/"
+}
+
 # Copies a database file that a running etcd may be changing, and creates the target's directory.
 # Arguments: source, target.
 copy_consistent_database() {

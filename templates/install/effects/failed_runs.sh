@@ -4,8 +4,8 @@
 WATCHED_VERB='' # the name under which this run is noted
 
 # Arranges for the outcome of this run to be noted when it ends. To withdraw that, set IS_RUN_RECORDED to `no`.
-# Arguments: the name of the run: install, rejoin, stop, uninstall, snapshot, snapshot-without-wal or
-#   snapshot-elsewhere.
+# Arguments: the name of the run: install, rejoin, stop, uninstall, snapshot, snapshot-without-wal,
+#   snapshot-onto or snapshot-elsewhere.
 # Globals: sets WATCHED_VERB and IS_RUN_RECORDED.
 watch_run() {
   WATCHED_VERB=$1

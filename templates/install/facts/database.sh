@@ -149,10 +149,10 @@ print_database_revision() {
 
 # Prints the Raft index of the last entry that was applied to a database, or 0 if it cannot be read.
 # It has 8 bytes in big-endian order (etcd server/storage/schema/cindex.go).
-# Arguments: file.
+# Arguments: file; optionally `term`, to print the term of that entry instead. etcd 3.4 does not store it.
 print_database_index() {
-  local file=$1 location bytes=''
-  if location=$(find_database_value "${file}" meta consistent_index); then
+  local file=$1 key=${2:-consistent_index} location bytes=''
+  if location=$(find_database_value "${file}" meta "${key}"); then
     bytes=$(od -An -v -tx1 -j "${location% *}" -N 8 -- "${file}" 2> /dev/null) || bytes=''
   fi
   if [[ ${bytes// /} =~ ^0[0-9a-f]{15}$ ]]; then

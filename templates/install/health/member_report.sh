@@ -24,7 +24,7 @@ print_role_facts() {
   fi
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
-  printf '"hasWal": %s,\n' "$(print_json_boolean has_wal)"
+  printf '"loneWal": %s,\n' "$(print_lone_wal_facts || printf null)"
   printf '"misplacedWal": %s,\n' "$(print_misplaced_wal_facts || printf null)"
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
@@ -75,6 +75,18 @@ list_other_data_facts() {
       count=$((count + 1))
     fi
   done < <(list_other_member_dirs)
+}
+
+# Prints the identity and the position of a WAL whose database file is missing or empty, as a JSON object.
+# Returns: 1, without any output, if there is no such WAL.
+print_lone_wal_facts() {
+  local term index commit is_damaged
+  if [[ -s ${CONF[DATA_DIR]}/member/snap/db ]] || ! read_local_wal_identity; then
+    return 1
+  fi
+  read -r term index commit is_damaged <<< "$(print_wal_summary "${LOCAL_WAL_DIR}")"
+  printf '{"memberId": "%x", "clusterId": "%x", "term": %d, "index": %d, "commit": %d, "isWalDamaged": %s}' \
+    "${WAL_MEMBER_ID}" "${WAL_CLUSTER_ID}" "${term:-0}" "${index:-0}" "${commit:-0}" "${is_damaged:-false}"
 }
 
 # Prints, as a JSON object, the newest directory elsewhere that holds the WAL of this member.

@@ -10,7 +10,7 @@ IS_SOURCE_UNREADABLE=no # Whether the reason is that etcd cannot read the data.
 APPLIED_TERM=0          # The term of the last entry that the temporary etcd has applied.
 APPLIED_INDEX=0         # The index of that entry.
 
-# Saves a snapshot of the data that find_snapshot_source has found.
+# Saves a snapshot of the data that find_snapshot_source has found. With --onto, that file stands in for its database.
 # Arguments: the file to create.
 # Globals: sets DATA_SNAPSHOT_ERROR, DATA_SNAPSHOT_HINT and IS_SOURCE_UNREADABLE on failure.
 # Returns: 1 if no snapshot was saved.
@@ -19,7 +19,11 @@ save_snapshot_from_data() {
   begin_data_snapshot "${file}" || return 1
   copy_dir=${PARTIAL_SNAPSHOT}/root/${COPY_MEMBER_NAME}
   database=${copy_dir}/member/snap/db
-  copy_member_data "${SOURCE_DIR}" "${SOURCE_WAL_DIR}" "${copy_dir}" || return 1
+  if [[ -n ${BASE_SNAPSHOT} ]]; then
+    copy_wal_onto_snapshot "${SOURCE_DIR}" "${SOURCE_WAL_DIR}" "${copy_dir}" "${BASE_SNAPSHOT}" || return 1
+  else
+    copy_member_data "${SOURCE_DIR}" "${SOURCE_WAL_DIR}" "${copy_dir}" || return 1
+  fi
   position=$(print_wal_position "${copy_dir}/member/wal") || true
   parse_number last_index "${position#* }" || true
   run_with_any_etcd_image apply_wal_of_copy "${PARTIAL_SNAPSHOT}" || return 1
@@ -51,10 +55,10 @@ save_snapshot_from_database() {
 # Arguments: the file to create.
 # Globals: sets DATA_SNAPSHOT_ERROR and DATA_SNAPSHOT_HINT, on success to those for a failure to copy the data.
 begin_data_snapshot() {
-  local file=$1
+  local file=$1 database=${BASE_SNAPSHOT:-${SOURCE_DIR}/snap/db}
   DATA_SNAPSHOT_HINT='Take the snapshot on another host.'
-  DATA_SNAPSHOT_ERROR="${SOURCE_DIR}/snap/db is not an etcd database"
-  is_database_file "${SOURCE_DIR}/snap/db" || return 1
+  DATA_SNAPSHOT_ERROR="${database} is not an etcd database"
+  is_database_file "${database}" || return 1
   # No bundle may move the data meanwhile, or remove the temporary container.
   take_lock
   log_info "Taking a snapshot of the data in ${SOURCE_DIR} ..."

@@ -4,8 +4,9 @@
 readonly WAL_RESERVE_KIB=393216             # etcd keeps five WAL files of 64 MB and preallocates a sixth.
 readonly ETCDCTL_SNAPSHOT_MIN_BYTES=8388608 # Below this size, starting a container takes longer than it saves.
 
-SCHEDULED=no   # --scheduled
-WITHOUT_WAL=no # --without-wal
+SCHEDULED=no     # --scheduled
+WITHOUT_WAL=no   # --without-wal
+BASE_SNAPSHOT='' # --onto
 
 # Takes a snapshot before a change that restarts or removes this member.
 # It is skipped with --no-snapshot, and if the member is not serving.
@@ -35,6 +36,8 @@ print_snapshot_command() {
     "${DATA_DIR_OPTION:+ --data-dir ${DATA_DIR_OPTION@Q}}"
   if [[ ${WITHOUT_WAL} == yes ]]; then
     printf ' --without-wal'
+  elif [[ -n ${BASE_SNAPSHOT} ]]; then
+    printf ' --onto %q' "${BASE_SNAPSHOT}"
   fi
 }
 

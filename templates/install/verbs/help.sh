@@ -75,6 +75,8 @@ Options for snapshot:
   --data-dir DIR          Save the etcd data in DIR (an absolute path) instead of this member.
   --without-wal           Save only the database file, if the WAL is damaged or gone. The newest
                           writes may be missing.
+  --onto FILE             Apply the WAL to this earlier snapshot of the cluster, if the database
+                          file is damaged or gone.
   --scheduled             Write the snapshot to the directory set under "backup" in the
                           specification, and delete the oldest scheduled snapshots there.
 

@@ -5,6 +5,8 @@
 do_snapshot() {
   if [[ ${SCHEDULED} == yes && ${WITHOUT_WAL} == yes ]]; then
     die_usage "--scheduled cannot be combined with --without-wal, because it saves only the running member"
+  elif [[ -n ${BASE_SNAPSHOT} ]]; then
+    take_snapshot_onto_base
   elif [[ ${WITHOUT_WAL} == yes ]]; then
     take_snapshot_without_wal
   elif [[ ${SCHEDULED} == yes ]]; then
@@ -82,6 +84,51 @@ take_snapshot_without_wal() {
 Acknowledged writes that were only in the WAL or on other members are missing, and their number is unknown.
 Keep the original data. Use this snapshot only if no other member or snapshot has a later revision."
   report_snapshot "${file}"
+}
+
+# Implements --onto: applies this member's WAL to an earlier snapshot, in place of its own database.
+# Globals: sets SOURCE_DIR and SOURCE_WAL_DIR.
+take_snapshot_onto_base() {
+  local file size
+  if [[ ${SCHEDULED} == yes || ${WITHOUT_WAL} == yes || -n ${DATA_DIR_OPTION} ]]; then
+    die_usage "--onto cannot be combined with --scheduled, --without-wal or --data-dir"
+  fi
+  require_own_or_named_data
+  watch_run snapshot-onto
+  require_base_for_wal
+  SOURCE_DIR=${CONF[DATA_DIR]}/member SOURCE_WAL_DIR=${LOCAL_WAL_DIR}
+  parse_number size "$(stat -L -c %s -- "${BASE_SNAPSHOT}")" || true
+  choose_snapshot_file "${SNAPSHOT_OUTPUT}" file
+  require_snapshot_space "${file%/*}/" _ "$((size / 1024 + $(print_snapshot_source_kib)))"
+  if ! save_snapshot_from_data "${file}"; then
+    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" \
+      "The WAL may not go back as far as that snapshot. Use a later one, or restore the snapshot alone."
+  fi
+  report_snapshot "${file}"
+}
+
+# Exits unless the snapshot of --onto is intact, is from this member's cluster, and ends before the WAL does.
+require_base_for_wal() {
+  local position wal_term wal_index base_term base_index
+  if ! read_local_wal_identity || ! position=$(print_wal_position "${LOCAL_WAL_DIR}"); then
+    refuse "found no readable WAL in ${LOCAL_WAL_DIR}" "Restore the snapshot alone."
+  fi
+  if ! is_snapshot_intact "${BASE_SNAPSHOT}"; then
+    refuse "${BASE_SNAPSHOT} is not an intact snapshot" "Copy it again, or use another one."
+  fi
+  # A restore gives every member a new ID, and starts a new sequence of Raft indexes.
+  if ! find_database_value "${BASE_SNAPSHOT}" members "$(printf '%x' "${WAL_MEMBER_ID}")" > /dev/null; then
+    refuse "${BASE_SNAPSHOT} does not list this member, so it is from another cluster or older than the member" \
+      "Use a later snapshot, or restore this one alone."
+  fi
+  parse_number wal_term "${position% *}" || true
+  parse_number wal_index "${position#* }" || true
+  parse_number base_term "$(print_database_index "${BASE_SNAPSHOT}" term)" || true
+  parse_number base_index "$(print_database_index "${BASE_SNAPSHOT}")" || true
+  # A former leader may have further entries from an earlier term, which were never acknowledged.
+  if ((base_index >= wal_index || base_term > wal_term)); then
+    refuse "${BASE_SNAPSHOT} is at least as new as the WAL" "Restore the snapshot alone."
+  fi
 }
 
 # Exits if another host is installed on this machine, unless --data-dir names the data to save.

@@ -21,6 +21,7 @@ readonly OPTION_TABLE=(
   '--output PATH.db|SNAPSHOT_OUTPUT|snapshot'
   '--data-dir DIR|DATA_DIR_OPTION|snapshot'
   '--without-wal|WITHOUT_WAL=yes|snapshot'
+  '--onto FILE|BASE_SNAPSHOT|snapshot'
   '--scheduled|SCHEDULED=yes|snapshot maintain'
   '--no-snapshot|TAKE_SNAPSHOT=no|install'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'

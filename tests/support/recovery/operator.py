@@ -325,6 +325,11 @@ def _save_data(model: Model, machine: Machine, words: list[str]) -> None:
     if is_elsewhere:
         if data.damage:
             fail(machine, "snapshot-elsewhere")
+    elif "--onto" in words:
+        base = machine.files[Path(words[words.index("--onto") + 1]).name].data
+        if data.damage != "database" or base.cluster_id != data.cluster_id or base.position >= data.position:
+            fail(machine, "snapshot-onto")
+        data.damage, data.is_diverged = base.damage, base.is_diverged
     elif "--without-wal" in words:
         if data.damage == "database":
             fail(machine, "snapshot-without-wal")
