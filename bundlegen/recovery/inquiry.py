@@ -43,6 +43,8 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
     # The data of a member that has a leader keeps changing, so its report cannot show who has the most.
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
+    for member in survey.members_serving_from_memory:
+        rescue.save_running_member(runbook, runbook.get_member_machine(member))
     # Members with trusted data stop last, so that they receive every write that the others still acknowledge.
     for member in sorted(writers, key=lambda member: member.is_startable):
         description = "Stop the member, so that the data no longer changes. These steps take the cluster down."

@@ -25,7 +25,7 @@ from bundlegen.recovery import (
 from bundlegen.recovery.members import Condition
 from bundlegen.recovery.no_plan import admit_no_plan
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Finding, Loss, NoPlanError, Recovery, SetAsideFile, Strategy
+from bundlegen.recovery.result import Finding, Loss, NoLoss, NoPlanError, Recovery, SetAsideFile, Strategy
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import Site
 from bundlegen.recovery.survey import Survey, survey_cluster
@@ -68,6 +68,10 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
     try:
         if survey.has_quorum(startable) and not survey.is_earlier_cluster:
             return _plan_repair(diagnosis, runbook)
+        if repair.can_rejoin_in_turn(survey):
+            repair.rejoin_in_turn(runbook)
+            evidence_text = "Every member is serving. The steps re-create one at a time, while the others serve."
+            return _conclude(diagnosis, runbook, "replace", NoLoss((evidence_text,)))
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))
     except NoPlanError as error:
         return admit_no_plan(diagnosis, survey, str(error))
@@ -97,6 +101,8 @@ def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     survey = runbook.survey
     _require_outage(survey)
     source = sources.choose_source(survey)
+    if (source or survey.members_serving_from_memory) and (questions := inquiry.settle_data(runbook)):
+        return _ask(diagnosis, runbook, questions)
     if source is None:
         if holders := [report for report in survey.reports if report.data or report.database or report.other_data]:
             raise NoPlanError(
@@ -104,8 +110,6 @@ def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
                 "unusable, foreign or given up. If you have a snapshot, run diagnose again with --snapshot FILE."
             )
         return replace(diagnosis, outcome="no-data", loss=claims.assess_total_loss(survey))
-    if questions := inquiry.settle_data(runbook):
-        return _ask(diagnosis, runbook, questions)
     _prepare_site(runbook, [host.name for host in survey.site.cluster.all_hosts if host.name in survey.lost])
     restore.restore_cluster(runbook, source)
     return _conclude(diagnosis, runbook, "restore", claims.assess_restore(survey, source))

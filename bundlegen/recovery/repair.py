@@ -75,6 +75,22 @@ def repair_cluster(runbook: Runbook) -> None:
     follower.follow_remaining_steps()
 
 
+def can_rejoin_in_turn(survey: Survey) -> bool:
+    """Return whether every member serves, and the others can spare each one that has lost its files."""
+    fragile = survey.members_serving_from_memory
+    is_complete = all(member.condition is Condition.SERVING or member in fragile for member in survey.members)
+    return is_complete and len(survey.members) >= 3 and _can_rejoin(survey, fragile)
+
+
+def rejoin_in_turn(runbook: Runbook) -> None:
+    """Re-create the members that serve from memory, on which the quorum depends, without ever stopping two."""
+    machines = [*map(runbook.get_member_machine, runbook.survey.members_serving_from_memory)]
+    rescue.save_running_member(runbook, machines[0])
+    for machine in machines:
+        rescue.rejoin_member(runbook, machine)
+    hosts.wait_for_health(runbook, machines[-1], "Check the cluster.")
+
+
 def _correct_member_list(runbook: Runbook, machine: Machine) -> None:
     """Undo the changes to etcd's member list that were made by hand, and that would keep a member from joining."""
     survey = runbook.survey

@@ -56,6 +56,12 @@ def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = 
     runbook.give_up_data(machine)
 
 
+def save_running_member(runbook: Runbook, machine: Machine) -> None:
+    """Take a snapshot from a serving etcd. It stays on the machine, where the next report finds it."""
+    description = "Save a snapshot first, because this member has its data only as long as it runs. Do not restart it."
+    _run(runbook, machine, ["snapshot"], description, "It prints the path of the snapshot.")
+
+
 def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, *, without_wal: bool) -> None:
     """Make a snapshot of the data on a machine's disk, and fetch it as ``file``."""
     runbook.require_untried(machine, "snapshot-without-wal" if without_wal else "snapshot")

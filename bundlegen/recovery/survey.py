@@ -90,6 +90,12 @@ class Survey:
         return [report for report in self.reports if report.etcd.has_leader and self.has_own_data(report)]
 
     @cached_property
+    def members_serving_from_memory(self) -> Sequence[Member]:
+        """The members that have a leader although their data files were deleted. Stopping one loses its copy."""
+        without_data = (member for member in self.members if member.condition is Condition.NO_DATA)
+        return [member for member in without_data if member.report and member.report.etcd.has_leader]
+
+    @cached_property
     def listed(self) -> Mapping[str, ListedMember]:
         """The entries of etcd's member list by address. Empty if no member of the cluster runs.
 
@@ -316,6 +322,8 @@ class Survey:
         if report.data is None:
             if report.unmounted and name not in self.lost:
                 return Condition.DOWN, "cannot reach its data"
+            if report.etcd.has_leader:
+                return Condition.NO_DATA, "is serving, but its database or its WAL is gone from its data directory"
             if report.database is None or report.database.is_set_aside:
                 return Condition.NO_DATA, "has no etcd database in its data directory"
             database = "a database" if report.database.revision else "an empty or unreadable database"

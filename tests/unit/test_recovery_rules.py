@@ -684,6 +684,20 @@ def test_wal_without_a_database_is_applied_to_the_backup_or_else_named(has_faile
     assert any(text.startswith("The WAL on db2 has no database") for text in recovery.loss.basis) == has_failed
 
 
+def test_members_that_serve_without_their_files_are_saved_and_then_rejoin_without_a_stop():
+    rehearsal = break_site()
+    edit_reports(rehearsal, data=None, database=None)
+    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose()) if INSTALLED_COPY in command]
+    assert verbs == ["snapshot", "rejoin", "rejoin", "rejoin"]
+
+
+def test_last_members_that_serve_without_their_files_are_saved_before_they_are_stopped():
+    rehearsal = break_site("host_switched_off db3", lost=["db3"])
+    edit_reports(rehearsal, data=None, database=None)
+    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose()) if INSTALLED_COPY in command]
+    assert verbs == ["snapshot", "snapshot", "stop", "stop"]
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
