@@ -10,6 +10,10 @@ pytestmark = pytest.mark.long("test_binaries.py covers the code that members and
 IGNORED = ("--ignore", "etcd", "--ignore", "forwarding")
 
 
+def format_api_server_manifest(etcd_address):
+    return f"spec:\n  containers:\n  - command:\n    - --etcd-servers=https://{etcd_address}:2379\n"
+
+
 def control_plane_payload(conf=None, **edits):
     payload = with_binaries(ControlPlanePayload(mode="kubeadm", with_image_script=False, conf=conf or {}), **edits)
     return payload.drop_member_parts("infra0=10.0.0.6")
@@ -56,7 +60,7 @@ def test_killed_install_is_not_rolled_back_after_kubeadm_has_run(host):
     payload = control_plane_payload()
     assert host.run_with_fault(host.unpack(payload), *IGNORED, at="systemctl enable --no-reload kubelet").fault_injected
     key = host.write("/var/lib/kubelet/pki/kubelet-client-current.pem", "written by kubelet\n")
-    host.write("/etc/kubernetes/manifests/kube-apiserver.yaml", "    - --etcd-servers=https://10.0.0.6:2379\n")
+    host.write("/etc/kubernetes/manifests/kube-apiserver.yaml", format_api_server_manifest("10.0.0.6"))
     result = host.install(payload, *IGNORED)
     assert key.exists()
     assert result.returncode == 0, result.stdout + result.stderr
@@ -68,11 +72,11 @@ def test_killed_install_is_not_rolled_back_after_kubeadm_has_run(host):
 def test_no_hint_advises_kubeadm_reset_on_a_host_with_etcd_data(host):
     make_bare(host)
     payload, manifest = control_plane_payload(), "/etc/kubernetes/manifests/kube-apiserver.yaml"
-    host.write(manifest, "    - --etcd-servers=https://127.0.0.1:2379\n")
+    host.write(manifest, format_api_server_manifest("127.0.0.1"))
     refusal = host.expect_exit(11, payload, *IGNORED)
     assert ("api-server: " in refusal, "kubeadm reset" in refusal) == (True, False)
 
-    host.write(manifest, "    - --etcd-servers=https://10.0.0.6:2379\n")
+    host.write(manifest, format_api_server_manifest("10.0.0.6"))
     host.expect_exit(0, payload, *IGNORED)
     assert "kubeadm reset" in host.expect_exit(11, payload, "uninstall")
     host.write("/var/lib/etcd/member/snap/db")

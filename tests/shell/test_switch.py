@@ -238,7 +238,7 @@ def test_preflight_finds_an_api_server_that_the_specification_does_not_list(host
 @variant
 def test_only_the_first_restore_accepts_the_control_plane(host, site):
     for conf in ({"OPERATION": "create", "CHANGE": "create"}, {"AFTER_CHANGE": "create", "CHANGE": "2-restore"}):
-        other = make_move_in_payload(**conf)
+        other = make_move_in_payload(MOVES_IN="no", **conf)
         assert host.expect_refusal(other) == {"api-server", "etcd"}
         host.expect_refusal(other, *STOP)
         host.expect_refusal(other, "snapshot", "/media/a.db")
