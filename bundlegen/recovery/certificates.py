@@ -161,7 +161,8 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
         runbook.prepare_spec(members)
         runbook.enroll(_list_keyless(runbook, machines))
         names = () if len(machines) == len(runbook.machines) else tuple(machine.target.name for machine in machines)
-        runbook.build_change("Build bundles with new certificates.", Request(operation="renew", hosts=names))
+        description = "Build bundles with new certificates, because the newest ones are missing, expired or unusable."
+        runbook.build_change(description, Request(operation="renew", hosts=names))
 
 
 def _explain_new_ca(runbook: Runbook) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from bundlegen import layout
 from bundlegen.recovery import sources
 from bundlegen.recovery.evidence import find_view, is_from_earlier_round
 from bundlegen.recovery.members import Condition
@@ -141,6 +142,8 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         text = f"Everything that was written after {survey.site.snapshot} was taken is lost."
         return KnownLoss(text, tuple(_list_alternatives(survey, source)))
     name = survey.name_machine(report)
+    if source.snapshot is None and (unfinished := _describe_unfinished_restore(survey, report)):
+        return unfinished
     if source.later_wal is not None:
         holder = survey.name_machine(source.later_wal)
         base = f"the database of {name}" if source.snapshot is None else f"the snapshot {source.snapshot.path}"
@@ -200,6 +203,30 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:
         assumptions.append(f"It also assumes that the machines taken for {_join(moved)} are the originals, not copies.")
     return NoLoss((evidence, *assumptions))
+
+
+def _describe_unfinished_restore(survey: Survey, report: Report) -> Loss | None:
+    """Return the claim for restoring the data in ``report`` while other members have that from before its restore."""
+    generations, cluster_id = survey.site.cluster_generations, report.data.cluster_id if report.data else ""
+    restore = next((change for change in survey.site.changes if change.cluster_id == cluster_id), None)
+    holders = [
+        member.name
+        for member in survey.members
+        if member.report and member.report.data and member.name not in survey.lost
+        if restore and 0 < generations.get(member.report.data.cluster_id, 0) < restore.number
+    ]
+    if restore is None or not holders:
+        return None
+    text = (
+        f"{restore.name} is unfinished: the data on {_join(holders)} is from before it. The steps restore the data of "
+        f"{survey.name_machine(report)}, which has run it. Every write that the earlier cluster acknowledged after "
+        f"the snapshot of {restore.name} is lost, and so is any later one that only other restored members had."
+    )
+    alternative = (
+        f"If {restore.name} was a mistake, do not follow these steps. To return to the earlier data, follow the "
+        f"rollback plan in {survey.site.output / restore.name / layout.RECORD_MARKDOWN}."
+    )
+    return KnownLoss(text, (alternative,))
 
 
 def assess_total_loss(survey: Survey) -> Loss:

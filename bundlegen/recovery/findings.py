@@ -31,6 +31,8 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     if survey.is_database_full:
         alarm = "etcd has raised the alarm NOSPACE for a full database, so it rejects writes."
         yield Finding("", "database-full", alarm if survey.serving_reports else "A database is close to its quota.")
+    if survey.has_refuted_alarm:
+        yield Finding("", "check", "etcd has the alarm CORRUPT, but the hashes of the running members' data agree.")
     for member in survey.members:
         if member.reason:
             kind = member.condition.name.lower().replace("_", "-")
@@ -77,7 +79,8 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     damage = [
         check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
     ]
-    if remedies.has_foreign_certificates(report) or (report.data and not report.etcd.has_leader):
+    is_failing = not report.etcd.has_leader or remedies.has_unusable_client_port(report)
+    if remedies.has_foreign_certificates(report) or (report.data and is_failing):
         damage += [check for check in report.checks if check not in damage and check.edited_files]
     damage += filter(None, [remedies.find_peer_error(report)])
     for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):

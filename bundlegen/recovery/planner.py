@@ -18,6 +18,7 @@ from bundlegen.recovery import (
     hosts,
     inquiry,
     moving_in,
+    remedies,
     repair,
     restore,
     sources,
@@ -62,7 +63,8 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         return _ask(diagnosis, runbook, questions)
     if not problems:
         if not any(findings.list_unexplained_failures(survey)):
-            return replace(diagnosis, outcome="healthy")
+            has_warnings = any(map(remedies.list_future_obstacles, survey.reports))
+            return replace(diagnosis, outcome="healthy", has_warnings=has_warnings)
         return admit_no_plan(diagnosis, survey, _NO_REMEDY)
     startable = [member for member in survey.members if member.is_startable]
     try:

@@ -57,6 +57,10 @@ def repair_cluster(runbook: Runbook) -> None:
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         hosts.wait_for_quorum(runbook, first)
     with hosts.suspend_authentication(runbook):
+        if survey.has_refuted_alarm:
+            description = "Clear the alarm CORRUPT. If etcd raises it again, write new reports."
+            runbook.add_host_step(first, description, f"{layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
+            runbook.mark_changed(first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
             _reset_lowered_quotas(runbook, startable)
@@ -291,6 +295,10 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
     has_new_ca = any(change.ca_round in ("now", "renewal") for change in runbook.list_missed_changes(machine))
     is_indispensable = len(runbook.survey.voters) < 3 or has_new_ca or certificates.has_expired(runbook, machine)
     description = "Stop the member, so that its newest bundle installs everything."
+    report = machine.report
+    if report and remedies.has_unusable_client_port(report) and not any(peer.is_healthy for peer in report.peers):
+        is_indispensable = True
+        description += " The option --accept-downtime is needed because no member answers this host."
     # An earlier step may have started the member, so only the identity of its data is still known.
     machine.expected_data = ":".join(machine.expected_data.split(":")[:2])
     rescue.stop_member(runbook, machine, description, accepts_downtime=is_indispensable)

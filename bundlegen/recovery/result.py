@@ -113,6 +113,7 @@ class Recovery:
         as_of: When the oldest report in use was written, or None if that is unknown.
         missing_reports: The hosts whose reports are needed.
         notes: Observations that need no step.
+        has_warnings: Whether the cluster is healthy, but a note quotes an edit or an obstacle to the next start.
     """
 
     outcome: Outcome
@@ -125,6 +126,7 @@ class Recovery:
     unused_files: tuple[SetAsideFile, ...] = ()
     missing_reports: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    has_warnings: bool = False
 
     def __post_init__(self) -> None:
         if self.outcome in ("recoverable", "no-data") and self.loss is None:

@@ -472,8 +472,8 @@ class Runbook:
         command = f"{Command('downloads', SPEC)} > download.sh && sh download.sh"
         if not self.site.can_write_payload and not any(step.command == command for step in self.steps):
             self._prepare_on_workstation(
-                "Download the binaries and images again, because no copy is left. The script needs internet access. "
-                "If the workstation has none, run it elsewhere and copy the directory that it writes.",
+                "Download the binaries and images again, because the workstation lacks them. The script needs internet "
+                "access. If the workstation has none, run it elsewhere and copy the directory that it writes.",
                 command,
                 "The files that the specification names exist again.",
             )

@@ -236,8 +236,20 @@ class Survey:
         """Return whether a member's data differs from that of the largest group, or has raised the alarm CORRUPT."""
         if len(self.data_groups) > 1:
             return any(address in group for group in self.data_groups[1:])
+        is_cleared = self.has_refuted_alarm and address in self.data_groups[0]
+        return data.member_id in self._corrupt_member_ids and not is_cleared
+
+    @cached_property
+    def has_refuted_alarm(self) -> bool:
+        """Whether the alarm CORRUPT is active although the hashes agree, and the majority can spare none of them."""
+        majority = len(self.timeline.current.members) // 2 + 1
+        sizes = [len(group) for group in self.data_groups]
+        return bool(self._corrupt_member_ids) and majority > 1 and sizes == [majority]
+
+    @cached_property
+    def _corrupt_member_ids(self) -> frozenset[str]:
         alarms = (alarm for report in self._observers for alarm in report.etcd.alarms)
-        return any(alarm.type == "CORRUPT" and alarm.member_id == data.member_id for alarm in alarms)
+        return frozenset(alarm.member_id for alarm in alarms if alarm.type == "CORRUPT")
 
     def has_usable_bundle(self, change: Change, host: str, report: Report | None) -> bool:
         """Return whether the host's bundle of ``change`` exists, is valid, and is for keys that the machine holds."""
@@ -391,7 +403,9 @@ class Survey:
         if report.has_failed("past"):
             return Condition.BAD_DATA, "has less data than it has had before, as with an older copy"
         if self.has_diverged(address, data):
-            return Condition.BAD_DATA, "holds different data than the other members"
+            has_other_hash = len(self.data_groups) > 1
+            reason = "holds different data than the other members" if has_other_hash else "has the alarm CORRUPT"
+            return Condition.BAD_DATA, reason
         if entry is not None and entry.is_learner:
             return Condition.BAD_DATA, "is only a learner"
         return None
@@ -402,6 +416,8 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if report.installed is None:
         state = "" if report.etcd.is_running else "is down, and "
         return Condition.DOWN, "was uninstalled" if data.is_set_aside else f"{state}has data, but no record of a bundle"
+    if remedies.has_unusable_client_port(report):
+        return Condition.WAITING, "has a leader, but its files were edited, and its own host's requests fail"
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:

@@ -9,6 +9,7 @@ from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember, MisplacedWal
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from bundlegen.recovery.site import CaState
+from tests.support.recovery.faults import build_restore, restore_members
 from tests.support.recovery.model import Entry, Model
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
@@ -490,6 +491,37 @@ def test_member_with_the_alarm_corrupt_rejoins_even_if_the_hashes_agree():
     for report in list(rehearsal.reports):
         edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
     assert [step.target.name for step in rehearsal.diagnose().steps if " rejoin " in step.command] == ["db2"]
+
+
+def test_alarm_corrupt_is_cleared_if_the_hashes_agree_and_the_quorum_depends_on_that_member():
+    rehearsal = break_site("host_switched_off db3", lost=["db3"])
+    alarm = Alarm(type="CORRUPT", member_id=rehearsal.model.listed["10.0.0.2"])
+    for report in list(rehearsal.reports):
+        edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
+    recovery = rehearsal.diagnose()
+    assert (recovery.strategy, list_commands(recovery)[0].endswith("alarm disarm")) == ("replace", True)
+
+
+def test_edits_that_lock_out_all_clients_are_undone_on_one_member_at_a_time():
+    rehearsal = break_site()
+    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    peers = tuple(peer.model_copy(update={"is_healthy": False}) for peer in rehearsal.reports[0].peers)
+    edit_reports(rehearsal, checks=(edit, Check(name="member", verdict="failed")), peers=peers)
+    *commands, _ = list_commands(rehearsal.diagnose())
+    assert ["stop --local --accept-downtime" in command for command in commands] == [True, False] * 3
+    assert commands[1::2] == [f"sh db{number}.run -- --ignore edits" for number in (1, 2, 3)]
+
+
+def test_restore_that_only_one_member_has_run_is_named_with_its_loss_and_its_rollback():
+    rehearsal = break_site()
+    built = build_restore(rehearsal.model)
+    rehearsal.strike("all_members_stopped")
+    restore_members(rehearsal.model, built, ["db1"])
+    rehearsal.collect_reports()
+    loss = rehearsal.diagnose().loss
+    assert isinstance(loss, KnownLoss)
+    assert "2-restore is unfinished: the data on db2, db3" in loss.description
+    assert "rollback plan" in loss.basis[0]
 
 
 @pytest.mark.parametrize(("address", "port"), [("10.0.0.2", 2379), ("10.9.9.9", 2380)])

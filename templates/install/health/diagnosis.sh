@@ -215,7 +215,7 @@ Stop it, then run: systemctl restart kubelet"
   fi
 }
 
-# Prints the cause of a fatal etcd error: full-disk, disk, access, limit, conflict, flag, data or other.
+# Prints the cause of a fatal etcd error: full-disk, disk, access, limit, conflict, address, flag, data or other.
 # Causes outside the data come first, because their messages also name the WAL or the database.
 # Arguments: the error message.
 classify_etcd_error() {
@@ -227,7 +227,8 @@ classify_etcd_error() {
     *'out of memory'* | *'cannot allocate memory'* | *newosproc* | *pthread_create*) printf limit ;;
     *'address already in use'* | *'file already locked'*) printf conflict ;;
     *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*) printf flag ;;
-    *'cannot assign requested address'* | *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
+    *'cannot assign requested address'*) printf address ;;
+    *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
     *'permanently removed'* | *'cluster id mismatch'* | *'data inconsistency'*) printf data ;;
     *tocommit* | *'fatal error: fault'*) printf data ;;
     *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt*)
@@ -262,6 +263,16 @@ print_crash_remedy() {
     conflict)
       printf 'Find and stop any other process that uses an etcd port or the data directory: ss -ltnp\n%s' \
         "${restart}"
+      ;;
+    address)
+      if has_address "${CONF[ADDRESS]}"; then
+        printf 'This host has the address of the member. Check that the container runtime shares its network, without '
+        printf 'a setting such as PrivateNetwork (systemctl cat %s), and that lo is up (ip address).\n' \
+          "$(print_runtime_unit)"
+        printf 'After a change to the runtime, reboot the host.\n%s' "${restart}"
+      else
+        print_diagnose_hint
+      fi
       ;;
     flag)
       # Do not advise a rollback. A bundle with an invalid flag rolls itself back, so this would undo an older change.

@@ -121,7 +121,7 @@ report_alarms() {
       hint="etcd raises it when a database is full. To reclaim space and clear the alarm, run this on every host: "
       hint+=$(print_tool_command maintain)
       ;;
-    CORRUPT) hint="The members hold different data. $(print_diagnose_hint)" ;;
+    CORRUPT) hint="etcd raises it when it finds that the members hold different data. $(print_diagnose_hint)" ;;
     *) hint='See https://etcd.io/docs' ;;
   esac
   if [[ ${ALARM} != NOSPACE ]]; then
