@@ -196,8 +196,8 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         return UnknownLoss(text, basis)
     term, index = report.position
     evidence = (
-        f"The data of {_describe_share(survey, compared)} has every acknowledged write. The WAL of {name} "
-        f"goes furthest (Raft term {term}, index {index:,})."
+        f"The data of {_describe_share(survey, compared)} has every acknowledged write. No WAL goes further than "
+        f"that of {name} (Raft term {term}, index {index:,})."
     )
     assumptions = [_NO_REVERT]
     if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:

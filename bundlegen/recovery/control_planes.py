@@ -88,7 +88,9 @@ def complete_control_planes(runbook: Runbook) -> None:
     upload_config(runbook)
     for machine in runbook.control_planes:
         if machine not in initialized and hosts.needs_bundle(runbook, machine):
-            is_new_system = machine.report is None or machine.report.installed is None
+            # kubeadm reset deletes the certificates, but leaves the record of the bundle.
+            report = machine.report
+            is_new_system = report is None or report.installed is None or report.has_failed("files")
             if is_new_system:
                 runbook.add_host_step(machine, "Enable IP forwarding, which kubeadm requires.", _FORWARD, "No output.")
             _install(runbook, machine)

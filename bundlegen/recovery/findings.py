@@ -147,6 +147,12 @@ def list_side_notes(survey: Survey) -> Iterator[str]:
                 yield _quote(name, check)
 
 
+def list_warnings(survey: Survey) -> Iterator[str]:
+    """Yield every warning of the hosts' checks."""
+    for name, report in survey.assignment.by_host.items():
+        yield from (_quote(name, check) for check in report.checks if check.verdict == "warning")
+
+
 def _quote(name: str, check: Check) -> str:
     return f"The check {check.name} on {name} reports: {check.quotation}"
 
@@ -189,7 +195,7 @@ def list_notes(survey: Survey) -> Iterator[str]:
     for target in survey.control_planes:
         own = survey.assignment.by_host.get(target.name)
         if own is not None and own.installed is not None and own.api_server is None:
-            yield f"The report of {target.name} shows no API server. To start one, see: bundlegen help control-plane"
+            yield f"The report of {target.name} shows no API server. To see how to start one, run its bundle again."
     for member in survey.members:
         if member.condition is Condition.MOVED and member.report is not None:
             yield (

@@ -18,7 +18,6 @@ from bundlegen.recovery import (
     hosts,
     inquiry,
     moving_in,
-    remedies,
     repair,
     restore,
     sources,
@@ -63,8 +62,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         return _ask(diagnosis, runbook, questions)
     if not problems:
         if not any(findings.list_unexplained_failures(survey)):
-            has_warnings = any(map(remedies.list_future_obstacles, survey.reports))
-            return replace(diagnosis, outcome="healthy", has_warnings=has_warnings)
+            return _conclude_health(diagnosis, runbook)
         return admit_no_plan(diagnosis, survey, _NO_REMEDY)
     startable = [member for member in survey.members if member.is_startable]
     try:
@@ -77,6 +75,13 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))
     except NoPlanError as error:
         return admit_no_plan(diagnosis, survey, str(error))
+
+
+def _conclude_health(diagnosis: Recovery, runbook: Runbook) -> Recovery:
+    warnings = tuple(findings.list_warnings(runbook.survey))
+    has_warnings = bool(warnings) or any(machine.api_server is None for machine in runbook.control_planes)
+    notes = tuple(dict.fromkeys((*diagnosis.notes, *warnings)))
+    return replace(diagnosis, outcome="healthy", notes=notes, has_warnings=has_warnings)
 
 
 def _ask(diagnosis: Recovery, runbook: Runbook, questions: inquiry.Inquiry) -> Recovery:
@@ -123,7 +128,7 @@ def _require_outage(survey: Survey) -> None:
         member
         for member in survey.members
         if member.condition is Condition.UNREPORTED or any(member.report is item for item in survey.serving_reports)
-        if member.name not in survey.lost
+        if member.name not in survey.lost and not (member.report and member.report.has_outdated_wal)
     ]
     if not survey.has_quorum(serving):
         return

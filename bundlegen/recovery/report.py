@@ -332,6 +332,14 @@ class Report(JsonModel):
         return (0, 0) if self.data is None else self.data.position
 
     @property
+    def has_outdated_wal(self) -> bool:
+        """Whether the WAL ends before entries that the database has applied. etcd then skips new entries silently."""
+        data, database = self.data, self.database
+        if data is None or database is None or data.is_set_aside or database.is_set_aside:
+            return False
+        return 0 < data.index < database.applied_index
+
+    @property
     def edited_files(self) -> list[str]:
         """The installed files that the health check reports as modified."""
         return [path for check in self.checks for path in check.edited_files]

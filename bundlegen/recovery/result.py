@@ -113,7 +113,7 @@ class Recovery:
         as_of: When the oldest report in use was written, or None if that is unknown.
         missing_reports: The hosts whose reports are needed.
         notes: Observations that need no step.
-        has_warnings: Whether the cluster is healthy, but a note quotes an edit or an obstacle to the next start.
+        has_warnings: Whether the cluster is healthy, but a note is about a problem, such as an edited file.
     """
 
     outcome: Outcome

@@ -76,7 +76,7 @@ def _get_wal_without_database(report: Report) -> MemberData | None:
     wal = report.lone_wal or report.data
     if wal is None or wal.is_wal_damaged or wal.is_set_aside or "wal" in report.etcd.fatal_error.lower():
         return None
-    return None if has_usable_wal(report) else wal
+    return None if has_usable_wal(report) or report.has_outdated_wal else wal
 
 
 def choose_disk(survey: Survey) -> Source | None:
@@ -132,7 +132,7 @@ def _is_database_ahead(report: Report, best: Report) -> bool:
     database = report.database
     if database is None or best.database is None or database.is_set_aside or best.position == (0, 0):
         return False
-    has_lost_wal = report.data is None or report.data.is_wal_damaged
+    has_lost_wal = report.data is None or report.data.is_wal_damaged or report.has_outdated_wal
     # A database from before a restore may have a higher index, but not a higher revision.
     is_ahead = database.applied_index > best.position[1] and database.revision > best.database.revision
     return has_lost_wal and is_ahead and _get_cluster_id(report) == _get_cluster_id(best)
@@ -140,7 +140,7 @@ def _is_database_ahead(report: Report, best: Report) -> bool:
 
 def has_usable_wal(report: Report) -> bool:
     """Return whether nothing shows that etcd cannot replay the machine's WAL."""
-    if report.data is None or report.data.is_wal_damaged or report.etcd.is_data_damaged:
+    if report.data is None or report.data.is_wal_damaged or report.etcd.is_data_damaged or report.has_outdated_wal:
         return False
     # A snapshot can also fail for other reasons, such as a full disk. Only a WAL error suggests --without-wal.
     return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))

@@ -400,6 +400,8 @@ class Survey:
             return Condition.BAD_DATA, f"has exited with an error that points to its data: {report.etcd.fatal_error}"
         if data.is_wal_damaged and not report.etcd.is_running:
             return Condition.BAD_DATA, "has a damaged WAL"
+        if report.has_outdated_wal:
+            return Condition.BAD_DATA, "has a WAL that ends before the entries in its database"
         if report.has_failed("past"):
             return Condition.BAD_DATA, "has less data than it has had before, as with an older copy"
         if self.has_diverged(address, data):
@@ -427,6 +429,8 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")
     if is_complete and not report.is_kubelet_active and not has_crashed:
         return Condition.STOPPED, "is stopped, and so is its kubelet"
+    if report.etcd.members and not report.etcd.is_running:
+        return Condition.DOWN, "has no leader, and its etcd runs with another name or data directory"
     error = report.etcd.fatal_error
     return Condition.DOWN, f"is down; etcd exited with: {error}" if error else "is down"
 

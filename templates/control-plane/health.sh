@@ -50,7 +50,9 @@ do_health() {
     print_output_of print_health_json "${exit_code}"
   else
     print_verdicts
-    if ((exit_code == 0)); then
+    if ((exit_code == 0)) && ! has_api_server_manifest; then
+      log_info "No check has failed, but this host has no manifest for an API server."
+    elif ((exit_code == 0)); then
       log_info "The API server's connection to ${CONF[CLUSTER]} is healthy."
     else
       log_info "This control plane is not healthy."

@@ -36,6 +36,8 @@ print_bootstrap_step() {
   capture_first_line running_host list_running_control_planes
   if [[ -n ${running_host} ]]; then
     log_info "Next, to get this host's join command, run this on ${running_host}: ${join_command}"
+  elif [[ -s ${CONF[PKI_DIR]}/ca.key && -s ${CONF[PKI_DIR]}/sa.key ]]; then
+    log_info "This host has the keys of a Kubernetes cluster. To start a control plane with them, run: ${init_command}"
   elif has_kubernetes_data; then
     local hint="Start another control plane and join this host to it. If all of them are lost, first restore"
     hint+=" /etc/kubernetes/pki from one of them, because new keys would invalidate all existing credentials."

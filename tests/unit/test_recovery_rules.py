@@ -730,6 +730,31 @@ def test_last_members_that_serve_without_their_files_are_saved_before_they_are_s
     assert verbs == ["snapshot", "snapshot", "stop", "stop"]
 
 
+def test_control_plane_that_kubeadm_has_reset_is_set_up_again():
+    rehearsal = break_site(choices=FULL_SITE._replace(control_planes=1))
+    edit_report(rehearsal, "cp1", api_server=None)
+    assert rehearsal.diagnose().has_warnings
+    edit_report(rehearsal, "cp1", checks=(Check(name="files", verdict="failed", text="missing files"),))
+    assert any(command.startswith("kubeadm init --config") for command in list_commands(rehearsal.diagnose()))
+
+
+def test_majority_whose_wal_ends_before_its_database_is_stopped_and_its_database_is_restored():
+    for faults in ((), ("all_members_stopped",)):
+        rehearsal = break_site("host_switched_off db1", *faults, lost=["db1"])
+        for report in list(rehearsal.reports):
+            edit_report(rehearsal, report.host, data=report.data.model_copy(update={"index": 1, "commit": 1}))
+        option = "--without-wal" if faults else "stop --local --accept-downtime"
+        assert any(option in command for command in list_commands(rehearsal.diagnose()))
+
+
+def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
+    rehearsal = break_site()
+    assert not rehearsal.diagnose().has_warnings
+    edit_report(rehearsal, "db2", checks=(Check(name="backup", verdict="warning", text="it is 99 h old"),))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, recovery.has_warnings, "99 h old" in str(recovery.notes)) == ("healthy", True, True)
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")

@@ -130,7 +130,7 @@ report_certificate_expiry() {
   METRIC_VALUES[certificate_not_after_seconds]=${earliest_expiry}
   expiry_date=$(iso_time "${earliest_expiry}")
   if ((earliest_expiry <= now)); then
-    record_verdict expiry failed "${earliest_path} expired at ${expiry_date}" \
+    record_verdict expiry failed "${earliest_path} expired at ${expiry_date}, by this host's clock" \
       "Check this host's clock. $(print_diagnose_hint 'If it is correct')"
   elif ((earliest_expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
     record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \

@@ -22,11 +22,12 @@ print_role_facts() {
     find_last_uninstalled_change
     json_printf '"uninstalledChange": %s,\n' "${LAST_UNINSTALLED_CHANGE}"
   fi
+  # The database is read first, so that it is never ahead of an intact WAL.
+  printf '"database": %s,\n' "$(print_database_facts || printf null)"
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
   printf '"loneWal": %s,\n' "$(print_lone_wal_facts || printf null)"
   printf '"misplacedWal": %s,\n' "$(print_misplaced_wal_facts || printf null)"
-  printf '"database": %s,\n' "$(print_database_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
     printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
       "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}"

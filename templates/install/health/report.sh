@@ -106,7 +106,15 @@ report_member_list() {
 report_alarms() {
   local hint
   has_no_alarm "${CONF[ADDRESS]}" || true
-  if [[ ${ALARM} == unknown ]]; then
+  # Unlike a read, this request goes through the Raft log, as a write does.
+  if has_alarm_request_timed_out; then
+    has_no_alarm "${CONF[ADDRESS]}" || true
+  fi
+  if has_alarm_request_timed_out; then
+    record_verdict alarms failed "two requests for the alarms got no answer in time, so writes may time out too" \
+      "$(print_diagnose_hint 'If the problem remains')"
+    return 0
+  elif [[ ${ALARM} == unknown ]]; then
     record_verdict alarms warning "cannot read this member's alarms$(describe_refusal)"
     return 0
   fi
@@ -128,6 +136,11 @@ report_alarms() {
     hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}")
   fi
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
+}
+
+# Tests whether the last call of has_no_alarm got no answer, or etcd's own timeout.
+has_alarm_request_timed_out() {
+  [[ ${ALARM} == unknown && (-z ${HTTP_STATUS} || ${HTTP_BODY} == *'request timed out'*) ]]
 }
 
 # Records the "leader" verdict: whether this member has a leader. Its status also provides the size of the database.

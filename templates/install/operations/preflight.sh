@@ -57,7 +57,8 @@ require_preflight_pass() {
   print_check_problems
   if ((FAILED_CHECK_COUNT > 0)); then
     refuse "the preflight failed" \
-      "Fix the errors above, then run the bundle again. \`--ignore NAME\` turns a failed check into a warning." \
+      "Fix the errors above, then run the bundle again." \
+      "\`--ignore NAME\` turns a failed check into a warning, unless it protects this host or its cluster." \
       "$(print_amend_hint)"
   fi
 }

@@ -25,4 +25,4 @@ def follow_diagnose_hint(host, output: str) -> Report:
     result = host.execute("/bin/bash", "-c", f"cd /media && {find_report_command(output)}")
     assert result.returncode == 0, result.stdout + result.stderr
     (file,) = host.path("/media").glob("*.report.txt")
-    return read_report_file(file)
+    return read_report_file(file, "test")
