@@ -51,9 +51,9 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if runtime is not None and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
         description = (
             f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
-            "If it does not start, its log shows why: journalctl -u containerd -u crio -n 50"
+            "If it is active, check the path of its socket. Otherwise, see: journalctl -u containerd -u crio -n 50"
         )
-        runbook.add_manual_step(machine, description, "systemctl is-active reports the runtime as active.")
+        runbook.add_manual_step(machine, description, "bundlegen-health no longer reports the check runtime.")
     survey = runbook.survey
     serving = (other for other in survey.serving_reports if not is_from_earlier_round(report, other, survey.site.now))
     views = [peer for other in serving for peer in report.peers if peer.address in other.machine.addresses]

@@ -29,10 +29,10 @@ from bundlegen.recovery.result import Finding, Loss, NoLoss, NoPlanError, Recove
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import Site
 from bundlegen.recovery.survey import Survey, survey_cluster
+from bundlegen.system.text import truncate_list
 
 UNUSABLE_CA: Final = "unusable-ca"
 """The kind of the finding that withholds the steps until the CA can be read."""
-_NO_REMEDY: Final = "No step of bundlegen repairs this. Follow the advice of the hosts."
 
 
 def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Recovery:
@@ -63,7 +63,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
     if not problems:
         if not any(findings.list_unexplained_failures(survey)):
             return _conclude_health(diagnosis, runbook)
-        return admit_no_plan(diagnosis, survey, _NO_REMEDY)
+        return admit_no_plan(diagnosis, survey, _describe_missing_remedy(survey))
     startable = [member for member in survey.members if member.is_startable]
     try:
         if survey.has_quorum(startable) and not survey.is_earlier_cluster:
@@ -75,6 +75,17 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))
     except NoPlanError as error:
         return admit_no_plan(diagnosis, survey, str(error))
+
+
+def _describe_missing_remedy(survey: Survey) -> str:
+    """Admit that no rule applies. An edit may be intended, so only the operator can decide to undo it."""
+    text = "It knows no remedy for these findings. Follow the advice of the hosts."
+    if edited := [name for name, report in survey.assignment.by_host.items() if report.edited_files]:
+        text += (
+            f" The files that were edited on {', '.join(truncate_list(edited))} may be the cause. Each host's bundle "
+            "shows the edits, and undoes them with --ignore edits."
+        )
+    return text
 
 
 def _conclude_health(diagnosis: Recovery, runbook: Runbook) -> Recovery:
@@ -99,7 +110,7 @@ def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     repair.repair_cluster(runbook)
     if len(runbook.steps) == 1:
         # That is the final check, which would lead to the same diagnosis forever.
-        raise NoPlanError(_NO_REMEDY)
+        raise NoPlanError(_describe_missing_remedy(survey))
     strategy: Strategy = "replace" if repair.list_members_to_recreate(survey.members) else "repair"
     return _conclude(diagnosis, runbook, strategy, claims.assess_repair(survey))
 

@@ -103,7 +103,7 @@ report_api_server_readiness() {
     return 0
   elif is_access_denied; then
     record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \
-      "Renew its client certificate: kubeadm certs renew apiserver-kubelet-client"
+      "Unless it has just started, renew its client certificate: kubeadm certs renew apiserver-kubelet-client"
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
     record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \

@@ -97,6 +97,13 @@ def test_missing_wal_is_found_elsewhere_if_it_has_the_id_of_the_member(member):
     assert list_items(member, "print_misplaced_wal_facts") == [{"path": "/srv/#12", "index": 70}]
 
 
+def test_position_of_a_database_is_unknown_if_it_changes_while_it_is_read(host):
+    write_database(host, f"{MEMBER_DIR}/snap/db", 300, 100)
+    commit = f"printf x | dd of={MEMBER_DIR}/snap/db bs=1 seek=64 conv=notrunc status=none"
+    facts = json.loads(call(host, f"print_database_revision() {{ {commit}; echo 300; }}; print_database_facts"))
+    assert (facts["appliedIndex"], facts["revision"]) == (0, 0)
+
+
 def test_foreign_key_and_ca_are_listed_beside_a_missing_file_and_replaced_once_they_are_moved_aside(member):
     foreign = [f"{PKI}/etcd/ca.crt", f"{PKI}/etcd/peer.key"]
     for path in foreign:

@@ -64,7 +64,7 @@ def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_
     assert report.etcd.is_running
     diagnose = ("diagnose", "cluster.yaml", str(host.path("/media")), "--json")
     if version == "0.1.0":
-        assert "run: bundlegen build cluster.yaml" in run_cli_in_process(site, *diagnose).stderr
+        assert ": bundlegen build cluster.yaml" in run_cli_in_process(site, *diagnose).stderr
         assert run_cli_in_process(site, "build", "cluster.yaml").returncode == 0
     result = run_cli_in_process(site, *diagnose)
     assert json.loads(result.stdout).get("outcome") == "healthy", result.stdout

@@ -176,7 +176,11 @@ check_runtime() {
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
     error=$(find_runtime_start_error) || error=''
-    fail_check "the container runtime does not respond on ${socket}${error:+; it has logged: ${error}}" "${hint}"
+    error=${error:+; it has logged: ${error}}
+    if [[ ! -S ${socket} ]]; then
+      error=", where there is no socket${error}"
+    fi
+    fail_check "the container runtime does not respond on ${socket}${error}" "${hint}"
   fi
   pass_check_by_default runtime "found the container runtime at ${socket}"
 }

@@ -51,11 +51,10 @@ copy_consistent_database() {
 # Arguments: source, target.
 # Returns: 1 if the copy fails, or if a transaction was committed meanwhile.
 copy_database() {
-  local source=$1 target=$2 checksum
-  # Each commit rewrites one of the first two pages, of at most 64 KiB each. Until then, no page in use changes.
-  checksum=$(head -c 131072 -- "${source}" | sha256sum) || return 1
+  local source=$1 target=$2 commit_mark
+  commit_mark=$(print_database_commit_mark "${source}") || return 1
   cp -- "${source}" "${target}" || return 1
-  [[ $(head -c 131072 -- "${source}" | sha256sum) == "${checksum}" ]]
+  [[ $(print_database_commit_mark "${source}") == "${commit_mark}" ]]
 }
 
 # Copies the database of an etcd that keeps writing to it, as it does for clients that connected before its

@@ -30,6 +30,15 @@ is_database_file() {
   read_file_integer magic "${file}" 16 4 && [[ ${magic} == "${DATABASE_MAGIC}" ]]
 }
 
+# Prints a value that changes with every transaction in a database file. What was read between two equal values is
+# consistent, because each commit rewrites one of the first two pages, and no page in use changes until then.
+# Arguments: file.
+print_database_commit_mark() {
+  local file=$1
+  # A page has at most 64 KiB.
+  head -c 131072 -- "${file}" | sha256sum
+}
+
 # Searches one tree of the database for a key.
 # Arguments: file, page size, the offset of the tree's root page, key.
 # Outputs: the offset and the size of the key's value.

@@ -110,18 +110,23 @@ print_misplaced_wal_facts() {
   return 1
 }
 
-# Prints the database file as a JSON object.
+# Prints the database file as a JSON object. Its index and revision are 0 if etcd has written to it meanwhile.
 # Returns: 1, without any output, if there is none.
 print_database_facts() {
-  local file size modified_at
+  local file size modified_at commit_mark index revision
   find_database_source || return 1
   file=${SOURCE_DIR}/snap/db
   parse_number size "$(stat -L -c %s -- "${file}")" || true
   parse_number modified_at "$(stat -L -c %Y -- "${file}")" || true
+  commit_mark=$(print_database_commit_mark "${file}")
+  index=$(print_database_index "${file}")
+  revision=$(print_database_revision "${file}")
+  if [[ $(print_database_commit_mark "${file}") != "${commit_mark}" ]]; then
+    index=0 revision=0
+  fi
   json_printf '{"path": %s, ' "${file}"
-  printf '"appliedIndex": %d, ' "$(print_database_index "${file}")"
-  printf '"bytes": %d, "modifiedAt": %d, "revision": %d, "isSetAside": %s}' "${size}" "${modified_at}" \
-    "$(print_database_revision "${file}")" "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")"
+  printf '"appliedIndex": %d, "bytes": %d, "modifiedAt": %d, "revision": %d, "isSetAside": %s}' "${index}" "${size}" \
+    "${modified_at}" "${revision}" "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")"
 }
 
 # Tests whether the installer has moved a directory aside.
