@@ -197,10 +197,11 @@ def list_notes(survey: Survey) -> Iterator[str]:
         if own is not None and own.installed is not None and own.api_server is None:
             yield f"The report of {target.name} shows no API server. To see how to start one, run its bundle again."
     for member in survey.members:
-        if member.condition is Condition.MOVED and member.report is not None:
+        if member.condition is Condition.MOVED and member.report is not None and member.target.address:
             yield (
                 f"{member.report.label.capitalize()} is taken for {member.name}. If it is only a copy, start the "
-                f"original at {member.address}, and run diagnose again with its report."
+                f"original at {member.address}, and run diagnose again with its report. If its address has changed by "
+                "mistake, change it back and write new reports instead of following the steps."
             )
         if member.name in survey.lost and member.report is not None and member.report.installed is not None:
             yield f"The steps reuse the machine of {member.name}. If it is gone, delete {member.report.file} first."

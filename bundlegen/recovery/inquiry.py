@@ -251,8 +251,9 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
             yield Finding(
                 member.name,
                 "ambiguous-address",
-                f"Set the new address of {member.name} in {survey.site.spec}, and run diagnose again. Its machine "
-                f"has these addresses: {addresses}.",
+                f"Give {member.name} the address {member.address} again, run systemctl restart kubelet there, and "
+                f"write new reports. If its address has changed for good, set the new one in {survey.site.spec} "
+                f"instead, and run diagnose again. Its machine has these addresses: {addresses}.",
             )
 
 

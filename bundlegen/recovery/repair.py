@@ -34,6 +34,7 @@ def repair_cluster(runbook: Runbook) -> None:
     can_rejoin = _can_rejoin(survey, broken)
     for member in startable:
         _hold_back_outdated_member(runbook, member)
+        _hold_back_edited_member(runbook, member)
     attended = [member for member in survey.members if hosts.remove_obstacles(runbook, member)]
     certificates.provide_certificates(
         runbook, _list_hosts_without_bundle(runbook, startable), issues_later=bool(broken) and not can_rejoin
@@ -128,6 +129,15 @@ def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
         return
     if runbook.list_missed_changes(machine) and remedies.list_obstacles(report, runbook.site.now):
         rescue.stop_member(runbook, machine, "Stop the member, so that it does not start before its bundle runs.")
+
+
+def _hold_back_edited_member(runbook: Runbook, member: Member) -> None:
+    """Stop an edited member during an outage. Once another one is repaired, the quorum could depend on it."""
+    machine, report = runbook.get_member_machine(member), member.report
+    if member.condition is not Condition.WAITING or runbook.survey.serving_reports or machine.open_change:
+        return
+    if report and report.edited_files and _needs_repair(runbook, member):
+        rescue.stop_member(runbook, machine, "Stop the member, so that its bundle can undo the edits.")
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
@@ -301,7 +311,8 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
         description += " The option --accept-downtime is needed because no member answers this host."
     # An earlier step may have started the member, so only the identity of its data is still known.
     machine.expected_data = ":".join(machine.expected_data.split(":")[:2])
-    rescue.stop_member(runbook, machine, description, accepts_downtime=is_indispensable)
+    if not machine.was_stopped or machine.has_new_install:
+        rescue.stop_member(runbook, machine, description, accepts_downtime=is_indispensable)
     _install_newest_bundle(runbook, machine, "Install everything that the member lacks, and start it.")
 
 

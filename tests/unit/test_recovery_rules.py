@@ -755,6 +755,15 @@ def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
     assert (recovery.outcome, recovery.has_warnings, "99 h old" in str(recovery.notes)) == ("healthy", True, True)
 
 
+def test_edited_members_without_a_quorum_all_stop_before_the_first_one_is_repaired():
+    members = break_site().reports[0].etcd.members
+    rehearsal = break_site("all_members_stopped")
+    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(edit,))
+    *commands, _ = list_commands(rehearsal.diagnose())
+    assert ["stop --local --expect-data" in command for command in commands] == [True] * 3 + [False] * 3
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
