@@ -25,7 +25,7 @@ from bundlegen.record.procedure import Procedure, Step
 STOP_API_SERVER_COMMAND: Final = f"test ! -e {API_SERVER_MANIFEST} || mv {API_SERVER_MANIFEST} {PARKED_MANIFEST}"
 START_API_SERVER_COMMAND: Final = (
     f"test ! -e {PARKED_MANIFEST} || mv {PARKED_MANIFEST} {API_SERVER_MANIFEST}; "
-    "pkill -x 'kube-(controller|scheduler)'; systemctl restart kubelet"
+    "pkill -x kube-controller; pkill -x kube-scheduler; systemctl restart kubelet"
 )
 
 

@@ -54,6 +54,13 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
         api_server.is_stopped, api_server.is_unverified = False, True
 
 
+def end_unmanaged_api_server(runbook: Runbook, machine: Machine) -> None:
+    """End an API server whose manifest was moved away, if no kubelet is running that would do so."""
+    if machine.report is not None and not machine.report.is_kubelet_active:
+        description = "End the API server if it is still running, because kubelet is not."
+        runbook.add_host_step(machine, description, "pkill -KILL -x kube-apiserver", "No output.", exit_codes=(0, 1))
+
+
 def prepare_start(runbook: Runbook, machine: Machine) -> None:
     """Give a stopped API server its current endpoints. kubelet could not replace one that has started without them."""
     api_server = machine.api_server
@@ -85,6 +92,9 @@ def complete_control_planes(runbook: Runbook) -> None:
     for machine in initialized:
         install_files(runbook, machine)
         _apply_files(runbook, machine)
+        if machine.report is not None and not machine.report.is_kubelet_active:
+            description = "Check that kubelet stays active. If not, fix the error in: journalctl -u kubelet -n 50"
+            runbook.add_host_step(machine, description, "systemctl is-active kubelet", "active")
     upload_config(runbook)
     for machine in runbook.control_planes:
         if machine not in initialized and hosts.needs_bundle(runbook, machine):

@@ -106,6 +106,8 @@ class Follower:
                     fetch=[Fetch(f"{HOST_DIR}/{name}", runbook.site.output / name) for name in action.fetch_files],
                     exit_codes=step.exit_codes,
                 )
+                if step.kind == "stop-api-server":
+                    control_planes.end_unmanaged_api_server(runbook, machine)
 
     def _applies_to_unlisted_machines(self, step: procedure.Step) -> bool:
         """Leave out what needs the names of the control planes, and endpoints that end up as they were."""

@@ -764,6 +764,16 @@ def test_edited_members_without_a_quorum_all_stop_before_the_first_one_is_repair
     assert ["stop --local --expect-data" in command for command in commands] == [True] * 3 + [False] * 3
 
 
+def test_restore_ends_an_api_server_that_no_kubelet_would_stop():
+    rehearsal = break_site("data_deleted db1", "data_deleted db2", choices=FULL_SITE)
+    edit_report(rehearsal, "cp1", is_kubelet_active=False)
+    steps = [(step.target.name, step.command) for step in rehearsal.diagnose().steps if step.target and step.command]
+    (ending,) = (index for index, (_, command) in enumerate(steps) if "pkill -KILL" in command)
+    assert steps[ending][0] == "cp1"
+    assert not any("sh db" in command or "bundlegen-apply db" in command for _, command in steps[:ending])
+    assert ("cp1", "systemctl is-active kubelet") in steps[ending:]
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")

@@ -255,6 +255,8 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
         for part in re.split(r" && |; ", command):
             _run_on_control_plane(model, machine, part)
         return
+    if command in ("pkill -KILL -x kube-apiserver", "systemctl is-active kubelet"):
+        return
     if command.startswith("test ! -e "):
         machine.is_api_parked = command.startswith("test ! -e /etc/kubernetes/manifests/") and bool(machine.installed)
         machine.api_ca = machine.installed.ca if machine.installed else ""
