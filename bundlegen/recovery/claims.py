@@ -97,8 +97,8 @@ def describe_gap(survey: Survey, gap: Gap) -> str:
     holder = name if gap.data is gap.witness.data else f"the data in {gap.data.path} on {name}"
     return (
         f"{gap.witness.file} shows that {holder} had reached Raft index {last_index:,}, but the other data ends at "
-        f"{gap.kept_index:,}. It lacks the writes in these {last_index - gap.kept_index:,} entries, and any later ones "
-        "that no report shows."
+        f"{gap.kept_index:,}. That data lacks the writes in these {last_index - gap.kept_index:,} entries, and any "
+        "later ones that no report shows."
     )
 
 
@@ -110,7 +110,16 @@ def assess_repair(survey: Survey) -> Loss:
     gap = find_gap(survey, kept)
     # A member without a report may have what the others lack, unless one of them is serving and so is up to date.
     if gap is not None and (has_all_reports or any(report.etcd.has_leader for report in kept)):
-        return KnownLoss(f"The members that stay have lost data. {describe_gap(survey, gap)}")
+        text = f"The members that stay have lost data. {describe_gap(survey, gap)}"
+        if gap.data is gap.witness.data or survey.serving_reports:
+            return KnownLoss(text)
+        member_dir = f"{survey.site.cluster.etcd.data_dir}/member"
+        alternative = (
+            f"If {gap.data.path} is the data that {survey.name_machine(gap.witness)} has served with, do not follow "
+            f"these steps. To keep these writes, stop kubelet and etcd there, move {member_dir} aside, copy that "
+            "directory into its place with cp -a, and write new reports."
+        )
+        return KnownLoss(text, (alternative,))
     if regression := _find_regression(survey):
         return KnownLoss(f"The cluster has less data than before. {regression}")
     if doubt := _doubt_identity(survey, survey.cluster_id):

@@ -427,12 +427,12 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
         return Condition.WAITING, f"runs, but {problem}"
     is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
     has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")
+    is_port_open = any(peer.is_reachable and peer.address in report.machine.addresses for peer in report.peers)
+    occupied = "has no etcd on its data directory, but another process has its peer port" if is_port_open else ""
     if is_complete and not report.is_kubelet_active and not has_crashed:
-        return Condition.STOPPED, "is stopped, and so is its kubelet"
-    if report.etcd.members and not report.etcd.is_running:
-        return Condition.DOWN, "has no leader, and its etcd runs with another name or data directory"
+        return Condition.STOPPED, occupied or "is stopped, and so is its kubelet"
     error = report.etcd.fatal_error
-    return Condition.DOWN, f"is down; etcd exited with: {error}" if error else "is down"
+    return Condition.DOWN, f"is down; etcd exited with: {error}" if error else occupied or "is down"
 
 
 def survey_cluster(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Survey:

@@ -104,6 +104,14 @@ def test_position_of_a_database_is_unknown_if_it_changes_while_it_is_read(host):
     assert (facts["appliedIndex"], facts["revision"]) == (0, 0)
 
 
+def test_wal_with_a_segment_of_another_cluster_is_damaged_and_has_no_position(host):
+    write_member_data(host, cluster=9, index=900)
+    (segment,) = host.path(f"{MEMBER_DIR}/wal").iterdir()
+    segment.rename(segment.with_name(f"{1:016x}-{5:016x}.wal"))
+    write_member_data(host, index=70)
+    assert call(host, f"print_wal_summary {MEMBER_DIR}/wal").split() == ["0", "0", "0", "true"]
+
+
 def test_foreign_key_and_ca_are_listed_beside_a_missing_file_and_replaced_once_they_are_moved_aside(member):
     foreign = [f"{PKI}/etcd/ca.crt", f"{PKI}/etcd/peer.key"]
     for path in foreign:

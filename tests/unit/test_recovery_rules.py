@@ -774,6 +774,15 @@ def test_restore_ends_an_api_server_that_no_kubelet_would_stop():
     assert ("cp1", "systemctl is-active kubelet") in steps[ending:]
 
 
+def test_repair_that_would_lose_the_writes_in_another_directory_says_how_to_keep_them():
+    rehearsal = break_site("all_members_stopped")
+    data = next(report.data for report in rehearsal.reports if report.host == "db2")
+    copy = data.model_copy(update={"path": "/var/tmp/member", "index": data.index + 9, "commit": data.index + 9})
+    edit_report(rehearsal, "db2", other_data=(copy,))
+    loss = rehearsal.diagnose().loss
+    assert (type(loss), loss.basis[0].startswith("If /var/tmp/member is the data")) == (KnownLoss, True)
+
+
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")

@@ -22,6 +22,10 @@ print_wal_position() {
 print_wal_summary() {
   local wal_dir=$1 records
   local -a files=("${wal_dir}"/*.wal)
+  if ((${#files[@]} > 1)) && are_segments_of_different_members "${files[0]}" "${files[-1]}"; then
+    printf '0 0 0 true\n'
+    return 0
+  fi
   records=$(list_last_wal_records "${files[-1]}") || true
   # A segment that was just started has no entry yet.
   if [[ ${records} != *entry* ]] && ((${#files[@]} > 1)); then
@@ -45,6 +49,15 @@ print_wal_summary() {
       if (is_damaged || !intact_part) print term, last, commit, (is_damaged ? "true" : "false")
       else print intact_part, "false"
     }' <<< "${records}"
+}
+
+# Tests whether two WAL segments name different members, as after a restore of files into an existing directory.
+# Arguments: the two segments.
+are_segments_of_different_members() {
+  local first=$1 second=$2 first_identity WAL_MEMBER_ID WAL_CLUSTER_ID
+  read_wal_identity "${first}" || return 1
+  first_identity=${WAL_CLUSTER_ID}:${WAL_MEMBER_ID}
+  read_wal_identity "${second}" && [[ ${WAL_CLUSTER_ID}:${WAL_MEMBER_ID} != "${first_identity}" ]]
 }
 
 # Tests whether the sequence numbers in the names of a WAL's segments have a gap.
