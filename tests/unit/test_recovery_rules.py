@@ -6,47 +6,23 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember, MisplacedWal
+from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, ListedMember
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
-from bundlegen.recovery.site import CaState
+from tests.support.recovery.broken_sites import (
+    break_site,
+    edit_report,
+    edit_reports,
+    find_saving_step,
+    list_commands,
+    list_kinds,
+)
 from tests.support.recovery.faults import build_restore, restore_members
-from tests.support.recovery.model import Entry, Model
+from tests.support.recovery.model import Entry
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
-from tests.support.recovery.rehearsal import Rehearsal
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE
 
 START = "systemctl enable --now kubelet"
-
-
-def break_site(*faults, members=3, choices=PLAIN_SITE, lost=()):
-    """Apply faults such as ``wal_damaged db2``, or ``report`` to leave reports behind. Then report everywhere."""
-    rehearsal = Rehearsal(Model(choices._replace(members=members)))
-    for fault in faults:
-        if fault == "report":
-            rehearsal.collect_reports()
-        else:
-            rehearsal.strike(*fault.split())
-    rehearsal.model.lost.update(lost)
-    rehearsal.collect_reports()
-    return rehearsal
-
-
-def list_commands(recovery):
-    return [step.command for step in recovery.steps if step.command]
-
-
-def list_kinds(recovery):
-    return [finding.kind for finding in recovery.findings]
-
-
-def find_saving_step(recovery):
-    (step,) = (step for step in recovery.steps if step.fetch and step.fetch[0].destination.suffix == ".db")
-    return step
-
-
-def edit_reports(rehearsal, **changes):
-    rehearsal.reports = [report.model_copy(update=changes) for report in rehearsal.reports]
 
 
 def test_restore_prefers_a_later_term_to_a_longer_log():
@@ -454,11 +430,6 @@ def test_member_that_was_made_the_only_one_by_hand_may_lack_writes():
     assert "--force-new-cluster" in loss.description
 
 
-def edit_report(rehearsal, host, **changes):
-    reports = rehearsal.reports
-    rehearsal.reports = [report.model_copy(update=changes) if report.host == host else report for report in reports]
-
-
 def test_masked_runtime_of_a_package_is_unmasked_and_started_before_the_bundle_runs():
     rehearsal = break_site("member_stopped db2")
     check = Check(name="runtime", verdict="warning", text="it does not respond")
@@ -643,174 +614,6 @@ def test_host_without_its_list_of_signers_verifies_the_bundle_with_ssh_keygen():
     edit_report(rehearsal, "db2", is_kubelet_active=True, checks=(missing,))
     (command,) = (command for command in list_commands(rehearsal.diagnose()) if "db2.run" in command)
     assert command.startswith("ssh-keygen -Y verify")
-
-
-def test_member_that_only_its_own_host_cannot_reach_is_not_restarted():
-    rehearsal = break_site()
-    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True))
-    remedy, _ = rehearsal.diagnose().steps
-    assert "loopback" in remedy.description
-
-
-def test_members_that_no_host_can_probe_locally_are_neither_restarted_nor_asked_to_report_again():
-    rehearsal = break_site()
-    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True))
-    for seconds, host in enumerate(("db1", "db2", "db3")):
-        edit_report(rehearsal, host, created_at=rehearsal.reports[-1].created_at + timedelta(seconds=seconds))
-    *remedies, _ = rehearsal.diagnose().steps
-    assert ["loopback" in step.description for step in remedies] == [True] * 3
-
-
-@pytest.mark.parametrize("verdict", ["failed", "warning"])
-def test_api_server_that_is_older_than_its_ca_file_is_restarted_only_if_it_fails(verdict):
-    rehearsal = break_site(choices=FULL_SITE)
-    (api_server,) = (report.api_server for report in rehearsal.reports if report.host == "cp1")
-    api_server = api_server.model_copy(update={"has_outdated_ca": True})
-    edit_report(rehearsal, "cp1", api_server=api_server, checks=(Check(name="api-server", verdict=verdict),))
-    assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == (verdict == "failed")
-
-
-def test_host_that_has_lost_its_next_keys_enrolls_before_the_ca_is_replaced():
-    rehearsal = break_site("ca_expired", choices=FULL_SITE._replace(ca="generated"))
-    site = replace(describe_site(rehearsal.model), next_key_ids={"db2": frozenset({"abc"})})
-    commands = list_commands(plan_recovery(site, rehearsal.reports, ()))
-    enrollment, rotation = (command for command in commands if command.split()[1] in ("enroll", "rotate-ca"))
-    assert ("db2.enroll.json" in enrollment, "db1" in enrollment, "--now" in rotation) == (True, False, True)
-
-
-def test_replacement_of_the_ca_names_the_files_that_would_avoid_it():
-    rehearsal = break_site("host_replaced_by_blank_machine db1", choices=FULL_SITE)
-    rehearsal.model.ca_state = CaState.REPLACED
-    (step,) = (step for step in rehearsal.diagnose().steps if "bundlegen rotate-ca" in str(step.command))
-    assert "downtime" in step.description
-    assert "put them back" in step.description
-
-
-@pytest.mark.parametrize(("withdrawn", "outcome"), [(set(), "needs-input"), ({"7-create"}, "recoverable")])
-def test_failed_run_of_a_change_no_longer_blocks_the_plan_once_that_is_withdrawn(withdrawn, outcome):
-    rehearsal = break_site("member_stopped db2")
-    run = FailedRun(verb="install", change="7-create", exit_code=13, error="etcd is not responding")
-    edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
-    site = replace(describe_site(rehearsal.model), withdrawn=frozenset(withdrawn))
-    assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
-
-
-def test_wal_of_a_damaged_database_is_applied_to_that_of_a_member_that_is_behind():
-    rehearsal = break_site("member_stopped db2", "database_damaged db1", "data_deleted db3")
-    base, result = (step for step in rehearsal.diagnose().steps if " snapshot " in str(step.command))
-    assert (base.target.name, "--without-wal" in base.command) == ("db2", True)
-    assert (result.target.name, result.copy) == ("db1", (base.fetch[0].destination,))
-    acknowledged = set(rehearsal.model.acknowledged)
-    assert rehearsal.recover() == "healthy"
-    assert acknowledged <= rehearsal.model.list_serving()[0].data.writes
-
-
-@pytest.mark.parametrize("has_failed", [False, True])
-def test_wal_without_a_database_is_applied_to_the_backup_or_else_named(has_failed):
-    wal = next(report.data for report in break_site("snapshot_taken db1").reports if report.host == "db2")
-    rehearsal = break_site("snapshot_taken db1", "data_deleted db1", "data_deleted db2", "data_deleted db3")
-    runs = (FailedRun(verb="snapshot-onto", exit_code=14),) if has_failed else ()
-    edit_report(rehearsal, "db2", lone_wal=wal, failed_runs=runs)
-    recovery = rehearsal.diagnose()
-    assert any("--onto" in command for command in list_commands(recovery)) != has_failed
-    assert any(text.startswith("The WAL on db2 has no database") for text in recovery.loss.basis) == has_failed
-
-
-def test_members_that_serve_without_their_files_are_saved_and_then_rejoin_without_a_stop():
-    rehearsal = break_site()
-    edit_reports(rehearsal, data=None, database=None)
-    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose()) if INSTALLED_COPY in command]
-    assert verbs == ["snapshot", "rejoin", "rejoin", "rejoin"]
-
-
-def test_last_members_that_serve_without_their_files_are_saved_before_they_are_stopped():
-    rehearsal = break_site("host_switched_off db3", lost=["db3"])
-    edit_reports(rehearsal, data=None, database=None)
-    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose()) if INSTALLED_COPY in command]
-    assert verbs == ["snapshot", "snapshot", "stop", "stop"]
-
-
-def test_control_plane_that_kubeadm_has_reset_is_set_up_again():
-    rehearsal = break_site(choices=FULL_SITE._replace(control_planes=1))
-    edit_report(rehearsal, "cp1", api_server=None)
-    assert rehearsal.diagnose().has_warnings
-    edit_report(rehearsal, "cp1", checks=(Check(name="files", verdict="failed", text="missing files"),))
-    assert any(command.startswith("kubeadm init --config") for command in list_commands(rehearsal.diagnose()))
-
-
-def test_majority_whose_wal_ends_before_its_database_is_stopped_and_its_database_is_restored():
-    for faults in ((), ("all_members_stopped",)):
-        rehearsal = break_site("host_switched_off db1", *faults, lost=["db1"])
-        for report in list(rehearsal.reports):
-            edit_report(rehearsal, report.host, data=report.data.model_copy(update={"index": 1, "commit": 1}))
-        option = "--without-wal" if faults else "stop --local --accept-downtime"
-        assert any(option in command for command in list_commands(rehearsal.diagnose()))
-
-
-def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
-    rehearsal = break_site()
-    assert not rehearsal.diagnose().has_warnings
-    edit_report(rehearsal, "db2", checks=(Check(name="backup", verdict="warning", text="it is 99 h old"),))
-    recovery = rehearsal.diagnose()
-    assert (recovery.outcome, recovery.has_warnings, "99 h old" in str(recovery.notes)) == ("healthy", True, True)
-
-
-def test_edited_members_without_a_quorum_all_stop_before_the_first_one_is_repaired():
-    members = break_site().reports[0].etcd.members
-    rehearsal = break_site("all_members_stopped")
-    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
-    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(edit,))
-    *commands, _ = list_commands(rehearsal.diagnose())
-    assert ["stop --local --expect-data" in command for command in commands] == [True] * 3 + [False] * 3
-
-
-def test_restore_ends_an_api_server_that_no_kubelet_would_stop():
-    rehearsal = break_site("data_deleted db1", "data_deleted db2", choices=FULL_SITE)
-    edit_report(rehearsal, "cp1", is_kubelet_active=False)
-    steps = [(step.target.name, step.command) for step in rehearsal.diagnose().steps if step.target and step.command]
-    (ending,) = (index for index, (_, command) in enumerate(steps) if "pkill -KILL" in command)
-    assert steps[ending][0] == "cp1"
-    assert not any("sh db" in command or "bundlegen-apply db" in command for _, command in steps[:ending])
-    assert ("cp1", "systemctl is-active kubelet") in steps[ending:]
-
-
-def test_repair_that_would_lose_the_writes_in_another_directory_says_how_to_keep_them():
-    rehearsal = break_site("all_members_stopped")
-    data = next(report.data for report in rehearsal.reports if report.host == "db2")
-    copy = data.model_copy(update={"path": "/var/tmp/member", "index": data.index + 9, "commit": data.index + 9})
-    edit_report(rehearsal, "db2", other_data=(copy,))
-    loss = rehearsal.diagnose().loss
-    assert (type(loss), loss.basis[0].startswith("If /var/tmp/member is the data")) == (KnownLoss, True)
-
-
-def test_report_that_was_written_with_broken_tools_decides_nothing():
-    rehearsal = break_site("data_deleted db1", "data_deleted db2")
-    tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
-    edit_report(rehearsal, "db2", checks=(tools,))
-    recovery = rehearsal.diagnose()
-    assert (recovery.outcome, recovery.missing_reports, recovery.loss) == ("needs-input", ("db2",), None)
-    assert any("Install coreutils." in step.description for step in recovery.steps)
-
-
-def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_the_outage():
-    members = break_site().reports[0].etcd.members
-    rehearsal = break_site("all_members_stopped")
-    error = Check(name="diagnosis", verdict="warning", text="etcd has logged: tls: bad certificate")
-    peers = tuple(peer.model_copy(update={"is_reachable": True}) for peer in rehearsal.reports[0].peers)
-    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
-    *remedies, _ = rehearsal.diagnose().steps
-    assert [error.text in step.description for step in remedies] == [True] * 3
-
-
-@pytest.mark.parametrize(("lead", "is_moved_back"), [(0, True), (-1, False)])
-def test_misplaced_wal_is_moved_back_before_a_restore_unless_it_ends_before_the_database(lead, is_moved_back):
-    rehearsal = break_site("all_members_stopped", "data_deleted db1", "data_deleted db2")
-    (database,) = (report.database for report in rehearsal.reports if report.host == "db3")
-    wal = MisplacedWal(path="/lost+found/#12", index=database.applied_index + lead)
-    edit_report(rehearsal, "db2", database=database, misplaced_wal=wal)
-    recovery = rehearsal.diagnose()
-    command = "systemctl stop kubelet && mv -T '/lost+found/#12' /var/lib/etcd/member/wal"
-    assert (command in list_commands(recovery), recovery.strategy == "restore") == (is_moved_back, not is_moved_back)
 
 
 def test_restore_that_may_lose_writes_says_where_to_look_for_missing_data():

@@ -1,0 +1,160 @@
+# shellcheck shell=bash
+# The errors in the logs of etcd and kubelet that explain why the local member does not serve.
+
+readonly STALLED_START_SECONDS=30
+readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within five minutes.
+
+# Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
+readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
+
+# Matches etcd's reports of a failed connection (server/embed/config_logging.go, server/etcdserver/api/rafthttp).
+readonly PEER_ERROR_PATTERN='"msg":"(rejected connection|prober detected unhealthy status|request cluster ID mismatch)'
+
+# Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member and
+# invalid flags cause only a warning.
+readonly FATAL_LOG_PATTERNS=(
+  -e '"level":"(fatal|panic)"' -e '^panic:' -e '^fatal error:' -e ' C \| '
+  -e '^flag provided but not defined' -e '^invalid value' -e 'permanently removed' -e 'failed to verify flags'
+)
+
+# Prints why etcd last exited, according to its container logs. Call find_etcd_processes first.
+# Returns: 1 if etcd logged no fatal error.
+find_fatal_etcd_error() {
+  local newest previous
+  find_etcd_logs newest previous || return 1
+  if print_fatal_log_message "${newest}"; then
+    return 0
+  fi
+  # In a crash loop, a new process may be running that has not reached the error yet. But the previous exit says nothing
+  # about a process that has been running for a while.
+  [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" "${MAX_BACK_OFF_SECONDS}" \
+    && print_fatal_log_message "${previous}"
+}
+
+# Finds the logs of etcd's last two containers.
+# Arguments: the variables that receive the newest log, and the previous one or an empty string.
+# Returns: 1 if there is no log.
+find_etcd_logs() {
+  local -n _newest=$1 _previous=$2
+  local log_file
+  _newest='' _previous=''
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    [[ -s ${log_file} ]] || continue
+    if [[ -z ${_newest} || ! ${log_file} -ot ${_newest} ]]; then
+      _previous=${_newest}
+      _newest=${log_file}
+    elif [[ -z ${_previous} || ${log_file} -nt ${_previous} ]]; then
+      _previous=${log_file}
+    fi
+  done
+  [[ -n ${_newest} ]]
+}
+
+# Prints the last message of a running etcd that has stalled before it could serve. Call find_etcd_processes first.
+# Returns: 1 if etcd is not running, has finished its start, or is still making progress.
+find_stalled_start() {
+  local newest previous line
+  ((${#ETCD_PIDS[@]} > 0)) && find_etcd_logs newest previous || return 1
+  if ! grep -q -a -F 'starting an etcd server' -- "${newest}" || grep -q -a -F 'serving metrics' -- "${newest}"; then
+    return 1
+  fi
+  line=$(tail -n 1 -- "${newest}")
+  if [[ ${line} != *flocked* ]] && was_modified_within "${newest}" "${STALLED_START_SECONDS}"; then
+    return 1
+  fi
+  print_log_line_message "${line#* std* [FP] }"
+}
+
+# Prints the last error with which the running kubelet has failed to start the etcd Pod.
+# Returns: 1 if kubelet has logged no such error since it started.
+find_pod_start_error() {
+  local line error=''
+  while IFS= read -r line; do
+    if [[ ${line} == *'"Started kubelet"'* ]]; then
+      error=''
+    elif [[ ${line} == *'"Error syncing pod'*kube-system/etcd-* && ${line} != *CrashLoopBackOff* ]]; then
+      error=${line%\" pod=*}
+    fi
+  done < <(kubelet_log 40)
+  [[ -n ${error} ]] || return 1
+  # kubelet, gRPC and containerd each prepend their own context, so the root cause is at the end of the message.
+  error=${error#*err=\"}
+  error=${error##*desc = }
+  error=${error//[\\\"]/}
+  print_log_line_message "${error:$((${#error} > 300 ? ${#error} - 300 : 0))}"
+}
+
+# Prints the last message of an etcd that the running kubelet delays, because it has exited at least three times.
+# Returns: 1 if kubelet has logged no such delay since it started.
+find_message_before_repeated_exits() {
+  local log newest previous line
+  log=$(kubelet_log 40)
+  log=${log##*\"Started kubelet\"}
+  # The delay starts at ten seconds, and doubles with each exit.
+  [[ ${log} == *'back-off '@([24]0s|?m*([0-9])s)' restarting failed container=etcd '* ]] || return 1
+  find_etcd_logs newest previous || return 1
+  line=$(tail -n 1 -- "${newest}")
+  print_log_line_message "${line#* std* [FP] }"
+}
+
+# Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
+# Returns: 1 if the log shows no failure.
+find_kubelet_exit_cause() {
+  local log
+  log=$(kubelet_log 40)
+  # bundlegen-guard also writes to this log when it keeps kubelet from starting.
+  if grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" <<< "${log}" | tail -n 1; then
+    return 0
+  fi
+  [[ ${log} == *'Failed with result'* ]] || return 1
+  log=${log%Failed with result*}
+  grep -a -E -e '^E[0-9]{4} ' <<< "${log}" | tail -n 1 || grep -a -E -e 'process exited|Failed' <<< "${log}" | tail -n 1
+}
+
+# Prints the last error in etcd's recent log about a connection to or from another member.
+# A member that is down and the probes of this script also cause errors, which do not count.
+# Returns: 1 if there is none.
+find_peer_connection_error() {
+  local newest previous line
+  find_etcd_logs newest previous || return 1
+  line=$(tail -n 100 -- "${newest}" | grep -a -E -e "${PEER_ERROR_PATTERN}" \
+    | grep -a -v -E -e '"error":"[^"]*(EOF|connection refused|connection reset by peer)"' | tail -n 1) || return 1
+  print_log_line_message "${line#* std* [FP] }"
+}
+
+# Tests whether the kernel has recently killed a container for lack of memory, according to containerd's records.
+was_container_oom_killed() {
+  local file
+  for file in "${CONF[CONTAINERD_ROOT]}"/io.containerd.grpc.v1.cri/containers/*/status; do
+    if grep -q -s -F '"Reason":"OOMKilled"' -- "${file}" \
+      && was_modified_within "${file}" "${MAX_BACK_OFF_SECONDS}"; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Tests whether a file was modified recently.
+# Arguments: the file; the number of seconds.
+was_modified_within() {
+  local file=$1 seconds modified_at now
+  parse_number seconds "$2" || return 1
+  parse_number modified_at "$(stat -c %Y -- "${file}" 2> /dev/null || true)" || return 1
+  get_epoch_seconds now
+  ((now - modified_at <= seconds))
+}
+
+# Prints the first fatal message near the end of a container log. Later ones are usually consequences of it.
+# Arguments: the log file.
+# Returns: 1 if there is none.
+print_fatal_log_message() {
+  local log_file=$1 message
+  # The stack traces after a panic can be long. grep closes the pipe early, which the other commands would report.
+  message=$(
+    exec 2> /dev/null
+    tail -c 1048576 -- "${log_file}" | tr -d '\0' | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //' \
+      | grep -a -m 1 -E "${FATAL_LOG_PATTERNS[@]}"
+  ) || true
+  [[ -n ${message} ]] || return 1
+  print_log_line_message "${message}"
+}

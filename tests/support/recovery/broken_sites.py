@@ -1,0 +1,40 @@
+"""Sites of the model with faults or edited reports, and the parts of their diagnoses that tests look at."""
+
+from tests.support.recovery.model import Model
+from tests.support.recovery.rehearsal import Rehearsal
+from tests.support.site_choices import PLAIN_SITE
+
+
+def break_site(*faults, members=3, choices=PLAIN_SITE, lost=()):
+    """Apply faults such as ``wal_damaged db2``, or ``report`` to leave reports behind. Then report everywhere."""
+    rehearsal = Rehearsal(Model(choices._replace(members=members)))
+    for fault in faults:
+        if fault == "report":
+            rehearsal.collect_reports()
+        else:
+            rehearsal.strike(*fault.split())
+    rehearsal.model.lost.update(lost)
+    rehearsal.collect_reports()
+    return rehearsal
+
+
+def list_commands(recovery):
+    return [step.command for step in recovery.steps if step.command]
+
+
+def list_kinds(recovery):
+    return [finding.kind for finding in recovery.findings]
+
+
+def find_saving_step(recovery):
+    (step,) = (step for step in recovery.steps if step.fetch and step.fetch[0].destination.suffix == ".db")
+    return step
+
+
+def edit_reports(rehearsal, **changes):
+    rehearsal.reports = [report.model_copy(update=changes) for report in rehearsal.reports]
+
+
+def edit_report(rehearsal, host, **changes):
+    reports = rehearsal.reports
+    rehearsal.reports = [report.model_copy(update=changes) if report.host == host else report for report in reports]
