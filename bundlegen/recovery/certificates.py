@@ -148,7 +148,7 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
         runbook.prepare_spec(members)
         _unpin_ca(runbook)
         exposed = [machine for machine in runbook.machines if machine.target.name in site.exposed_hosts]
-        # Every host runs this change, except for a machine that gets a new member afterward.
+        # Blank machines skip this change, and enroll later for their replacement.
         runners = [item for item in runbook.machines if item in machines or (item.report and item.report.installed)]
         runbook.enroll([*_list_keyless(runbook, runners, exposed), *exposed])
         is_renewal = runbook.ca_state is CaState.RENEWED and not has_lost_key

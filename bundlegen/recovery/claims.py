@@ -215,7 +215,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
 
 
 def _describe_unfinished_restore(survey: Survey, report: Report) -> Loss | None:
-    """Return the claim for restoring the data in ``report`` while other members have that from before its restore."""
+    """Return the loss if ``report`` has restored data while other members still have the previous cluster's."""
     generations, cluster_id = survey.site.cluster_generations, report.data.cluster_id if report.data else ""
     restore = next((change for change in survey.site.changes if change.cluster_id == cluster_id), None)
     holders = [

@@ -55,7 +55,7 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
 
 
 def end_unmanaged_api_server(runbook: Runbook, machine: Machine) -> None:
-    """End an API server whose manifest was moved away, if no kubelet is running that would do so."""
+    """Add a step that kills the API server if kubelet is down, because moving its manifest then has no effect."""
     if machine.report is not None and not machine.report.is_kubelet_active:
         description = "End the API server if it is still running, because kubelet is not."
         runbook.add_host_step(machine, description, "pkill -KILL -x kube-apiserver", "No output.", exit_codes=(0, 1))

@@ -88,7 +88,7 @@ def can_rejoin_in_turn(survey: Survey) -> bool:
 
 
 def rejoin_in_turn(runbook: Runbook) -> None:
-    """Re-create the members that serve from memory, on which the quorum depends, without ever stopping two."""
+    """Rejoin the members whose data files were deleted, one at a time so that the cluster keeps its quorum."""
     machines = [*map(runbook.get_member_machine, runbook.survey.members_serving_from_memory)]
     rescue.save_running_member(runbook, machines[0])
     for machine in machines:

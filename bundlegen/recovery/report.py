@@ -187,7 +187,7 @@ class ApiServer(JsonModel):
 
     Attributes:
         is_parked: Whether its manifest was moved out of the manifest directory, as for a restore.
-        has_outdated_ca: Whether the file with etcd's CA was modified after it started, which is when it reads that.
+        has_outdated_ca: Whether the etcd CA file has changed since the API server read it at startup.
         etcd_addresses: The addresses of the members that it connects to.
     """
 

@@ -132,7 +132,7 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
 
 
 def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -> None:
-    """Add the steps that fetch the data of the machine that wrote ``report`` as ``file``."""
+    """Add the steps that save ``source`` as a snapshot and copy it to ``file`` on the workstation."""
     machine = runbook.get_reporting_machine(report)
     if source.snapshot is not None:
         path, description = f"{HOST_DIR}/{file.name}", f"Take the newest snapshot to the workstation. {_CAUTION}"
@@ -153,7 +153,7 @@ def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -
 
 
 def _stop_for_saving(runbook: Runbook, report: Report) -> Machine:
-    """Return the machine of a report, after a step that stops its etcd if that may be running."""
+    """Add a step that stops the reporting machine's etcd if it may be running, and return the machine."""
     machine = runbook.get_reporting_machine(report)
     may_run = report.etcd.is_running or (report.is_kubelet_active and report.etcd.fatal_error)
     if may_run and not machine.was_stopped:

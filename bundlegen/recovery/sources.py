@@ -51,7 +51,7 @@ def choose_source(survey: Survey) -> Source | None:
 
 
 def _find_later_wal(survey: Survey, source: Source) -> Report | None:
-    """Return the member whose WAL may have writes beyond ``source``, and has only lost its database."""
+    """Return the report of the member with the newest intact WAL beyond ``source`` and no usable database."""
     base = source.report
     if base is None or source.kind is SourceKind.OTHER_DATA or has_every_write(survey):
         return None
@@ -72,7 +72,7 @@ def _find_later_wal(survey: Survey, source: Source) -> Report | None:
 
 
 def _get_wal_without_database(report: Report) -> MemberData | None:
-    """Return a machine's WAL if its data cannot be used, and nothing shows that the WAL is the cause."""
+    """Return a machine's WAL if it appears intact but its database is damaged or missing."""
     wal = report.lone_wal or report.data
     if wal is None or wal.is_wal_damaged or wal.is_set_aside or "wal" in report.etcd.fatal_error.lower():
         return None

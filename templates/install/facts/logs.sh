@@ -84,8 +84,8 @@ find_pod_start_error() {
   print_log_line_message "${error:$((${#error} > 300 ? ${#error} - 300 : 0))}"
 }
 
-# Prints the last message of an etcd that the running kubelet delays, because it has exited at least three times.
-# Returns: 1 if kubelet has logged no such delay since it started.
+# Prints etcd's last log message if its container is in CrashLoopBackOff after at least three exits.
+# Returns: 1 if kubelet has logged no such back-off since it started.
 find_message_before_repeated_exits() {
   local log newest previous line
   log=$(kubelet_log 40)

@@ -101,7 +101,8 @@ report_member_list() {
   pass_check_by_default member-list "etcd lists the expected members"
 }
 
-# Records the "alarms" verdict: whether etcd has an active alarm.
+# Records the "alarms" verdict: whether etcd has an active alarm. It also fails if the request times out twice, because
+# writes then usually time out too.
 # Globals: METRIC_VALUES
 report_alarms() {
   local hint

@@ -107,7 +107,7 @@ take_snapshot_onto_base() {
   report_snapshot "${file}"
 }
 
-# Exits unless the snapshot of --onto is intact, is from this member's cluster, and ends before the WAL does.
+# Exits unless the --onto snapshot is intact, belongs to this member's cluster, and is older than the WAL's last entry.
 require_base_for_wal() {
   local position wal_term wal_index base_term base_index
   if ! read_local_wal_identity || ! position=$(print_wal_position "${LOCAL_WAL_DIR}"); then
