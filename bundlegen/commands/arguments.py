@@ -69,6 +69,7 @@ class Arguments(NamedTuple):
     snapshot: str | None = None
     lost: tuple[str, ...] = ()
     lost_passphrase: bool = False
+    accept_loss: bool = False
     jobs: int | None = None
     replace: bool = False
     new: bool = False

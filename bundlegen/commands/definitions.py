@@ -172,7 +172,7 @@ COMMAND_DEFINITIONS: Final = {
             "commands. The CA's passphrase is needed if pki.ca names an encrypted file that no build has read yet. "
             "Exits with status 0 if the cluster is healthy, and with status 6 otherwise.",
             (
-                *("--lost", "--lost-passphrase", "--snapshot", *_DIRECTORY_OPTIONS),
+                *("--lost", "--lost-passphrase", "--accept-loss", "--snapshot", *_DIRECTORY_OPTIONS),
                 *("--sign-key", "--ca-passphrase-file", *_REPORTING_OPTIONS),
             ),
         ),

@@ -75,6 +75,7 @@ def _load_site(arguments: Arguments) -> Site:
         report_paths=paths,
         enrollment_files=tuple(report_files.find_enrollment_files(paths, site.cluster.name, site.history)),
         snapshot=snapshot,
+        accepts_loss=arguments.accept_loss,
         is_passphrase_lost=arguments.lost_passphrase,
         encrypts_ca_key=arguments.ca_passphrase_file is not None or arguments.lost_passphrase,
     )

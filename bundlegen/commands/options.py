@@ -101,6 +101,7 @@ OPTIONS: Final = {
         Option("--snapshot", "FILE", "snapshot to restore, or sha256:CHECKSUM for a snapshot that is on the hosts"),
         Option("--lost", "HOST", "treat this host's machine or data as permanently lost; can be repeated"),
         Option("--lost-passphrase", "", "treat the passphrase of the CA key as lost"),
+        Option("--accept-loss", "", "give up the newer data that the last diagnosis has asked about"),
         Option("--ticket", "ID", "ticket number, for the change record"),
         Option("--reason", "TEXT", "reason for the change, for the change record"),
         Option("--requester", "WHO", "who requested the change, for the change record"),

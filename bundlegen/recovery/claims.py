@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from bundlegen import layout
 from bundlegen.recovery import sources
 from bundlegen.recovery.evidence import find_view, is_from_earlier_round
 from bundlegen.recovery.members import Condition
 from bundlegen.recovery.report import MemberData, Report
 from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, UnknownLoss
+from bundlegen.recovery.site import Change
 from bundlegen.recovery.sources import Source, SourceKind
 from bundlegen.recovery.survey import Survey
 from bundlegen.system.text import format_timestamp, truncate_list
 
-_NO_REVERT: Final = (
+NO_REVERT: Final = (
     "This assumes that no disk has silently lost or changed data, for example because it was reverted to a snapshot, "
     "and that no member was started with --force-new-cluster. A report cannot rule that out."
 )
@@ -41,11 +41,11 @@ class Gap(NamedTuple):
 
 def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
     """Return the largest gap between the most complete of the ``kept`` machines and any report of the same cluster."""
-    return next(iter(_list_gaps(survey, kept)), None)
+    return next(iter(list_gaps(survey, kept)), None)
 
 
-def _list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
-    """Return all such gaps, the largest first."""
+def list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
+    """Return all gaps between the ``kept`` machines and the reports of the same cluster, the largest first."""
     best = max(kept, key=lambda report: report.position, default=None)
     if best is None or best.data is None or best.position == (0, 0):
         return []
@@ -56,7 +56,7 @@ def _list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
         in_place = None if any(witness is report for report in kept) else witness.data
         gaps += [
             Gap(witness, data, best.data.index)
-            for data in (in_place, *witness.other_data)
+            for data in (in_place, *witness.other_data, witness.hidden_data, witness.lone_wal, witness.recorded_data)
             if data is not None and data.cluster_id == best.data.cluster_id
             # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
             if (data.commit or data.index) > best.data.index
@@ -84,7 +84,7 @@ def find_reverted_majority(survey: Survey) -> tuple[list[str], list[Gap]] | None
     holders.sort(key=lambda item: item[1].position[1])
     behind = [(member, report) for member, report in holders if report.position > (0, 0)][: survey.quorum]
     # Entries that were never committed, such as the last ones of a former leader, prove nothing.
-    gaps = [gap for gap in _list_gaps(survey, [report for _, report in behind]) if gap.data.commit]
+    gaps = [gap for gap in list_gaps(survey, [report for _, report in behind]) if gap.data.commit]
     if len(behind) < survey.quorum or not gaps:
         return None
     return sorted(member.name for member, _ in behind), gaps
@@ -94,11 +94,27 @@ def describe_gap(survey: Survey, gap: Gap) -> str:
     """Return a sentence that names the entries in a gap, and the report that shows them."""
     # A member learns that an entry is committed only after the client has, so all of its entries count.
     last_index, name = gap.data.index, survey.name_machine(gap.witness)
-    holder = name if gap.data is gap.witness.data else f"the data in {gap.data.path} on {name}"
+    holder = f"the data in {gap.data.path} on {name}" if gap.data in gap.witness.other_data else name
     return (
         f"{gap.witness.file} shows that {holder} had reached Raft index {last_index:,}, but the other data ends at "
         f"{gap.kept_index:,}. That data lacks the writes in these {last_index - gap.kept_index:,} entries, and any "
         "later ones that no report shows."
+    )
+
+
+def describe_later_revision(survey: Survey) -> str:
+    """Return a sentence that names a snapshot or database file that is ahead of all startable members, if any is."""
+    # The revision of a serving member may have risen since its report.
+    source = None if survey.serving_reports else sources.choose_alternative(survey)
+    if source is None or source.report is None:
+        return ""
+    file = source.report.database if source.kind is SourceKind.DATABASE else source.snapshot
+    kept = (member.report for member in survey.members if member.is_startable)
+    if file is None or not all(report and sources.has_later_revision(source, report) for report in kept):
+        return ""
+    return (
+        f"{file.path} on {survey.name_machine(source.report)} has revision {file.revision:,}, which the members that "
+        "can start have not reached, as after a reverted disk."
     )
 
 
@@ -110,17 +126,8 @@ def assess_repair(survey: Survey) -> Loss:
     gap = find_gap(survey, kept)
     # A member without a report may have what the others lack, unless one of them is serving and so is up to date.
     if gap is not None and (has_all_reports or any(report.etcd.has_leader for report in kept)):
-        text = f"The members that stay have lost data. {describe_gap(survey, gap)}"
-        if gap.data is gap.witness.data or survey.serving_reports:
-            return KnownLoss(text)
-        member_dir = f"{survey.site.cluster.etcd.data_dir}/member"
-        alternative = (
-            f"If {gap.data.path} is the data that {survey.name_machine(gap.witness)} has served with, do not follow "
-            f"these steps. To keep these writes, stop kubelet and etcd there, move {member_dir} aside, copy that "
-            "directory into its place with cp -a, and write new reports."
-        )
-        return KnownLoss(text, (alternative,))
-    if regression := _find_regression(survey):
+        return KnownLoss(f"The members that stay have lost data. {describe_gap(survey, gap)}")
+    if regression := _find_regression(survey) or describe_later_revision(survey):
         return KnownLoss(f"The cluster has less data than before. {regression}")
     if doubt := _doubt_identity(survey, survey.cluster_id):
         return UnknownLoss(doubt)
@@ -141,7 +148,23 @@ def assess_repair(survey: Survey) -> Loss:
             f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
         )
     evidence = f"The data of {_describe_share(survey, voters)} is kept, and has every acknowledged write."
-    return NoLoss((evidence, _NO_REVERT))
+    if holders := list_holders_of_other_clusters(survey):
+        return UnknownLoss(
+            f"The steps keep the data of the cluster {survey.cluster_id} on {_describe_share(survey, voters)}. The "
+            f"data on {_join(holders)} has another cluster ID, as after a restore. Any writes that only it has are "
+            "given up."
+        )
+    return NoLoss((evidence, NO_REVERT))
+
+
+def list_holders_of_other_clusters(survey: Survey) -> list[str]:
+    """Return the members whose data has another cluster ID, and may have been served to this cluster's clients."""
+    return [
+        member.name
+        for member in survey.members
+        if (report := member.report) and report.data and not survey.has_own_data(report)
+        if report.data.cluster_id in survey.site.cluster_generations or report.etcd.has_leader
+    ]
 
 
 def assess_restore(survey: Survey, source: Source) -> Loss:
@@ -151,8 +174,13 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         text = f"Everything that was written after {survey.site.snapshot} was taken is lost."
         return KnownLoss(text, tuple(_list_alternatives(survey, source)))
     name = survey.name_machine(report)
-    if source.snapshot is None and (unfinished := _describe_unfinished_restore(survey, report)):
-        return unfinished
+    if source.snapshot is None and (unfinished := find_unfinished_restore(survey, report)):
+        restore, holders = unfinished
+        return KnownLoss(
+            f"The steps restore the data of {name}, which has run {restore.name}. The data on {_join(holders)} is from "
+            f"before that. Every write that the earlier cluster acknowledged after the snapshot of {restore.name} is "
+            "lost, and so is any later one that only other restored members had."
+        )
     if source.later_wal is not None:
         holder = survey.name_machine(source.later_wal)
         base = f"the database of {name}" if source.snapshot is None else f"the snapshot {source.snapshot.path}"
@@ -208,44 +236,33 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         f"The data of {_describe_share(survey, compared)} has every acknowledged write. No WAL goes further than "
         f"that of {name} (Raft term {term}, index {index:,})."
     )
-    assumptions = [_NO_REVERT]
+    assumptions = [NO_REVERT]
     if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:
         assumptions.append(f"It also assumes that the machines taken for {_join(moved)} are the originals, not copies.")
     return NoLoss((evidence, *assumptions))
 
 
-def _describe_unfinished_restore(survey: Survey, report: Report) -> Loss | None:
-    """Return the loss if ``report`` has restored data while other members still have the previous cluster's."""
+def find_unfinished_restore(survey: Survey, report: Report) -> tuple[Change, list[str]] | None:
+    """Return the restore that created the data in ``report`` and the members that have earlier data, if any do."""
     generations, cluster_id = survey.site.cluster_generations, report.data.cluster_id if report.data else ""
     restore = next((change for change in survey.site.changes if change.cluster_id == cluster_id), None)
     holders = [
         member.name
         for member in survey.members
-        if member.report and member.report.data and member.name not in survey.lost
+        if member.report and member.report.data
         if restore and 0 < generations.get(member.report.data.cluster_id, 0) < restore.number
     ]
-    if restore is None or not holders:
-        return None
-    text = (
-        f"{restore.name} is unfinished: the data on {_join(holders)} is from before it. The steps restore the data of "
-        f"{survey.name_machine(report)}, which has run it. Every write that the earlier cluster acknowledged after "
-        f"the snapshot of {restore.name} is lost, and so is any later one that only other restored members had."
-    )
-    alternative = (
-        f"If {restore.name} was a mistake, do not follow these steps. To return to the earlier data, follow the "
-        f"rollback plan in {survey.site.output / restore.name / layout.RECORD_MARKDOWN}."
-    )
-    return KnownLoss(text, (alternative,))
+    return (restore, holders) if restore and holders else None
 
 
 def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives that bundlegen can restore: the reports list no etcd database, and no intact snapshot that "
-        "ends in .db. If you have a snapshot elsewhere, or a hook has compressed them, run diagnose again with "
-        "--snapshot FILE. If you can still read an old data disk, or a mount hides the data, put it back on a host and "
-        "write a new report there."
+        "No data survives that the reports have found: they list no etcd database and no intact snapshot. They do not "
+        "look into archives, compressed files or unmounted disks. If you have a snapshot there or elsewhere, run "
+        "diagnose again with --snapshot FILE. If you can still read an old data disk, put it back on a host and write "
+        "a new report there."
     )
     if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
         text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."
@@ -326,7 +343,7 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
 
 
 def _list_misplaced_data(survey: Survey) -> Iterator[str]:
-    """Yield where to look for the data that members used to have. A report finds only complete data directories."""
+    """Yield where to look for the data that members used to have."""
     without_data = [
         (member.name, member.report)
         for member in survey.members
@@ -340,14 +357,14 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
     for name, report in without_data:
         if report.data_mount not in ("", "/"):
             yield (
-                f"{name} used to have data, and a file system is mounted at {report.data_mount}. If that hides the "
-                "data or is the wrong disk, correct the mount, and write a new report before you continue."
+                f"{name} used to have data, and a file system is mounted at {report.data_mount}. If that is the wrong "
+                "disk, correct the mount, and write a new report before you continue."
             )
     if without_data:
         yield (
-            f"Before you continue, look on {_join([name for name, _ in without_data])} for parts of the data that were "
-            "moved, as fsck does to lost+found: find / -name '*.wal' -o -name '*.snap' -o -name db -type f. If they "
-            "are the member's, move them back to member/wal and member/snap, and write new reports."
+            f"The data of {_join([name for name, _ in without_data])} is missing or incomplete. A report does not look "
+            "into archives, compressed files, network shares or unmounted disks. If the data may be there, put it "
+            "back, and write new reports before you continue."
         )
 
 

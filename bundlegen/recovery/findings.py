@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from bundlegen.recovery import evidence, remedies
+from bundlegen.recovery import evidence, remedies, sources
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition
 from bundlegen.recovery.report import Check, Report
@@ -235,6 +235,8 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
             f"{name} has etcd data in another directory: {data.path} (cluster "
             f"{data.cluster_id}, up to Raft index {data.index:,})."
         )
+    if hidden := sources.find_hidden_data(survey, report):
+        yield f"The mount at {hidden.mount_point} on {name} hides the member's data up to Raft index {hidden.index:,}."
     if evidence.has_misread_position(site, report):
         yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
     if report.etcd.has_leader and report.unmounted:

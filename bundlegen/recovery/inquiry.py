@@ -38,8 +38,6 @@ def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
 def settle_data(runbook: Runbook) -> Inquiry | None:
     """Add the steps after which the members' data can be compared for a restore, if it cannot be yet."""
     survey = runbook.survey
-    if targets := list(_return_misplaced_wals(runbook)):
-        return request_reports(runbook, targets)
     # The data of a member that has a leader keeps changing, so its report cannot show who has the most.
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
@@ -76,6 +74,7 @@ def request_reports(runbook: Runbook, targets: Sequence[Target]) -> Inquiry:
         runbook.run_report_script(machine, description, expected, suffixes)
     words = [word for name in sorted(survey.lost) for word in ("--lost", name)]
     words += ["--lost-passphrase"] if site.is_passphrase_lost else []
+    words += ["--accept-loss"] if site.accepts_loss else []
     words += [] if site.snapshot is None else ["--snapshot", str(site.snapshot)]
     command = Command("diagnose", SPEC, *dict.fromkeys((*site.report_paths, directory)), *words)
     runbook.add_workstation_step("Diagnose again.", command, "The steps to a healthy cluster.", exit_codes=(0, 6))
@@ -107,30 +106,6 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
         description = "Start what depends on these disks. If that fails, the next report shows why."
         runbook.add_host_step(machine, description, command, "Any result.", exit_codes=(0, 1, 5))
         yield machine.target
-
-
-def _return_misplaced_wals(runbook: Runbook) -> Iterator[Target]:
-    """Add the steps that move a member's WAL back to its database, unless it is an older copy that ends before that."""
-    etcd = runbook.site.cluster.etcd
-    wal_dir = shlex.quote(etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal")
-    for member in runbook.survey.members:
-        report = member.report
-        if (
-            report is None
-            or report.database is None
-            or report.database.is_set_aside
-            or member.name in runbook.survey.lost
-        ):
-            continue
-        wal = report.misplaced_wal
-        if wal is not None and 0 < report.database.applied_index <= wal.index:
-            runbook.add_host_step(
-                runbook.get_member_machine(member),
-                f"Move this member's WAL back to its data. It has the entries up to Raft index {wal.index:,}.",
-                f"systemctl stop kubelet && mv -T {shlex.quote(wal.path)} {wal_dir}",
-                "No output.",
-            )
-            yield member.target
 
 
 def _return_swapped_addresses(runbook: Runbook) -> list[Target]:

@@ -13,10 +13,12 @@ from typing import Final
 from bundlegen.recovery import (
     certificates,
     claims,
+    consent,
     evidence,
     findings,
     hosts,
     inquiry,
+    misplaced,
     moving_in,
     repair,
     restore,
@@ -71,7 +73,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         if repair.can_rejoin_in_turn(survey):
             repair.rejoin_in_turn(runbook)
             evidence_text = "Every member is serving. The steps re-create one at a time, while the others serve."
-            return _conclude(diagnosis, runbook, "replace", NoLoss((evidence_text,)))
+            return _conclude(diagnosis, runbook, "replace", NoLoss((evidence_text, claims.NO_REVERT)))
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))
     except NoPlanError as error:
         return admit_no_plan(diagnosis, survey, str(error))
@@ -106,6 +108,8 @@ def _ask(diagnosis: Recovery, runbook: Runbook, questions: inquiry.Inquiry) -> R
 
 def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     survey = runbook.survey
+    if question := consent.ask_before_repair(survey):
+        return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
     _prepare_site(runbook, survey.lost)
     repair.repair_cluster(runbook)
     if len(runbook.steps) == 1:
@@ -118,7 +122,11 @@ def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
 def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     survey = runbook.survey
     _require_outage(survey)
+    if survey.site.snapshot is None and (targets := misplaced.return_misplaced_data(runbook)):
+        return _ask(diagnosis, runbook, inquiry.request_reports(runbook, targets))
     source = sources.choose_source(survey)
+    if source and (question := consent.ask_before_restore(survey, source)):
+        return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
     if (source or survey.members_serving_from_memory) and (questions := inquiry.settle_data(runbook)):
         return _ask(diagnosis, runbook, questions)
     if source is None:

@@ -26,6 +26,8 @@ _Count: TypeAlias = Annotated[int, Field(ge=0, lt=2**64)]
 _Seconds: TypeAlias = Annotated[int, Field(ge=0, lt=2**34)]
 _Version: TypeAlias = Annotated[str, Field(pattern=r"^([0-9]{1,4}\.[0-9]{1,4}[0-9A-Za-z.+-]{0,40})?$")]
 _Path: TypeAlias = Annotated[str, Field(pattern=r"^(/[A-Za-z0-9._@+/-]{0,1000})?$")]
+_FoundPath: TypeAlias = Annotated[str, Field(pattern=r"^/[A-Za-z0-9._@+/#:=, -]{1,1000}$")]
+"""A path that someone else has chosen, such as /lost+found/#1234. Commands must quote it."""
 _Text: TypeAlias = Annotated[str, AfterValidator(lambda text: sanitize_line(text[:1000]))]
 
 
@@ -108,10 +110,16 @@ class DatabaseFile(JsonModel):
     is_set_aside: bool = False
 
 
-class MisplacedWal(JsonModel):
-    """A WAL outside its directory, and the Raft index of its last entry. fsck gives directories names such as #1234."""
+class HiddenData(MemberData):
+    """The data that the data directory would hold if nothing were mounted at ``mount_point``."""
 
-    path: Annotated[str, Field(pattern=r"^/[A-Za-z0-9._@+/#-]{1,1000}$")]
+    mount_point: _FoundPath
+
+
+class MisplacedPart(JsonModel):
+    """A WAL or a database file outside its place, and the Raft index of its last entry."""
+
+    path: _FoundPath
     index: _Count = 0
 
 
@@ -176,7 +184,7 @@ class Snapshot(JsonModel):
         revision: The revision that it holds, or 0 if that is unknown.
     """
 
-    path: _Path
+    path: _FoundPath
     taken_at: _Seconds
     is_intact: bool | None = None
     revision: _Count = 0
@@ -282,10 +290,11 @@ class Report(JsonModel):
         data_mount: The mount point of the file system that holds the data directory now, if that exists.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
         missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
-        recorded_data: The member that has run on the machine, according to bundlegen-guard's record.
+        recorded_data: The member that has run on the machine, and the index that it has reached while it served.
         other_data: The data that someone has moved or copied to another directory. A serving member does not search.
         lone_wal: The WAL in its place, if the database file is missing or empty.
         misplaced_wal: If the member's WAL is missing, the newest directory elsewhere that holds a WAL with its ID.
+        misplaced_database: The most advanced database file outside any data directory that lists the member.
     """
 
     format: Annotated[int, Field(ge=1)]
@@ -312,7 +321,9 @@ class Report(JsonModel):
     recorded_data: MemberData | None = None
     other_data: tuple[MemberData, ...] = Field(default=(), max_length=_MAX_ITEMS)
     lone_wal: MemberData | None = None
-    misplaced_wal: MisplacedWal | None = None
+    misplaced_wal: MisplacedPart | None = None
+    misplaced_database: MisplacedPart | None = None
+    hidden_data: HiddenData | None = None
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
@@ -338,6 +349,14 @@ class Report(JsonModel):
         if data is None or database is None or data.is_set_aside or database.is_set_aside:
             return False
         return 0 < data.index < database.applied_index
+
+    @property
+    def is_behind_record(self) -> bool:
+        """Whether the member has served with more data than it has now."""
+        data, record = self.data, self.recorded_data
+        if data and record and data.member_id == record.member_id and not self.etcd.has_leader:
+            return 0 < data.index < record.index or self.has_failed("past")
+        return self.has_failed("past")
 
     @property
     def edited_files(self) -> list[str]:

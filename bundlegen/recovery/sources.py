@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from bundlegen.recovery.evidence import has_wrong_clock
-from bundlegen.recovery.report import MemberData, Report, Snapshot
+from bundlegen.recovery.report import HiddenData, MemberData, Report, Snapshot
 from bundlegen.recovery.survey import Survey
 
 _CLOCK_SKEW_SECONDS: Final = 60
@@ -45,9 +46,16 @@ def choose_source(survey: Survey) -> Source | None:
     """Return the most complete data that is left and that no earlier attempt has failed to save, if there is any."""
     if survey.site.snapshot is not None:
         return Source(SourceKind.OFFERED_SNAPSHOT)
-    on_disk, snapshot = choose_disk(survey), find_newest_snapshot(survey)
+    on_disk = choose_disk(survey)
+    snapshot = find_newest_snapshot(survey, is_last_resort=on_disk is None)
     source = snapshot if on_disk is None or (snapshot is not None and _is_newer(survey, snapshot, on_disk)) else on_disk
     return source and source._replace(later_wal=_find_later_wal(survey, source))
+
+
+def choose_alternative(survey: Survey) -> Source | None:
+    """Return the data that would be restored if the operator gave up that of the members that can start."""
+    startable = {member.name for member in survey.members if member.is_startable}
+    return choose_source(replace(survey, lost=startable.union(survey.lost)))
 
 
 def _find_later_wal(survey: Survey, source: Source) -> Report | None:
@@ -85,14 +93,34 @@ def choose_disk(survey: Survey) -> Source | None:
     in_place = _choose_data_dir(survey, usable)
     elsewhere = [
         (data, report)
-        for report in usable
+        for report in survey.reports
         for data in report.other_data
+        if _may_use(survey, report) or _is_beyond_data_dir(report, data)
         if not data.is_wal_damaged and not report.has_tried("snapshot-elsewhere") and _is_ahead(survey, data, in_place)
     ]
     if not elsewhere:
         return in_place
     data, report = max(elsewhere, key=lambda item: (_get_generation(survey, item[0].cluster_id), item[0].position))
     return Source(SourceKind.OTHER_DATA, report, other_data=data)
+
+
+def _is_beyond_data_dir(report: Report, data: MemberData) -> bool:
+    """Return whether data goes further than that in the machine's data directory, and so is not a copy of it."""
+    return report.data is not None and report.data.cluster_id == data.cluster_id and 0 < report.data.index < data.index
+
+
+def find_hidden_data(survey: Survey, report: Report) -> HiddenData | None:
+    """Return the member's data beneath a mount, if it goes further than the data that is visible there."""
+    hidden, record = report.hidden_data, report.recorded_data
+    if hidden is None or hidden.cluster_id != survey.cluster_id or (record and record.member_id != hidden.member_id):
+        return None
+    if report.data is not None and report.data.member_id != hidden.member_id:
+        return hidden
+    database = report.database if report.database and not report.database.is_set_aside else None
+    visible = report.data or report.lone_wal
+    visible_index = max(visible.index if visible else 0, database.applied_index if database else 0)
+    is_further = hidden.index > visible_index or (hidden.index == visible_index and report.data is None)
+    return hidden if is_further else None
 
 
 def _is_ahead(survey: Survey, data: MemberData, in_place: Source | None) -> bool:
@@ -106,8 +134,8 @@ def _is_ahead(survey: Survey, data: MemberData, in_place: Source | None) -> bool
         return _get_generation(survey, data.cluster_id) > _get_generation(survey, _get_cluster_id(report))
     if in_place.kind is SourceKind.DATABASE or report.position == (0, 0):
         return report.database is not None and data.modified_at > report.database.modified_at
-    # A later term alone is not enough, because starting a copy with --force-new-cluster raises it too.
-    return data.term >= report.position[0] and data.index > report.position[1]
+    # A later term proves nothing, because any start raises it, even that of an older copy. A committed entry does.
+    return (data.index if data.term >= report.position[0] else data.commit) > report.position[1]
 
 
 def _choose_data_dir(survey: Survey, usable: Sequence[Report]) -> Source | None:
@@ -151,13 +179,18 @@ def is_sound(survey: Survey, report: Report) -> bool:
     return has_usable_wal(report) and not _has_wrong_data(survey, report)
 
 
-def find_newest_snapshot(survey: Survey) -> Source | None:
-    """Return the newest snapshot on any machine, apart from those that their host has found damaged."""
+def find_newest_snapshot(survey: Survey, *, is_last_resort: bool = True) -> Source | None:
+    """Return the newest snapshot on any machine, apart from those that their host has found damaged.
+
+    Args:
+        survey: The state of the cluster.
+        is_last_resort: Whether to include the snapshots that may be copies of data that has been rejected.
+    """
     found = [
         (snapshot, report)
         for report in survey.reports
         for snapshot in report.snapshots
-        if snapshot.path and snapshot.is_intact is not False
+        if snapshot.is_intact is not False and (is_last_resort or not _may_copy_rejected_data(survey, report, snapshot))
     ]
     # A host checks its snapshots only until it finds an intact one, so an unchecked one is older than that.
     found = [item for item in found if item[0].is_intact or not any(other.is_intact for other in item[1].snapshots)]
@@ -167,6 +200,20 @@ def find_newest_snapshot(survey: Survey) -> Source | None:
     has_revisions = all(snapshot.revision for snapshot, _ in found)
     snapshot, report = max(found, key=lambda item: (item[0].revision * has_revisions, item[0].taken_at))
     return Source(SourceKind.HOST_SNAPSHOT, report, snapshot)
+
+
+def _may_copy_rejected_data(survey: Survey, report: Report, snapshot: Snapshot) -> bool:
+    """Return whether a snapshot may hold readable data that has diverged, or that the operator has given up."""
+    if _may_use(survey, report) or not has_usable_wal(report):
+        return False
+    return not has_later_revision(Source(SourceKind.HOST_SNAPSHOT, report, snapshot), report)
+
+
+def has_later_revision(source: Source, report: Report) -> bool:
+    """Return whether ``source`` has a revision that the WAL in ``report`` cannot have reached."""
+    revision = source.snapshot.revision if source.snapshot else next(iter(_estimate_revisions(source)), 0)
+    possible = _estimate_revisions(Source(SourceKind.WAL, report))
+    return bool(possible) and 0 < revision - possible[-1] < _RESTORE_REVISION_JUMP // 2
 
 
 def get_snapshot_time(snapshot: Snapshot) -> datetime:

@@ -402,7 +402,7 @@ class Survey:
             return Condition.BAD_DATA, "has a damaged WAL"
         if report.has_outdated_wal:
             return Condition.BAD_DATA, "has a WAL that ends before the entries in its database"
-        if report.has_failed("past"):
+        if report.is_behind_record:
             return Condition.BAD_DATA, "has less data than it has had before, as with an older copy"
         if self.has_diverged(address, data):
             has_other_hash = len(self.data_groups) > 1

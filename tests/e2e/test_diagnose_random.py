@@ -134,6 +134,20 @@ def site(healthy_sites, session, binaries, tmp_path_factory) -> Iterator[Diagnos
         healthy_sites.append(site)
 
 
+def test_newest_data_is_found_beneath_a_mount_and_in_parts_elsewhere(site, session, tmp_path):
+    with Writer(session, site.endpoints, keys_of(site.machines["db1"], tmp_path / "client")) as writer:
+        time.sleep(2)
+        site.on_members(KILL_ETCD)
+        site.on("db1", f"mv {MEMBER_DIR}/wal '/srv/#11'")
+        site.on("db2", f"mv {MEMBER_DIR}/snap/db '/srv/#12'")
+        site.on("db3", "mount -t tmpfs tmpfs /var/lib/etcd")
+        diagnoses = recover(site)
+    assert [diagnosis["strategy"] for diagnosis in diagnoses] == ["none", "repair", "none"]
+    assert (diagnoses[-1]["outcome"], writer.report.acknowledged > 0, writer.report.lost) == ("healthy", True, [])
+    site.on_members("rm -rf /srv/#1?")
+    site.has_recovered = True
+
+
 @pytest.mark.parametrize("seed", range(8))
 def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, tmp_path):
     site.on("db1", f"{ETCDCTL} put the-marker {seed} && sleep 1")

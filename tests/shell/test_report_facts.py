@@ -47,9 +47,10 @@ def make_revision(number):
     return struct.pack(">Q", number) + b"_" + bytes(8)
 
 
-def write_database(host, path, revision, modified_at, *, is_snapshot=False):
+def write_database(host, path, revision, modified_at, *, is_snapshot=False, member_id=b"7"):
     meta = {b"consistent_index": struct.pack(">Q", 2 * revision)}
-    content = make_database(key={make_revision(2): b"", make_revision(revision): b""}, meta=meta)
+    keys = {make_revision(2): b"", make_revision(revision): b""}
+    content = make_database(key=keys, meta=meta, members={member_id: b"{}"})
     file = host.write(path)
     file.write_bytes(content + (hashlib.sha256(content).digest() if is_snapshot else b""))
     os.utime(file, (modified_at, modified_at))
@@ -95,6 +96,31 @@ def test_missing_wal_is_found_elsewhere_if_it_has_the_id_of_the_member(member):
         write_member_data(member, member=member_id, cluster=9, index=index)
         shutil.move(member.path(f"{MEMBER_DIR}/wal"), member.path(directory))
     assert list_items(member, "print_misplaced_wal_facts") == [{"path": "/srv/#12", "index": 70}]
+
+
+def test_databases_and_snapshots_of_the_member_are_found_under_any_name(member):
+    stop_local_member(member)
+    member.write(f"{CLUSTER_STATE_DIR}/member", "DATA_DIR='/var/lib/etcd'\nMEMBER_ID='7'\nRAFT_INDEX='90'\n")
+    write_database(member, "/srv/#12", 30, 100)
+    write_database(member, "/srv/older", 20, 200)
+    write_database(member, "/srv/db.tmp.1", 40, 200)
+    write_database(member, "/srv/backup of 10:30", 35, 100, is_snapshot=True)
+    write_database(member, "/srv/foreign.db", 50, 300, is_snapshot=True, member_id=b"8")
+    member.run(INSTALLED, "health", "--report", "/root/report.txt")
+    report = Report.model_validate(read_facts(member.path("/root/report.txt")))
+    assert (report.misplaced_database.path, report.misplaced_database.index) == ("/srv/#12", 60)
+    assert [(item.path, item.is_intact) for item in report.snapshots] == [("/srv/backup of 10:30", True)]
+    assert report.recorded_data.index == 90
+
+
+@pytest.mark.parametrize("mount_point", ["/var/lib/etcd", f"{MEMBER_DIR}/wal"])
+def test_data_beneath_a_mount_is_reported_and_the_mount_stays(host, mount_point):
+    write_member_data(host, index=70)
+    assert call(host, "print_hidden_data_facts || true") == ""
+    host.execute("/usr/bin/mount", "-t", "tmpfs", "tmpfs", mount_point)
+    facts = json.loads(call(host, "print_hidden_data_facts"))
+    assert (facts["mountPoint"], facts["path"], facts["index"]) == (mount_point, MEMBER_DIR, 70)
+    assert call(host, "print_data_facts || true") == ""
 
 
 def test_position_of_a_database_is_unknown_if_it_changes_while_it_is_read(host):

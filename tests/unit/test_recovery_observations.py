@@ -6,8 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Check, EtcdProcess, FailedRun, MisplacedWal
-from bundlegen.recovery.result import KnownLoss
+from bundlegen.recovery.report import Check, EtcdProcess, FailedRun
 from bundlegen.recovery.site import CaState
 from tests.support.recovery.broken_sites import (
     break_site,
@@ -149,15 +148,6 @@ def test_restore_ends_an_api_server_that_no_kubelet_would_stop():
     assert ("cp1", "systemctl is-active kubelet") in steps[ending:]
 
 
-def test_repair_that_would_lose_the_writes_in_another_directory_says_how_to_keep_them():
-    rehearsal = break_site("all_members_stopped")
-    data = next(report.data for report in rehearsal.reports if report.host == "db2")
-    copy = data.model_copy(update={"path": "/var/tmp/member", "index": data.index + 9, "commit": data.index + 9})
-    edit_report(rehearsal, "db2", other_data=(copy,))
-    loss = rehearsal.diagnose().loss
-    assert (type(loss), loss.basis[0].startswith("If /var/tmp/member is the data")) == (KnownLoss, True)
-
-
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
     tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
@@ -175,14 +165,3 @@ def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_t
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
     *remedies, _ = rehearsal.diagnose().steps
     assert [error.text in step.description for step in remedies] == [True] * 3
-
-
-@pytest.mark.parametrize(("lead", "is_moved_back"), [(0, True), (-1, False)])
-def test_misplaced_wal_is_moved_back_before_a_restore_unless_it_ends_before_the_database(lead, is_moved_back):
-    rehearsal = break_site("all_members_stopped", "data_deleted db1", "data_deleted db2")
-    (database,) = (report.database for report in rehearsal.reports if report.host == "db3")
-    wal = MisplacedWal(path="/lost+found/#12", index=database.applied_index + lead)
-    edit_report(rehearsal, "db2", database=database, misplaced_wal=wal)
-    recovery = rehearsal.diagnose()
-    command = "systemctl stop kubelet && mv -T '/lost+found/#12' /var/lib/etcd/member/wal"
-    assert (command in list_commands(recovery), recovery.strategy == "restore") == (is_moved_back, not is_moved_back)

@@ -16,7 +16,6 @@ from tests.support.recovery.broken_sites import (
     list_commands,
     list_kinds,
 )
-from tests.support.recovery.faults import build_restore, restore_members
 from tests.support.recovery.model import Entry
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
@@ -74,7 +73,7 @@ def test_newest_intact_snapshot_is_restored_whatever_its_name():
     rehearsal = break_site(*taken, "data_deleted db1", "data_deleted db2", members=2)
     recovery = rehearsal.diagnose()
     expected = next(iter(rehearsal.model.machines[0].snapshots))
-    assert find_saving_step(recovery).command.startswith(f"cp {expected} ")
+    assert find_saving_step(recovery).command.startswith(f"install -m 600 {expected} ")
     assert isinstance(recovery.loss, KnownLoss)
 
 
@@ -356,18 +355,6 @@ def test_copy_with_only_a_later_term_is_not_restored():
     assert find_saving_step(rehearsal.diagnose()).target.name == "db1"
 
 
-def test_newer_data_outside_the_data_directory_disproves_that_nothing_is_lost():
-    recovery = break_site("data_moved_elsewhere db1", members=1).diagnose()
-    assert recovery.strategy == "restore"
-    rehearsal = break_site("data_copied_elsewhere db1", "member_stopped db1", members=1)
-    rehearsal.model.machines[0].data.log = rehearsal.model.machines[0].data.log[:-5]
-    rehearsal.reports = []
-    rehearsal.collect_reports()
-    loss = rehearsal.diagnose().loss
-    assert isinstance(loss, KnownLoss)
-    assert "/mnt/old/member" in loss.description
-
-
 @pytest.mark.parametrize(
     ("path", "is_moved"), [("/etc/kubernetes/pki/etcd/ca.crt", True), ("/etc/kubernetes/manifests/etcd.yaml", False)]
 )
@@ -483,18 +470,6 @@ def test_edits_that_lock_out_all_clients_are_undone_on_one_member_at_a_time():
     assert commands[1::2] == [f"sh db{number}.run -- --ignore edits" for number in (1, 2, 3)]
 
 
-def test_restore_that_only_one_member_has_run_is_named_with_its_loss_and_its_rollback():
-    rehearsal = break_site()
-    built = build_restore(rehearsal.model)
-    rehearsal.strike("all_members_stopped")
-    restore_members(rehearsal.model, built, ["db1"])
-    rehearsal.collect_reports()
-    loss = rehearsal.diagnose().loss
-    assert isinstance(loss, KnownLoss)
-    assert "2-restore is unfinished: the data on db2, db3" in loss.description
-    assert "rollback plan" in loss.basis[0]
-
-
 @pytest.mark.parametrize(("address", "port"), [("10.0.0.2", 2379), ("10.9.9.9", 2380)])
 def test_wrong_peer_url_is_corrected_before_a_removed_member_rejoins(address, port):
     rehearsal = break_site("member_stopped db3")
@@ -535,7 +510,7 @@ def test_snapshot_is_restored_instead_of_a_later_database_that_has_fewer_writes(
     for report in list(rehearsal.reports):
         edit_report(rehearsal, report.host, database=report.database.model_copy(update={"revision": revision}))
     recovery = rehearsal.diagnose()
-    assert find_saving_step(recovery).command.startswith("cp /var/backups/")
+    assert find_saving_step(recovery).command.startswith("install -m 600 /var/backups/")
     assert not any("withdraw" in command for command in list_commands(recovery))
 
 
@@ -618,7 +593,7 @@ def test_host_without_its_list_of_signers_verifies_the_bundle_with_ssh_keygen():
 
 def test_restore_that_may_lose_writes_says_where_to_look_for_missing_data():
     recovery = break_site("data_deleted db1", "data_deleted db2").diagnose()
-    assert any("look on db1, db2" in text and "lost+found" in text for text in recovery.loss.basis)
+    assert any("db1, db2 is missing" in text and "archives" in text for text in recovery.loss.basis)
 
 
 def test_bundle_may_replace_a_modified_binary():

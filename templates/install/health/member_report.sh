@@ -1,12 +1,13 @@
 # shellcheck shell=bash
 # The parts of a report that only an etcd host has: its data, its etcd process, and its view of the other members.
 
-readonly REPORT_SNAPSHOT_COUNT=5 REPORT_OTHER_DATA_COUNT=5
+readonly REPORT_SNAPSHOT_COUNT=5
 
 # Prints the fields of the facts that describe etcd, each followed by a comma. Call it in a subshell.
 # Globals: changes CONF and the member tables to those of the installed bundle, which the running etcd was started with.
 print_role_facts() {
   local key value
+  local -a databases
   for key in HOST ADDRESS MEMBERS BACKUP_DIR; do
     if value=$(installed_conf_value "${key}"); then
       CONF[${key}]=${value}
@@ -22,20 +23,23 @@ print_role_facts() {
     find_last_uninstalled_change
     json_printf '"uninstalledChange": %s,\n' "${LAST_UNINSTALLED_CHANGE}"
   fi
-  # The database is read first, so that it is never ahead of an intact WAL.
+  # The record and the database are read first, so that they are never ahead of an intact WAL.
+  if read_member_record "${HOST_STATE_DIR}/member"; then
+    printf '"recordedData": {"memberId": "%x", "clusterId": "%x", "index": %u},\n' \
+      "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}" "${MEMBER_RECORD[RAFT_INDEX]-0}"
+  fi
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
   printf '"loneWal": %s,\n' "$(print_lone_wal_facts || printf null)"
   printf '"misplacedWal": %s,\n' "$(print_misplaced_wal_facts || printf null)"
-  if read_member_record "${HOST_STATE_DIR}/member"; then
-    printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
-      "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}"
-  fi
+  mapfile -t databases < <(list_member_databases)
+  printf '"misplacedDatabase": %s,\n' "$(print_misplaced_database_facts "${databases[@]}" || printf null)"
+  printf '"hiddenData": %s,\n' "$(print_hidden_data_facts || printf null)"
   printf '"isRejoining": %s,\n' "$(print_json_boolean read_rejoin_state)"
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
   printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
-  printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts | join_json_items)"
+  printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts "${databases[@]}" | join_json_items)"
 }
 
 # Tests whether the container runtime has the etcd image that the member runs.
@@ -63,21 +67,6 @@ print_data_facts() {
     "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}" "${modified_at}"
 }
 
-# Prints one line of JSON for each copy of etcd data outside the data directory.
-# Skips the search if the local member is serving, because its own data is then current.
-list_other_data_facts() {
-  local dir facts count=0
-  if is_local_member_serving; then
-    return 0
-  fi
-  while ((count < REPORT_OTHER_DATA_COUNT)) && IFS= read -r dir; do
-    if facts=$(DATA_DIR_OPTION=${dir} print_data_facts); then
-      printf '%s\n' "${facts//$'\n'/}"
-      count=$((count + 1))
-    fi
-  done < <(list_other_member_dirs)
-}
-
 # Prints the identity and the position of a WAL whose database file is missing or empty, as a JSON object.
 # Returns: 1, without any output, if there is no such WAL.
 print_lone_wal_facts() {
@@ -88,26 +77,6 @@ print_lone_wal_facts() {
   read -r term index commit is_damaged <<< "$(print_wal_summary "${LOCAL_WAL_DIR}")"
   printf '{"memberId": "%x", "clusterId": "%x", "term": %d, "index": %d, "commit": %d, "isWalDamaged": %s}' \
     "${WAL_MEMBER_ID}" "${WAL_CLUSTER_ID}" "${term:-0}" "${index:-0}" "${commit:-0}" "${is_damaged:-false}"
-}
-
-# Prints, as a JSON object, the newest directory elsewhere that holds the WAL of this member.
-# Returns: 1, without any output, if the WAL is in its place or none was found.
-print_misplaced_wal_facts() {
-  local file index is_damaged
-  if has_wal || ! read_member_record "${HOST_STATE_DIR}/member" || [[ -z ${MEMBER_RECORD[MEMBER_ID]-} ]]; then
-    return 1
-  fi
-  while IFS= read -r file; do
-    if [[ ! ${file} =~ ^[A-Za-z0-9._@+/#-]{1,1000}$ ]] || ! read_wal_identity "${file}" || is_wal_of_other_member; then
-      continue
-    fi
-    read -r _ index _ is_damaged <<< "$(print_wal_summary "${file%/*}")"
-    if [[ ${is_damaged} == false ]] && parse_number index "${index}"; then
-      printf '{"path": "%s", "index": %d}' "${file%/*}" "${index}"
-      return 0
-    fi
-  done < <(search_local_disks '*.wal')
-  return 1
 }
 
 # Prints the database file as a JSON object. Its index and revision are 0 if etcd has written to it meanwhile.
@@ -234,10 +203,11 @@ read_comparable_hashes() {
 
 # Prints one line of JSON for each of the newest snapshots on this machine, oldest first.
 # Verifying a snapshot reads all of it, so those that are older than an intact one, by time and by revision, are not.
+# Arguments: the same as for list_dated_snapshots.
 list_snapshot_facts() {
   local index taken_at file revision is_intact intact_revision=-1
   local -a snapshots facts=()
-  mapfile -t snapshots < <(list_dated_snapshots | sort -u | tail -n "${REPORT_SNAPSHOT_COUNT}")
+  mapfile -t snapshots < <(list_dated_snapshots "$@" | sort -u | tail -n "${REPORT_SNAPSHOT_COUNT}")
   for ((index = ${#snapshots[@]} - 1; index >= 0; index--)); do
     read -r taken_at file <<< "${snapshots[index]}"
     parse_number revision "$(print_database_revision "${file}")" || true
@@ -255,14 +225,24 @@ list_snapshot_facts() {
 }
 
 # Prints the modification time, padded for sorting, and the path of each of this member's snapshots.
+# Arguments: the output of list_member_databases, one file each.
 list_dated_snapshots() {
-  local file modified_at
+  local file size modified_at
+  local -a files=()
+  for file in "$@"; do
+    if parse_number size "$(stat -c %s -- "${file}")" && ((size % 4096 == 32)); then
+      files+=("${file}")
+    fi
+  done
   for file in "${HOST_STATE_DIR}"/snapshots/*.db ${CONF[BACKUP_DIR]:+"${CONF[BACKUP_DIR]}"/*.db}; do
     # Other clusters may share the backup directory.
     if [[ -s ${file} && ${file} =~ ^${PATH_SHAPE}$ && ${file##*/} == "${CONF[CLUSTER]}-${CONF[HOST]}-"* ]]; then
-      parse_number modified_at "$(stat -c %Y -- "${file}")" || continue
-      printf '%11d %s\n' "${modified_at}" "${file}"
+      files+=("${file}")
     fi
+  done
+  for file in "${files[@]}"; do
+    parse_number modified_at "$(stat -c %Y -- "${file}")" || continue
+    printf '%11d %s\n' "${modified_at}" "${file}"
   done
 }
 

@@ -1,8 +1,6 @@
 # shellcheck shell=bash
 # The data on disk that a report describes, and from which a snapshot is made if etcd cannot provide one.
 
-readonly SEARCH_TIME_LIMIT=20 SEARCH_DEPTH=9
-
 DATA_DIR_OPTION='' # snapshot --data-dir
 SOURCE_DIR=''      # the `member` directory that find_snapshot_source found
 SOURCE_WAL_DIR=''  # its WAL directory
@@ -71,31 +69,6 @@ find_database_source() {
     fi
   done
   [[ -n ${SOURCE_DIR} ]]
-}
-
-# Prints the directories outside the data directory's `member` that have an etcd database and a WAL, newest first. What
-# the installer has moved aside is left out, because the operator has given it up.
-list_other_member_dirs() {
-  local file dir data_dir
-  data_dir=$(find_relocated_data_dir) || data_dir=${CONF[DATA_DIR]}
-  while IFS= read -r file; do
-    dir=${file%/snap/db}
-    if [[ ${dir} =~ ^${PATH_SHAPE}$ && -d ${dir}/wal && ! ${dir} -ef ${data_dir}/member ]]; then
-      printf '%s\n' "${dir}"
-    fi
-  done < <(search_local_disks '*/snap/db')
-}
-
-# Prints the files whose path matches a pattern, newest first. It skips what a bundle has moved aside.
-# Arguments: the pattern.
-search_local_disks() {
-  local pattern=$1 dir
-  local -a skipped=(-name '*.bundlegen-*' -o -fstype nfs -o -fstype nfs4 -o -fstype cifs -o -fstype autofs)
-  for dir in /dev /proc /run /sys /usr /var/lib/{containerd,containers,docker,kubelet}; do
-    skipped+=(-o -path "${dir}")
-  done
-  timeout "${SEARCH_TIME_LIMIT}" find / -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
-    -o -path "${pattern}" -type f -printf '%T@ %p\n' 2> /dev/null | sort -rn | sed -E 's/^[^ ]* //'
 }
 
 # Tests whether the source that was found is the one that a report describes, rather than other data in --data-dir.

@@ -171,6 +171,34 @@ def data_copied_elsewhere(model, host):
 
 
 @fault
+def data_hidden_by_a_mount(model, host):
+    if (machine := find_member(model, host)) and not machine.data.damage and not machine.unmounted:
+        machine.data, machine.hidden_data = None, machine.data
+
+
+@fault
+def majority_hidden_by_mounts(model, _):
+    for host in list_majority(model):
+        data_hidden_by_a_mount(model, host)
+
+
+@fault
+def all_data_exchanged_for_older_copies(model, host):
+    all_members_stopped(model, host)
+    for name in model.spec:
+        data_copied_elsewhere(model, name)
+        disk_reverted(model, name)
+
+
+@fault
+def all_disks_reverted_to_before_a_snapshot(model, host):
+    snapshot_taken(model, host)
+    all_members_stopped(model, host)
+    for name in model.spec:
+        disk_reverted(model, name)
+
+
+@fault
 def key_overwritten(model, host):
     if machine := find_member(model, host):
         machine.is_damaged = machine.has_foreign_key = True
@@ -188,8 +216,9 @@ def rejoin_interrupted(model, host):
 def disk_reverted(model, host):
     machine = find_member(model, host)
     if machine and (earlier := model.earlier_disks.get(machine.address)):
-        # So few members would serve the cluster from before a restore, but the model has only one cluster at a time.
-        if len(model.spec) < 3 and earlier.cluster_id != model.cluster_id:
+        # Enough members would serve the cluster from before a restore, but the model has only one cluster at a time.
+        holders = sum(bool(other.data) and other.data.cluster_id == earlier.cluster_id for other in model.machines)
+        if earlier.cluster_id != model.cluster_id and (holders + 1) * 2 >= len(model.spec):
             return
         machine.data, machine.record = replace(earlier), (earlier.cluster_id, earlier.member_id)
         model.has_reverted_disk = True
@@ -430,6 +459,15 @@ def restore_built_before_enrollment(model, host):
         built = build_restore(model)
         majority_lost(model, host)
         restore_members(model, built, ["db1"])
+
+
+@fault
+def old_snapshot_restored_on_one_host(model, host):
+    if can_build(model) and len(model.spec) > 2:
+        built = build_restore(model)
+        model.write(3)
+        all_members_stopped(model, host)
+        restore_members(model, built, [host])
 
 
 @fault

@@ -93,6 +93,7 @@ class Machine:
     Attributes:
         record: The cluster and member ID that bundlegen-guard expects.
         other_data: Data that someone has moved or copied out of the data directory.
+        hidden_data: Data that a mount on the data directory hides.
         has_foreign_key: Whether someone has overwritten the peer key.
         unmounted: ``data`` or ``certificates`` if that disk is not mounted.
         obstacle: ``known`` if the health check has a remedy for what keeps etcd from starting, or ``unknown``.
@@ -105,6 +106,7 @@ class Machine:
     settings: int = 0
     data: Data | None = None
     other_data: Data | None = None
+    hidden_data: Data | None = None
     record: tuple[str, str] | None = None
     has_foreign_key: bool = False
     is_started: bool = False
@@ -157,6 +159,7 @@ class Model:
         self.files: dict[Path, object] = {}
         self.has_downloads, self.has_passphrase, self.has_authentication = True, True, False
         self.lost: set[str] = set()
+        self.accepts_loss = False
         self.acknowledged: set[int] = set()
         self.moved_aside: set[str] = set()
         self.has_reverted_disk = False

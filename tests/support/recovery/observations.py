@@ -104,6 +104,8 @@ def _describe_disk(machine: Machine) -> dict[str, object]:
         facts["data"] = {**_describe_data(machine, data), **sizes}
     if machine.other_data and machine.other_data.damage != "no-wal":
         facts["other_data"] = [{**_describe_data(machine, machine.other_data), "path": OTHER_DATA_DIR}]
+    if machine.hidden_data:
+        facts["hidden_data"] = {**_describe_data(machine, machine.hidden_data), "mount_point": MOUNT_POINTS["data"]}
     return facts
 
 
@@ -193,5 +195,6 @@ def describe_site(model: Model) -> Site:
         sources=sources,
         can_write_payload=model.has_downloads,
         enrollment_files=tuple(EnrollmentFile(path, host, frozenset([key])) for path, (host, key) in offers),
+        accepts_loss=model.accepts_loss,
         is_passphrase_lost=not model.has_passphrase,
     )

@@ -222,8 +222,12 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         machine.files[command.rsplit(" ", 1)[1]] = machine.installed
     elif command.startswith("ls "):
         machine.files |= {"ca.crt": "certificate", "ca.key": "key"}
-    elif command.startswith("cp /var/backups/"):
-        _, source, destination = command.split()
+    elif command.startswith("umount "):
+        require(machine.hidden_data, "it is not mounted")
+        require(not model.is_running(machine), "it is busy")
+        machine.data, machine.hidden_data = machine.hidden_data, None
+    elif command.startswith("install -m 600 /var/backups/"):
+        *_, source, destination = command.split()
         require(source in machine.snapshots, "no such file")
         machine.files[Path(destination).name] = machine.snapshots[source]
     elif "get health" in command or command.endswith(("alarm disarm", "auth enable")):
@@ -255,7 +259,7 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
         for part in re.split(r" && |; ", command):
             _run_on_control_plane(model, machine, part)
         return
-    if command in ("pkill -KILL -x kube-apiserver", "systemctl is-active kubelet"):
+    if command.startswith("systemctl is-active "):
         return
     if command.startswith("test ! -e "):
         machine.is_api_parked = command.startswith("test ! -e /etc/kubernetes/manifests/") and bool(machine.installed)

@@ -137,6 +137,9 @@ class Rehearsal:
     def _choose_data(self, recovery: Recovery) -> None:
         model = self.model
         options = re.findall(r"(?:--lost db\d ?)+", recovery.findings[-1].message)
+        if "--accept-loss" in recovery.findings[-1].message and (not options or self.random.random() < 0.5):
+            model.accepts_loss = True
+            return
         diverged = [machine.host for machine in model.machines if machine.data and machine.data.is_diverged]
         if "different clusters" in recovery.findings[-1].message:
             diverged = [m.host for m in model.machines if m.data and m.data.cluster_id != model.cluster_id]
@@ -176,6 +179,7 @@ class Rehearsal:
         had_quorum = bool(model.list_serving())
         assert recovery.strategy != "restore" or not had_quorum or is_excused
         earlier_writes, model.moved_aside = set(model.acknowledged), set()
+        available = self._list_available_writes()
         surprise_at = self.random.randrange(len(recovery.steps))
         is_complete = True
         for number, step in enumerate(recovery.steps):
@@ -190,6 +194,9 @@ class Rehearsal:
         is_assumption_broken = model.has_reverted_disk or (has_clone and "not copies" in str(recovery.loss))
         if serving := model.list_serving():
             missing = model.acknowledged - serving[0].data.writes
+            if is_complete and not is_excused and not model.accepts_loss:
+                kept = earlier_writes - missing
+                assert not any(writes > kept for writes in available), "more complete data was given up unasked"
             if missing and not is_assumption_broken:
                 assert not isinstance(recovery.loss, NoLoss), f"{len(missing)} writes are lost"
                 assert missing <= earlier_writes, "writes since the diagnosis were abandoned"
@@ -201,6 +208,15 @@ class Rehearsal:
             model.lost.clear()
         else:
             model.lost -= {m.host for m in model.machines if m.data and m.record and m.record not in earlier_records}
+
+    def _list_available_writes(self) -> list[frozenset[int]]:
+        """Return the acknowledged writes in each intact copy of the data that the operator has not given up."""
+        model, copies = self.model, []
+        for machine in model.machines:
+            if machine.host not in model.lost:
+                copies += [machine.data, machine.other_data, machine.hidden_data]
+                copies += [snapshot.data for snapshot in machine.snapshots.values() if snapshot.is_intact]
+        return [data.writes & model.acknowledged for data in copies if data and not (data.damage or data.is_diverged)]
 
     def _try(self, step, *, is_excused: bool) -> bool:
         """Carry out a step. It may fail only if the reports were outdated or could not show the cause."""

@@ -1,0 +1,79 @@
+"""The losses that only the operator may accept, because the reports show data that could prevent them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from bundlegen import layout
+from bundlegen.recovery import claims, sources
+from bundlegen.recovery.result import Finding
+from bundlegen.recovery.sources import Source, SourceKind
+from bundlegen.recovery.survey import Survey
+from bundlegen.system.invocation import SPEC, Command
+
+
+def ask_before_repair(survey: Survey) -> Finding | None:
+    """Return the question to answer first, if other data may have writes that the startable members lack."""
+    return _ask(survey, _list_alternatives_to_repair(survey))
+
+
+def ask_before_restore(survey: Survey, source: Source) -> Finding | None:
+    """Return the question to answer first, if other data may have writes that ``source`` lacks."""
+    return _ask(survey, _list_alternatives_to_restore(survey, source))
+
+
+def _ask(survey: Survey, alternatives: Iterator[str]) -> Finding | None:
+    alternative = next(alternatives, None)
+    if alternative is None or survey.site.accepts_loss:
+        return None
+    message = f"{alternative} To give it up, run diagnose again with --accept-loss. Either way, no data is deleted."
+    return Finding("", "disputed-data", message)
+
+
+def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
+    """Yield each source of further writes, and how to keep it."""
+    keepers = [member for member in survey.members if member.is_startable]
+    kept = [member.report for member in keepers if member.report]
+    options = " ".join(f"--lost {member.name}" for member in keepers)
+    remedy = f"To restore it in place of the data that the members have now, run diagnose again with {options}."
+
+    for member in survey.members:
+        report = member.report
+        if report is None or member.name in survey.lost:
+            continue
+        hidden = sources.find_hidden_data(survey, report)
+        if hidden and kept and all(0 < other.position[1] < hidden.commit for other in kept):
+            yield (
+                f"The mount at {hidden.mount_point} on {member.name} hides data up to Raft index {hidden.index:,}, "
+                "which the other data has not reached. To keep it, stop kubelet and etcd on all members, unmount "
+                "every such mount, and write new reports."
+            )
+        if report.data and report.data.cluster_id == survey.timeline.current.cluster_id != survey.cluster_id:
+            yield (
+                f"{member.name} has the data of the cluster that the store expects, but a majority has that of "
+                f"{survey.cluster_id}, as after a restore by hand. Each may have writes that the other lacks. {remedy}"
+            )
+
+    source = sources.choose_alternative(survey)
+    if source is None or source.report is None or survey.find_target(source.report).name in survey.lost:
+        return
+    for gap in claims.list_gaps(survey, kept):
+        if gap.data is (source.report.data if source.kind is SourceKind.WAL else source.other_data):
+            yield f"{claims.describe_gap(survey, gap)} The newer data is intact, as far as a report can tell. {remedy}"
+    if evidence := claims.describe_later_revision(survey):
+        yield f"{evidence} {remedy}"
+
+
+def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
+    """Yield each source of further writes, and how to keep it."""
+    unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
+    if not unfinished:
+        return
+    restore, holders = unfinished
+    if available := [name for name in holders if name not in survey.lost]:
+        record = survey.site.output / restore.name / layout.RECORD_MARKDOWN
+        yield (
+            f"The data on {', '.join(available)} is from before {restore.name}, and may have writes that are newer "
+            f"than its snapshot. To return to that data, follow the rollback plan in {record}, run "
+            f"{Command('withdraw', SPEC, '--change', restore.name)}, and write new reports."
+        )

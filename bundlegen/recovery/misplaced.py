@@ -1,0 +1,65 @@
+"""The steps that return a member's data to its place, so that a restore does not settle for older data."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from bundlegen.recovery import rescue, sources
+from bundlegen.recovery.report import Report
+from bundlegen.recovery.result import Target
+from bundlegen.recovery.runbook import Runbook
+from bundlegen.recovery.survey import Survey
+
+
+class _Return(NamedTuple):
+    description: str
+    command: str
+
+
+def return_misplaced_data(runbook: Runbook) -> list[Target]:
+    """Add the steps for each member whose report has found more of its data elsewhere, and return their machines."""
+    survey, targets = runbook.survey, []
+    for member in survey.members:
+        report = member.report
+        # Stopping a member that has a leader could end the quorum, or lose data that it has only in memory.
+        if report is None or report.etcd.has_leader or member.is_startable or member.name in survey.lost:
+            continue
+        if step := next(_list_returns(survey, report), None):
+            machine = runbook.get_member_machine(member)
+            rescue.stop_member(runbook, machine, "Keep etcd from starting while its files change.")
+            description = f"{step.description} To give up that data instead, add --lost {member.name} to diagnose."
+            runbook.add_host_step(machine, description, step.command, "No output.")
+            targets.append(member.target)
+    return targets
+
+
+def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
+    """Yield the ways to give a member more of its data, the most complete first. None of them overwrites a file."""
+    etcd = survey.site.cluster.etcd
+    database = report.database if report.database and not report.database.is_set_aside else None
+    applied_index = database.applied_index if database else 0
+
+    if hidden := sources.find_hidden_data(survey, report):
+        yield _Return(
+            f"Unmount {hidden.mount_point}, which hides this member's data up to Raft index {hidden.index:,}. If the "
+            "next boot would mount it again, for example from /etc/fstab, disable that too.",
+            f"umount {shlex.quote(hidden.mount_point)}",
+        )
+    wal, wal_dir = report.misplaced_wal, etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal"
+    if wal is not None and 0 < applied_index <= wal.index:
+        source, destination = shlex.quote(wal.path), shlex.quote(wal_dir)
+        # The directory that holds the segments may have other files, as /tmp does.
+        yield _Return(
+            f"Copy this member's WAL back to its data. It has the entries up to Raft index {wal.index:,}.",
+            f"mkdir -p -m 700 {destination} && cp -p -n {source}/*.wal {destination}/",
+        )
+    found = report.misplaced_database
+    if found is not None and found.index > applied_index:
+        source, destination = shlex.quote(found.path), shlex.quote(f"{etcd.data_dir}/member/snap")
+        yield _Return(
+            f"Copy the database {found.path} into place. It lists this member, and has the entries up to Raft index "
+            f"{found.index:,}. If a file is in its place, that is kept as db.~NUMBER~.",
+            f"(umask 077 && mkdir -p {destination}) && cp -p --backup=numbered {source} {destination}/db",
+        )

@@ -1,0 +1,88 @@
+"""Data that a plan would give up although a report shows it: it is put back, or the operator is asked."""
+
+import pytest
+
+from bundlegen.recovery.report import MisplacedPart
+from bundlegen.recovery.result import KnownLoss, UnknownLoss
+from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
+
+REVERTS = ["all_data_exchanged_for_older_copies", "all_disks_reverted_to_before_a_snapshot"]
+
+
+def find_report(rehearsal, host):
+    return next(report for report in rehearsal.reports if report.host == host)
+
+
+def assert_recovery_without_loss(rehearsal):
+    acknowledged = set(rehearsal.model.acknowledged)
+    assert rehearsal.recover() == "healthy"
+    assert acknowledged <= rehearsal.model.list_serving()[0].data.writes
+
+
+@pytest.mark.parametrize("fault", [*REVERTS, "old_snapshot_restored_on_one_host"])
+def test_steps_that_give_up_newer_data_are_withheld_until_the_loss_is_accepted(fault):
+    rehearsal = break_site(fault)
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, list_kinds(recovery)[-1], recovery.steps) == ("needs-input", "disputed-data", ())
+    rehearsal.model.accepts_loss = True
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, type(recovery.loss)) == ("recoverable", KnownLoss)
+
+
+@pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.parametrize("fault", REVERTS)
+def test_answer_that_keeps_the_newer_data_loses_no_write(fault, members):
+    rehearsal = break_site(fault, members=members)
+    names = list(rehearsal.model.spec)
+    assert " ".join(f"--lost {name}" for name in names) in rehearsal.diagnose().findings[-1].message
+    rehearsal.model.lost.update(names)
+    assert_recovery_without_loss(rehearsal)
+
+
+def test_copies_of_the_current_data_cause_no_question():
+    rehearsal = break_site("snapshot_taken db1", "all_members_stopped", "data_copied_elsewhere db2")
+    assert rehearsal.diagnose().strategy == "repair"
+
+
+def test_snapshot_of_data_that_was_given_up_does_not_overrule_that_choice():
+    faults = ("member_stopped db1", "snapshot_taken db2", "all_members_stopped")
+    assert find_saving_step(break_site(*faults, lost=["db2", "db3"]).diagnose()).target.name == "db1"
+
+
+def test_majority_that_was_restored_by_hand_does_not_replace_the_original_data_unasked():
+    rehearsal = break_site("member_stopped db3")
+    for host in ("db1", "db2"):
+        edit_report(rehearsal, host, data=find_report(rehearsal, host).data.model_copy(update={"cluster_id": "abc"}))
+    assert "--lost db1 --lost db2" in rehearsal.diagnose().findings[-1].message
+    rehearsal.model.accepts_loss = True
+    assert isinstance(rehearsal.diagnose().loss, UnknownLoss)
+
+
+def test_stopped_members_that_are_behind_their_own_records_prove_a_loss():
+    rehearsal = break_site("all_members_stopped")
+    for report in list(rehearsal.reports):
+        record = report.recorded_data.model_copy(update={"index": report.data.index + 7})
+        edit_report(rehearsal, report.host, recorded_data=record)
+    assert "these 7 entries" in rehearsal.diagnose().loss.description
+
+
+def test_mounts_that_hide_the_data_of_a_majority_are_removed_instead_of_a_restore():
+    rehearsal = break_site("member_stopped db1", "majority_hidden_by_mounts")
+    assert_recovery_without_loss(rehearsal)
+    assert "restore" not in [recovery.strategy for recovery in rehearsal.diagnoses]
+
+
+@pytest.mark.parametrize(
+    ("part", "lead", "is_returned"),
+    [("wal", 0, True), ("wal", -1, False), ("database", 1, True), ("database", 0, False)],
+)
+def test_misplaced_part_is_put_back_before_a_restore_if_it_adds_to_the_data_in_place(part, lead, is_returned):
+    rehearsal = break_site("all_members_stopped", "data_deleted db1", "data_deleted db2")
+    database = find_report(rehearsal, "db3").database
+    found = MisplacedPart(path="/lost+found/#12", index=database.applied_index + lead)
+    edit_report(rehearsal, "db2", database=database, **{f"misplaced_{part}": found})
+    recovery = rehearsal.diagnose()
+    assert (recovery.strategy != "restore") == is_returned
+    if is_returned:
+        stop, copy = [command for command in list_commands(recovery) if not command.startswith("bundlegen ")][:2]
+        assert (stop.endswith("stop --local --expect-data none"), "'/lost+found/#12'" in copy) == (True, True)
