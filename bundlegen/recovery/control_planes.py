@@ -58,7 +58,8 @@ def end_unmanaged_api_server(runbook: Runbook, machine: Machine) -> None:
     """Add a step that kills the API server if kubelet is down, because moving its manifest then has no effect."""
     if machine.report is not None and not machine.report.is_kubelet_active:
         description = "End the API server if it is still running, because kubelet is not."
-        runbook.add_host_step(machine, description, "pkill -KILL -x kube-apiserver", "No output.", exit_codes=(0, 1))
+        command = "systemctl is-active --quiet kubelet || pkill -KILL -x kube-apiserver"
+        runbook.add_host_step(machine, description, command, "No output.", exit_codes=(0, 1))
 
 
 def prepare_start(runbook: Runbook, machine: Machine) -> None:

@@ -59,8 +59,10 @@ def repair_cluster(runbook: Runbook) -> None:
         hosts.wait_for_quorum(runbook, first)
     with hosts.suspend_authentication(runbook):
         if survey.has_refuted_alarm:
-            description = "Clear the alarm CORRUPT. If etcd raises it again, write new reports."
-            runbook.add_host_step(first, description, f"{layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
+            description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
+            guard = f"{layout.HEALTH_COMMAND} --cluster | grep -E '^ +ok +hash '"
+            command = f"{guard} && {layout.ETCDCTL_COMMAND} alarm disarm"
+            runbook.add_host_step(first, description, command, "Exit status 0.")
             runbook.mark_changed(first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
@@ -101,7 +103,8 @@ def _correct_member_list(runbook: Runbook, machine: Machine) -> None:
     survey = runbook.survey
     for entry in survey.phantom_members:
         description = f"Remove the member at {entry.address}, unless someone is about to start it."
-        command = f"{layout.ETCDCTL_COMMAND} member remove {entry.id}"
+        guard = f"{layout.ETCDCTL_COMMAND} member list | grep '^{entry.id}, unstarted,'"
+        command = f"{guard} && {layout.ETCDCTL_COMMAND} member remove {entry.id}"
         runbook.add_host_step(machine, description, command, "It is removed.")
         runbook.mark_changed(machine)
     for member, entry in survey.wrong_peer_urls:
@@ -244,23 +247,25 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     missed = runbook.list_missed_changes(machine)
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
     can_start = machine.report is not None and machine.report.has_payload and not machine.foreign_certificates
-    if member.condition is Condition.STOPPED and not missed:
+    is_outdated = is_rejected or bool(missed)
+    can_catch_up_later = not is_rejected and all(change.operation == "renew" for change in missed)
+    if member.condition is Condition.STOPPED and not is_outdated:
         hosts.start_kubelet(runbook, machine, has_remedy=has_remedy)
-    elif member.condition is Condition.DOWN and has_remedy and not missed and not _needs_repair(runbook, member):
+    elif member.condition is Condition.DOWN and has_remedy and not is_outdated and not _needs_repair(runbook, member):
         hosts.start_kubelet(runbook, machine, has_remedy=True)
     elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
         description = "Bring the member back with its own data."
         if member.report and member.report.etcd.fatal_error and runbook.survey.has_current_installation(member):
             description += " Its files are intact, so first fix any cause on this host that etcd's error names."
         _install_newest_bundle(runbook, machine, description)
-    elif machine.open_change and can_start and not (is_rejected or missed):
+    elif machine.open_change and can_start and can_catch_up_later:
         # The quorum may depend on a running member, so its rollback waits until all members serve. That wait would
         # never end if the interrupted run is what keeps this member from serving.
         is_left_out = member.condition is Condition.WAITING and bool(runbook.survey.serving_reports)
         if not member.is_running or is_left_out:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
     elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
-        if _can_install_in_place(runbook, member):
+        if missed and _can_install_in_place(runbook, member):
             _install_missed_changes(runbook, machine)
         else:
             _reinstall(runbook, machine)
