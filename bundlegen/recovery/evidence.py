@@ -130,7 +130,11 @@ def _list_foreign(site: Site, reports: Sequence[Report]) -> Iterator[SetAside]:
     doubtful = [report for report in reports if not has_known_address(report) or (knows_ca and has_other_ca(report))]
     own = [report for report in reports if has_known_address(report) and not (knows_ca and has_other_ca(report))]
     own_ids = {data.cluster_id for report in own for data in (report.data, report.recorded_data) if data}
+    own_requests = {report.requested_at for report in own} - {None}
     for report in doubtful:
+        # The operator has taken the same report.run to a host's address, so a new report would be no different.
+        if has_known_address(report) and report.requested_at in own_requests:
+            continue
         if report.data and report.data.cluster_id not in own_ids.union(site.cluster_generations):
             reason = f"it is about the etcd cluster {report.data.cluster_id}, which only has the same name"
             yield SetAside(report, Doubt.FOREIGN, reason)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -93,7 +93,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         (member, member.report)
         for member in members
         if member.condition is Condition.WAITING and member.report
-        if not has_other_steps or member.target not in visited
+        if not has_other_steps or member.target not in visited or _is_cut_off(runbook, member.report, running)
     ]
     for member, report in waiting:
         machine, others = runbook.get_member_machine(member), running - {member.address}
@@ -136,6 +136,15 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
             "a minute. Otherwise, look for a stalled disk, a wrong clock, or a network that loses large packets."
         )
+
+
+def _is_cut_off(runbook: Runbook, report: Report, running: Collection[str]) -> bool:
+    """Return whether a host cannot connect to a running member during an outage, although no file was edited."""
+    survey = runbook.survey
+    if survey.serving_reports or any(other.edited_files for other in survey.reports):
+        return False
+    others = (peer for peer in report.peers if peer.address not in report.machine.addresses)
+    return any(peer.address in running and not peer.is_reachable for peer in others)
 
 
 def _is_seen_healthy(runbook: Runbook, report: Report) -> bool:

@@ -46,6 +46,7 @@ class Machine:
         has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
         has_new_install: Whether a step has run a bundle on it.
         has_edited_files: Whether its bundle needs ``--ignore edits``.
+        lacks_settings: Whether it has skipped a change, which its newest bundle includes only while it is stopped.
         was_stopped: Whether a step has stopped its etcd.
         foreign_certificates: The modified certificates and keys. They must be moved aside before a bundle runs.
         api_server: The API server, if the machine is a control plane that has one.
@@ -65,6 +66,7 @@ class Machine:
     has_used_enrollment: bool = False
     has_new_install: bool = False
     has_edited_files: bool = False
+    lacks_settings: bool = False
     was_stopped: bool = False
     foreign_certificates: Sequence[str] = ()
     api_server: ApiServerState | None = None
@@ -105,6 +107,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
         has_edited_files=_has_edited_files(report),
+        lacks_settings=any(run.error.startswith("configuration: ") for run in report.list_failed_runs("install")),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
         has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),

@@ -286,7 +286,11 @@ def _catch_up(runbook: Runbook, member: Member) -> None:
     """Add the steps that complete a serving member's missed changes and repair its files."""
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
-    if member.is_startable and machine.open_change and not missed and not _needs_repair(runbook, member):
+    if member.is_startable and machine.lacks_settings and missed:
+        hosts.wait_for_all_members(runbook, machine)
+        runbook.mark_attended(machine)
+        _reinstall(runbook, machine)
+    elif member.is_startable and machine.open_change and not missed and not _needs_repair(runbook, member):
         # A rollback may restart etcd.
         hosts.wait_for_all_members(runbook, machine)
         runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
@@ -325,6 +329,7 @@ def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str)
     change = runbook.get_newest_change(machine)
     options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
     runbook.install(machine, change, description, *options)
+    machine.lacks_settings = False
 
 
 def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Machine) -> None:
@@ -364,13 +369,14 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
     before = runbook.changes[-1].members
     remaining = {name: address for name, address in before.items() if name not in dict(targets)}
     # The bundle that removes them cannot include an earlier change that restarts etcd, unless the member is stopped.
-    has_missed_changes = bool(runbook.list_missed_changes(healthy))
+    missed = runbook.list_missed_changes(healthy)
+    healthy.lacks_settings |= any(change.operation in ("configure", "upgrade") for change in missed)
     runbook.prepare_spec(remaining)
     removal = runbook.build_change(
         "Build the removal of the members that cannot run. etcd admits no new member while another one is missing.",
         Request(by=healthy.target.name),
     )
-    options = ["--ignore", "history", "--ignore", "configuration"] if has_missed_changes else []
+    options = ["--ignore", "history", "--ignore", "configuration"] if missed else []
     runbook.install(healthy, removal, "Remove these members from the cluster.", *options)
     if not machines:
         return

@@ -189,7 +189,8 @@ class Runbook:
             kept_data = {other.name for other in self.site.changes if name not in other.joining}
             failures = [run for run in failures if run.change not in kept_data]
         # Whoever has withdrawn the change that failed last has dealt with that failure.
-        if not failures or (verb == "install" and failures[-1].change in self.site.withdrawn):
+        is_withdrawn = verb == "install" and any(run.change in self.site.withdrawn for run in failures[-1:])
+        if not failures or (is_withdrawn and len(failures) < _MAX_ATTEMPTS):
             return
         failure = failures[-1]
         has_other_circumstances = machine.target in self._attended or bool(self._changed - {machine.target})

@@ -133,6 +133,8 @@ def _is_ahead(survey: Survey, data: MemberData, in_place: Source | None) -> bool
     if _get_cluster_id(report) not in (data.cluster_id, ""):
         return _get_generation(survey, data.cluster_id) > _get_generation(survey, _get_cluster_id(report))
     if in_place.kind is SourceKind.DATABASE or report.position == (0, 0):
+        if report.database is not None and report.database.applied_index and data.index:
+            return data.index > report.database.applied_index
         return report.database is not None and data.modified_at > report.database.modified_at
     # A later term proves nothing, because any start raises it, even that of an older copy. A committed entry does.
     return (data.index if data.term >= report.position[0] else data.commit) > report.position[1]

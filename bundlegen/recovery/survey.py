@@ -303,6 +303,8 @@ class Survey:
         if member.condition not in (Condition.DOWN, Condition.STOPPED) or report is None or change is None:
             return False
         runs = report.list_failed_runs("install", "" if self.timeline.needs_adoption else change.operation)
+        # The steps build a renewal if that bundle is unusable.
+        runs += report.list_failed_runs("install", "renew")
         return any(run.has_etcd_crashed for run in runs) and not remedies.list_obstacles(report, self.site.now)
 
     def _crashes_without_cause(self, member: Member) -> bool:

@@ -326,9 +326,17 @@ def test_database_of_a_serving_or_foreign_member_discredits_no_other():
         assert choose(db2={**edits, "database": {"revision": 60}}) == (SourceKind.WAL, "db1")
 
 
-@pytest.mark.parametrize(("seconds_later", "kind"), [(1, SourceKind.OTHER_DATA), (0, SourceKind.DATABASE)])
-def test_copy_beats_a_database_file_only_if_it_was_written_later(seconds_later, kind):
-    other = {**get_ids("db1"), "path": "/old", "term": 2, "index": 90, "modified_at": WRITTEN_AT + seconds_later}
+@pytest.mark.parametrize(
+    ("index", "seconds_later", "kind"),
+    [
+        (101, -1, SourceKind.OTHER_DATA),
+        (100, 1, SourceKind.DATABASE),
+        (0, 1, SourceKind.OTHER_DATA),
+        (0, 0, SourceKind.DATABASE),
+    ],
+)
+def test_copy_is_compared_with_a_database_file_by_index_and_else_by_time(index, seconds_later, kind):
+    other = {**get_ids("db1"), "path": "/old", "term": 2, "index": index, "modified_at": WRITTEN_AT + seconds_later}
     assert choose(db1={**DAMAGED_WAL, "other_data": [other]}, db2=NO_DATA, db3=NO_DATA) == (kind, "db1")
 
 

@@ -479,6 +479,9 @@ def restore_stopped_halfway(model, host):
 
 @fault
 def store_lost(model, _):
+    # Without a store, the cluster from before a restore would be recovered, but the model has only one at a time.
+    if sum(bool(m.data) and m.data.cluster_id != model.cluster_id for m in model.machines) * 2 >= len(model.spec):
+        return
     model.history, model.known_cas, model.withdrawn, model.enrolled = [], set(), set(), {}
     model.workstation.start_new_store()
     model.has_store, model.is_store_outdated = False, True

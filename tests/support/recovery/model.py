@@ -306,6 +306,10 @@ class Model:
             if data.log != log:
                 data.written_at = self.now
             data.log, data.commit, data.restored = log, len(log), leader.restored
+        if self.has_reverted_disk and sum(machine.data.is_diverged for machine in serving) >= self.quorum:
+            # Clients and new members get the data of the majority, so it is the others that differ.
+            for machine in serving:
+                machine.data.is_diverged = not machine.data.is_diverged
 
     def depose_leader(self) -> None:
         self._leader = None

@@ -142,7 +142,8 @@ def _start_store(model: Model, command: str) -> None:
     assert not is_external or (model.has_passphrase and model.ca_state is not CaState.ENDING)
     if command == "adopt":
         assert is_external or Path("pki/prod/ca/ca.key") in model.files
-        require(model.ca_state is CaState.VALID, "the hosts do not trust this CA")
+        has_installation = any(machine.installed for machine in model.machines)
+        require(model.ca_state is CaState.VALID or not has_installation, "the hosts do not trust this CA")
     else:
         model.ca = model.new_id()
     model.has_store, model.is_store_outdated, model.withdrawn = True, False, set()
@@ -442,7 +443,14 @@ def _update_serving_member(model: Model, machine: Machine, built: Built, words: 
         require(len(model.list_serving()) == len(model.listed), "etcd cannot restart while a member is missing")
     else:
         require(machine.installed.ca == built.ca, "another CA")
-        require(machine.settings == built.settings or "configuration" in words, "a change was missed")
+        if machine.settings != built.settings and "configuration" not in words:
+            run = {"verb": "install", "change": built.name, "exit_code": 11, "error": "configuration: it differs"}
+            machine.failed_runs.append(run)
+            # Once the store has been replaced, nothing shows that a change of the earlier one was missed.
+            has_evidence = "history" not in words or any(
+                other.installed and other.installed.change.operation == "configure" for other in model.machines
+            )
+            raise (StepError if has_evidence else HiddenFaultError)("a change was missed")
         return False
     return True
 
