@@ -8,6 +8,7 @@ that a majority lacks. Reports that were set aside count too, because a committe
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from bundlegen.recovery import sources
@@ -195,9 +196,9 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     if source.snapshot is not None:
         taken_at = format_timestamp(sources.get_snapshot_time(source.snapshot))
         text = (
-            f"The steps restore {source.snapshot.path} from {name}, because the reports show no newer data that "
-            f"bundlegen can restore. Everything that was written after it was taken, at {taken_at} by that host's "
-            "clock, is lost. If you have a newer snapshot, run diagnose again with --snapshot FILE."
+            f"The steps restore {source.snapshot.path} from {name}. Every write that is newer than its data is lost. "
+            f"The file was written at {taken_at} by that host's clock, and its data may be older. If you have a newer "
+            "snapshot, run diagnose again with --snapshot FILE."
         )
         return KnownLoss(text, basis)
     if source.other_data is not None:
@@ -325,10 +326,14 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
                 f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
                 f"writes. To try it instead, add --lost {own}."
             )
-        elif other in survey.lost and gap.data is gap.witness.data and sources.is_sound(survey, gap.witness):
+    unrestricted = sources.choose_source(replace(survey, lost=()))
+    if unrestricted and unrestricted.report and unrestricted.report is not source.report:
+        holder = survey.find_target(unrestricted.report).name
+        if holder in survey.lost:
             yield (
-                f"You have given up the data of {other} with --lost. If you want these writes and its disk can still "
-                "be read, run bundlegen-snapshot there, fetch the file, and run diagnose again with --snapshot FILE."
+                f"You have given up the data of {holder}, which may be more complete. If you want it and its disk can "
+                f"still be read, leave out --lost {holder}. Or run bundlegen-snapshot there, fetch the file, and run "
+                "diagnose again with --snapshot FILE."
             )
     is_on_disk = source.kind in (SourceKind.WAL, SourceKind.OTHER_DATA, SourceKind.DATABASE)
     if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):

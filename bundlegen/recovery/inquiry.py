@@ -31,6 +31,8 @@ def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
     targets = [*_mount_disks(runbook), *(_return_swapped_addresses(runbook) or _return_swapped_disks(runbook))]
     if targets := [*targets, *_list_missing_reports(survey, has_problems=has_problems)]:
         return request_reports(runbook, targets)
+    if has_problems and (question := _ask_about_relocated_data(survey)):
+        return Inquiry(question=question)
     question = next(_list_questions(survey), None)
     return None if question is None else Inquiry(question=question)
 
@@ -198,6 +200,28 @@ def _list_unconfirmed_members(survey: Survey) -> list[Target]:
     ]
     has_only_moved = all(member.condition is Condition.MOVED for member, _ in reported if member not in earlier)
     return [member.target for member in earlier if member.is_startable] if has_only_moved else []
+
+
+def _ask_about_relocated_data(survey: Survey) -> Finding | None:
+    """Return the choice between two data directories. Every step assumes that etcd uses the specified one."""
+    checks = {
+        member.name: check
+        for member in survey.members
+        if member.report
+        for check in member.report.checks
+        if check.name == "data-mount" and check.verdict != "ok"
+    }
+    if not checks:
+        return None
+    data_dir = survey.site.cluster.etcd.data_dir
+    message = (
+        f"The Pod manifest on {', '.join(truncate_list(list(checks)))} points etcd to another directory, as after a "
+        f'restore by hand: "{next(iter(checks.values())).text}". Each directory may have writes that the other lacks, '
+        f"so delete neither. To return to the data in {data_dir}, undo that edit on each of these hosts. To keep the "
+        "other data, run bundlegen-health there, and follow the remedy of its check data-mount. Either way, etcd "
+        "restarts. Then write new reports."
+    )
+    return Finding("", "disputed-data", message)
 
 
 def _list_questions(survey: Survey) -> Iterator[Finding]:

@@ -176,11 +176,6 @@ def has_usable_wal(report: Report) -> bool:
     return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))
 
 
-def is_sound(survey: Survey, report: Report) -> bool:
-    """Return whether nothing shows that a machine's WAL is damaged, or that its data differs from the cluster's."""
-    return has_usable_wal(report) and not _has_wrong_data(survey, report)
-
-
 def find_newest_snapshot(survey: Survey, *, is_last_resort: bool = True) -> Source | None:
     """Return the newest snapshot on any machine, apart from those that their host has found damaged.
 

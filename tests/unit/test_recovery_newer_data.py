@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.report import MisplacedPart
+from bundlegen.recovery.report import Check, MisplacedPart
 from bundlegen.recovery.result import KnownLoss, UnknownLoss
 from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
 
@@ -86,3 +86,18 @@ def test_misplaced_part_is_put_back_before_a_restore_if_it_adds_to_the_data_in_p
     if is_returned:
         stop, copy = [command for command in list_commands(recovery) if not command.startswith("bundlegen ")][:2]
         assert (stop.endswith("stop --local --expect-data none"), "'/lost+found/#12'" in copy) == (True, True)
+
+
+@pytest.mark.parametrize("lost", [(), ("db2",)])
+def test_no_step_is_planned_while_etcd_uses_another_data_directory(lost):
+    rehearsal = break_site("all_members_stopped", lost=lost)
+    edit_report(rehearsal, "db2", checks=(Check(name="data-mount", verdict="warning", text="it is in /srv/restored"),))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, recovery.steps) == ("needs-input", ())
+    assert "/srv/restored" in recovery.findings[-1].message
+
+
+def test_restore_of_a_snapshot_names_the_newer_data_that_was_given_up():
+    faults = ("snapshot_taken db1", "data_deleted db1", "data_deleted db3", "all_members_stopped")
+    loss = break_site(*faults, lost=["db2"]).diagnose().loss
+    assert any("leave out --lost db2" in text for text in loss.basis)
