@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from bundlegen import layout
+from bundlegen.recovery import remedies
 from bundlegen.recovery.report import Peer, Report, has_release
 from bundlegen.recovery.site import Site
 
@@ -50,7 +51,7 @@ class Evidence(NamedTuple):
 def weigh_reports(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Evidence:
     """Separate the current reports from those that are foreign or outdated."""
     current = sorted(
-        (_drop_misread_position(site, report) for report in reports),
+        (_drop_edited_ca(_drop_misread_position(site, report)) for report in reports),
         key=lambda report: (report.requested_at or _estimate_time(report, site.now), _estimate_time(report, site.now)),
         reverse=True,
     )
@@ -108,6 +109,14 @@ def _drop_misread_position(site: Site, report: Report) -> Report:
     if report.data is None or not has_misread_position(site, report):
         return report
     return report.model_copy(update={"data": report.data.model_copy(update={"term": 0, "index": 0})})
+
+
+def _drop_edited_ca(report: Report) -> Report:
+    """Ignore a CA certificate that was replaced on a host that does not work. It is no evidence against the store."""
+    is_edited = layout.pki_path("etcd/ca.crt") in report.edited_files
+    if report.installed is None or not is_edited or not remedies.has_foreign_certificates(report):
+        return report
+    return report.model_copy(update={"installed": report.installed.model_copy(update={"ca_fingerprint": ""})})
 
 
 def _estimate_time(report: Report, now: datetime) -> datetime:

@@ -121,7 +121,8 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
 def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]:
     """Return the foreign certificates and keys, unless a new store adopts the CA that has issued them."""
     paths = remedies.list_foreign_certificates(report)
-    return [] if is_adopted and any(path.endswith("/ca.crt") for path in paths) else paths
+    adopts_ca = is_adopted and report.installed is not None and bool(report.installed.ca_fingerprint)
+    return [] if adopts_ca and any(path.endswith("/ca.crt") for path in paths) else paths
 
 
 def _has_damaged_verifier(report: Report) -> bool:

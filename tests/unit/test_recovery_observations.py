@@ -165,3 +165,16 @@ def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_t
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
     *remedies, _ = rehearsal.diagnose().steps
     assert [error.text in step.description for step in remedies] == [True] * 3
+
+
+@pytest.mark.parametrize("is_serving", [False, True])
+def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_with_it(is_serving):
+    rehearsal = break_site()
+    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt")
+    for report in list(rehearsal.reports):
+        installed = report.installed.model_copy(update={"ca_fingerprint": "ff"})
+        etcd = EtcdProcess(is_running=True, has_leader=is_serving)
+        edit_report(rehearsal, report.host, installed=installed, checks=(edit,), etcd=etcd, peers=())
+    commands = str(list_commands(rehearsal.diagnose()))
+    assert ("mv pki/prod" in commands) == is_serving
+    assert ("mv /etc/kubernetes/pki/etcd/ca.crt" in commands) != is_serving
