@@ -104,7 +104,7 @@ def _find_signing_key_problem(site: Site, key: Path | None, recovery: Recovery) 
     if latest is not None and not is_store_outdated:
         trust = parse_recorded_spec(latest).trust
     problem = check_signing_key(key, trust)
-    return problem and f"{problem}."
+    return problem and f"{problem} once they have run the latest change."
 
 
 def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:

@@ -376,10 +376,10 @@ class Runbook:
         file = self.site.output / change.name / layout.bundle_name(host)
         # bundlegen-apply takes a lower change number for a replay. Before 0.5, it also always required the address.
         is_accepted = not machine.has_foreign_history and change.members.get(host) in (None, machine.target.address)
-        # A host that has run a change with new signing keys no longer trusts the key that signed it.
-        trust = self.site.cluster.trust
-        if trust and change.signed_for and machine.change_number >= change.number:
-            is_accepted &= format_signers_command(change.signed_for) == format_signers_command(trust)
+        # The host trusts the keys that its next change was signed for, which need not be those of this change.
+        if trust := self.site.cluster.trust:
+            installed_trust = next((missed.signed_for for missed in self.list_missed_changes(machine)), None) or trust
+            is_accepted &= format_signers_command(change.signed_for or trust) == format_signers_command(installed_trust)
         self.run_file(
             machine,
             file,

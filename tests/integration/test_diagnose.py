@@ -254,6 +254,14 @@ def test_change_that_replaces_the_signing_key_is_verified_with_the_previous_key(
     steps = diagnose(site, "reports")["steps"]
     assert {step["host"] for step in steps if previous_key in (step["command"] or "")} == set(site.host_names)
 
+    # A restore skips that change, so the verifier of infra1 would reject its signature.
+    reports[1]["installed"]["hasVerifier"] = True
+    reports[0]["checks"], reports[1]["data"], reports[2]["data"] = [], None, None
+    write_reports(site, *(report | {"etcd": {}, "peers": []} for report in reports))
+    diagnosis = diagnose(site, "reports")
+    verified = {step["host"] for step in diagnosis["steps"] if "bundlegen-apply" in (step["command"] or "")}
+    assert (diagnosis["strategy"], verified) == ("restore", {"infra0"})
+
 
 def test_report_that_windows_has_saved_under_another_name_is_read(site):
     write_reports(site, *(describe_member(site, name) for name in site.host_names))
@@ -269,7 +277,7 @@ def test_report_that_windows_has_saved_under_another_name_is_read(site):
         {"format": 2},
         {"machine": {"addresses": ["10.0.0.6; reboot"]}},
         {"missingMount": "/data$(reboot)"},
-        {"snapshots": [{"path": "/a b", "takenAt": 1}]},
+        {"snapshots": [{"path": "/a;b", "takenAt": 1}]},
         {"interruptedChange": "2-x\nrm"},
         {"createdAt": "yesterday"},
     ],
