@@ -159,7 +159,7 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     yield from _format_section("Files that were set aside:", unused)
     if recovery.loss is not None:
         yield from _format_section("What would be lost:", [_describe_loss(recovery.loss), *recovery.loss.basis])
-    yield from _format_section("Data that the steps give up:", [item.description for item in recovery.given_up])
+    yield from _format_section("Where the old data is kept:", [item.description for item in recovery.given_up])
     yield from _format_section("Notes:", recovery.notes)
     if recovery.missing_reports:
         yield from ("", _wrap(f"The diagnosis needs a report from {', '.join(recovery.missing_reports)}."))

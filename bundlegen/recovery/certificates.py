@@ -161,7 +161,7 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
         runbook.prepare_spec(members)
         runbook.enroll(_list_keyless(runbook, machines))
         names = () if len(machines) == len(runbook.machines) else tuple(machine.target.name for machine in machines)
-        description = "Build bundles with new certificates, because the newest ones are missing, expired or unusable."
+        description = "The newest bundles are missing, expired or unusable, so build others with new certificates."
         runbook.build_change(description, Request(operation="renew", hosts=names))
 
 

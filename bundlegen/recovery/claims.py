@@ -227,7 +227,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     compared = sources.list_compared_members(survey)
     if not sources.has_every_write(survey):
         text = (
-            f"Only {len(compared)} of {len(survey.voters)} members have data that can be used and compared. Writes "
+            f"The diagnosis relies on the data of only {len(compared)} of {len(survey.voters)} members. Any writes "
             f"that the others acknowledged and that had not reached {name} are lost. If it was in contact with them "
             "until the failure, that is at most the last moment before it."
         )

@@ -109,10 +109,14 @@ def list_future_obstacles(report: Report) -> list[Check]:
 
 
 def list_side_failures(report: Report, now: datetime) -> list[Check]:
-    """Return the failed checks that are neither an obstacle, nor a symptom, nor repaired by a step."""
+    """Return the problems that are neither an obstacle, nor a symptom, nor repaired by a step.
+
+    Warnings count on a machine without a leader, because any of them may name the cause.
+    """
     covered = {*_SYMPTOMS, *REPAIRABLE_CHECKS, "diagnosis", "expiry"}
     covered |= {check.name for check in list_obstacles(report, now)}
-    return [check for check in report.checks if check.verdict == "failed" and check.name not in covered]
+    verdicts = ("failed",) if report.etcd.has_leader else ("failed", "warning")
+    return [check for check in report.checks if check.verdict in verdicts and check.name not in covered]
 
 
 def has_unusable_client_port(report: Report) -> bool:

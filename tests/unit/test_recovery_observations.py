@@ -178,3 +178,9 @@ def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_w
     commands = str(list_commands(rehearsal.diagnose()))
     assert ("mv pki/prod" in commands) == is_serving
     assert ("mv /etc/kubernetes/pki/etcd/ca.crt" in commands) != is_serving
+
+
+def test_every_remedy_of_a_member_that_is_down_is_passed_on():
+    rehearsal = break_site("member_stopped db2")
+    edit_report(rehearsal, "db2", checks=(Check(name="profile", verdict="warning", hint="Edit zzz.conf."),))
+    assert "Edit zzz.conf." in str(rehearsal.diagnose().notes)

@@ -67,6 +67,7 @@ report_kernel_setting_problems() {
   done
   hint="Set them permanently: printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system"
   if [[ -n ${incorrect} ]]; then
+    hint+=$'\n'"If a later file in /etc/sysctl.d or a systemd unit sets other values, remove those first."
     fail_check "kubelet would not start without these kernel parameters:${incorrect}" "${hint}"
   elif [[ -n ${transient} ]]; then
     warn_about_next_start \
