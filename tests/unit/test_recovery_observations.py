@@ -169,7 +169,7 @@ def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_t
 
 @pytest.mark.parametrize("is_serving", [False, True])
 def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_with_it(is_serving):
-    rehearsal = break_site()
+    rehearsal = break_site("all_members_stopped")
     edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt")
     for report in list(rehearsal.reports):
         installed = report.installed.model_copy(update={"ca_fingerprint": "ff"})
