@@ -264,6 +264,8 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
         is_left_out = member.condition is Condition.WAITING and bool(runbook.survey.serving_reports)
         if not member.is_running or is_left_out:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
+            if member.report and not member.report.is_kubelet_active:
+                hosts.start_kubelet(runbook, machine)
     elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
         if missed and _can_install_in_place(runbook, member):
             _install_missed_changes(runbook, machine)

@@ -78,6 +78,12 @@ fail_unhealthy() {
 wait_for_etcd_after_rollback() {
   local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > ROLLBACK_WAIT_SECONDS ? SECONDS_TO_WAIT : ROLLBACK_WAIT_SECONDS))
   [[ ${EXPECTED_RESTART} != no ]] || return 0
+  if [[ $(kubelet_state active) == inactive && -z $(list_etcd_pids) ]]; then
+    ROLLBACK_HEALTH_ERROR='kubelet is stopped'
+    log_error "the files are rolled back, but etcd cannot start while kubelet is stopped" \
+      "To start it, run: systemctl start kubelet"
+    return 0
+  fi
   # The cluster may have had different members before the change, for example before a restore.
   load_members "$(installed_conf_value MEMBERS || printf '%s' "${CONF[MEMBERS]}")"
   # On a slow machine, the failed etcd may have crashed several times while the files were being restored.
