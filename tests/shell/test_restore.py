@@ -114,6 +114,21 @@ def test_rollback_starts_kubelet_that_stop_had_to_shut_down(three):
     assert three.read_stub("active") == "active\n"
 
 
+def test_rollback_names_the_remedy_if_kubelet_was_stopped_before(three):
+    stop_local_member(three)
+    run_restore(three, "stop")
+    assert "systemctl start kubelet" in run_restore(three, "rollback", expect=14)
+    assert three.path(POD_MANIFEST).exists()
+
+
+def test_rollback_does_not_advise_running_the_restore_on_the_other_hosts(three):
+    run_restore(three, "stop")
+    kill_peers(three, *PEER_NAMES)
+    output = run_restore(three, "rollback")
+    assert "roll it back on the other hosts too" in output, output
+    assert "infra1.run" not in output
+
+
 def test_rollback_restores_manifest_when_etcd_was_stopped_manually(three):
     """Without `stop`, the manifest is still in place when the data is replaced."""
     before, snapshot = snapshot_host_files(three), put_snapshot(three)

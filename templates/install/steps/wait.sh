@@ -90,6 +90,10 @@ wait_for_etcd_after_rollback() {
   reset_etcd_exit_count
   log_info "Waiting up to ${SECONDS_TO_WAIT} s for etcd to start with its previous configuration ..."
   if wait_for_etcd_health waiting; then
+    # The usual next step, to run the other hosts' bundles, would continue the restore.
+    if [[ ${VERB} == rollback && ${JOURNALED_CHANGES[*]} == *-restore* ]]; then
+      local NEXT_STEP_HINT='To cancel the restore, roll it back on the other hosts too.'
+    fi
     log_info "etcd is running with its previous configuration. $(print_health_summary)"
   else
     ROLLBACK_HEALTH_ERROR=${HEALTH_REASON}
