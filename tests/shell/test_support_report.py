@@ -5,15 +5,15 @@ import pytest
 from tests.support.shell.health_report import stop_etcd, write_etcd_log
 from tests.support.shell.payload import HEALTH, PKI, Payload
 
-# Each line has the word "hidden" where etcd, kubelet or a careless tool would log a key, a value or a credential.
+# Each line has the word "covert" where etcd, kubelet or a careless tool would log a key, a value or a credential.
 SENSITIVE_LINES = (
-    r'{"level":"warn","msg":"apply request took too long","request":"put:<key:\"hidden\" value_size:3 >"}',
-    '{"level":"info","msg":"trace[1] range","detail":"{range_begin:hidden; range_end:; }"}',
-    r'{"level":"warn","msg":"request stats","request content":"key:\"hidden\" "}',
-    r'2020-01-02 03:04:05 W | etcdserver: read-only range request "key:\"hidden\" " took too long',
-    "panic: freepages: failed to get all reachable pages (key[0]=(hex)hidden on leaf page(3))",
-    "proxy http://user:hidden@proxy.example:3128 password=hidden",
-    "webhook password=hidden failed for /registry/pods",
+    r'{"level":"warn","msg":"apply request took too long","request":"put:<key:\"covert\" value_size:3 >"}',
+    '{"level":"info","msg":"trace[1] range","detail":"{range_begin:covert; range_end:; }"}',
+    r'{"level":"warn","msg":"request stats","request content":"key:\"covert\" "}',
+    r'2020-01-02 03:04:05 W | etcdserver: read-only range request "key:\"covert\" " took too long',
+    "panic: freepages: failed to get all reachable pages (key[0]=(hex)covert on leaf page(3))",
+    "proxy http://user:covert@proxy.example:3128 password=covert",
+    "webhook password=covert failed for /registry/pods",
 )
 
 
@@ -27,7 +27,7 @@ def test_report_has_all_sections_and_no_secrets(member):
     key_lines = member.path(f"{PKI}/etcd/server.key").read_text().splitlines()
     write_etcd_log(member, *SENSITIVE_LINES, *key_lines, "last \x1b[2J line")
     with member.path("/var/log/pods/kube-system_etcd-infra0_1/etcd/7.log").open("a") as log:
-        log.write('now stderr P {"request":"key:\nnow stderr P hidden\nnow stderr F hidden"}\n')
+        log.write('now stderr P {"request":"key:\nnow stderr P covert\nnow stderr F covert"}\n')
     result = member.execute("/bin/bash", "-c", f"cd /root && {HEALTH} --report report.txt")
     assert result.returncode == 0, result.stdout + result.stderr
     file = member.path("/root/report.txt")
@@ -39,7 +39,7 @@ def test_report_has_all_sections_and_no_secrets(member):
         "===== End of report",
     ):  # fmt: skip
         assert expected in text
-    assert "hidden" not in text
+    assert "covert" not in text
     assert not any(line in text for line in key_lines)
 
 
@@ -51,7 +51,7 @@ def test_report_of_unhealthy_member_replaces_earlier_report(member):
     assert member.execute(HEALTH, "--json", "--report", "/root/report.txt").returncode == 14
     text = member.path("/root/report.txt").read_text()
     assert "etcd exited with: panic: freepages" in text
-    assert "hidden" not in text
+    assert "covert" not in text
 
 
 def test_report_never_overwrites_another_file(member):
