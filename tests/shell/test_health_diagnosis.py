@@ -160,6 +160,18 @@ def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quo
     assert search_kubelet_log("find_pod_start_error", lines) == quote
 
 
+def test_long_pod_start_error_is_shortened_by_whole_clauses():
+    line = SYNC_ERROR.format(f"{'context ' * 40}pause:3.6: failed to pull pause:3.6: refused")
+    assert search_kubelet_log("find_pod_start_error", [line]) == ["failed to pull pause:3.6: refused"]
+
+
+@pytest.mark.parametrize(("error", "is_about_image"), [("failed to pull pause:3.6", True), ("no runc", False)])
+def test_remedy_for_a_pod_start_error_names_a_missing_sandbox_image(error, is_about_image):
+    stubs = "sandbox_image() { echo pause:3.6; }; import_command() { echo ctr; }"
+    remedy = search_kubelet_log(f"{stubs}; print_pod_start_remedy '{error}'", [])
+    assert ("needs the sandbox image pause:3.6" in remedy[0]) == is_about_image
+
+
 @pytest.mark.parametrize(
     ("delay", "later_line", "quote"),
     [("40s", "", ["last"]), ("1m20s", "", ["last"]), ("10s", "", []), ("40s", 'I1228 "Started kubelet"', [])],

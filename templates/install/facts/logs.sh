@@ -81,7 +81,10 @@ find_pod_start_error() {
   error=${error#*err=\"}
   error=${error##*desc = }
   error=${error//[\\\"]/}
-  print_log_line_message "${error:$((${#error} > 300 ? ${#error} - 300 : 0))}"
+  while ((${#error} > 300)) && [[ ${error} == *': '* ]]; do
+    error=${error#*: }
+  done
+  print_log_line_message "${error}"
 }
 
 # Prints etcd's last log message if its container is in CrashLoopBackOff after at least three exits.

@@ -38,12 +38,26 @@ report_silent_failure() {
       "$(print_crash_remedy 'out of memory')"
   elif error=$(find_pod_start_error); then
     record_verdict diagnosis failed "kubelet cannot start the etcd Pod: ${error}" \
-      "Fix that error, then run: systemctl restart kubelet"
+      "$(print_pod_start_remedy "${error}")"
   elif error=$(find_message_before_repeated_exits); then
     record_verdict diagnosis failed "etcd has exited several times without a fatal error; it last logged: ${error}" \
       "Something may be killing it, such as a watchdog, a timer, a lack of memory or kubelet's liveness probe.
 To look for it: journalctl -n 200; systemctl list-timers; ps -ef
 Stop it, then run: systemctl restart kubelet"
+  fi
+}
+
+# Prints the remedy for an error with which kubelet has failed to start the Pod.
+# Arguments: the error message.
+print_pod_start_remedy() {
+  local error=$1 image
+  image=$(sandbox_image)
+  if [[ -n ${image} && ${error} == *"${image}"* ]]; then
+    printf 'The container runtime needs the sandbox image %s. Import it: %s\n' "${image}" "$(import_command)"
+    printf 'Or name a pause image that it has in its configuration (sandbox_image, sandbox or pause_image), and '
+    printf 'restart it.\nThen run: systemctl restart kubelet'
+  else
+    printf 'Fix that error, then run: systemctl restart kubelet'
   fi
 }
 
