@@ -52,7 +52,7 @@ def test_expired_restore_bundle_is_replaced_by_the_steps_of_diagnose(site):
         path.write_bytes(VALID_SNAPSHOT)
     with long_ago():
         site.type("bundlegen restore cluster.yaml --snapshot snap.db")
-    follow_diagnose_hint(site.host, site.run("2-restore", expect=11))
+    follow_diagnose_hint(site.host, site.run("2-restore", expect=11), "prod")
     report = shutil.copy(site.host.path("/media/infra0.report.txt"), site.directory)
     result = run_cli_in_process(site.directory, "diagnose", "cluster.yaml", report, "--snapshot", "snap.db", "--json")
     for step in json.loads(result.stdout)["steps"]:

@@ -16,13 +16,15 @@ def find_report_command(output: str) -> str:
 
 def read_report_file(file: Path, cluster: str = "prod") -> Report:
     """Return the facts in a report."""
-    [(_, report)], _ = read_reports([file], cluster)
+    reports, rejected = read_reports([file], cluster)
+    assert not rejected, rejected
+    [(_, report)] = reports
     return report
 
 
-def follow_diagnose_hint(host, output: str) -> Report:
+def follow_diagnose_hint(host, output: str, cluster: str = "test") -> Report:
     """Run the hint's command in /media, where the bundles are, and return the facts of the report that it writes."""
     result = host.execute("/bin/bash", "-c", f"cd /media && {find_report_command(output)}")
     assert result.returncode == 0, result.stdout + result.stderr
     (file,) = host.path("/media").glob("*.report.txt")
-    return read_report_file(file, "test")
+    return read_report_file(file, cluster)
