@@ -123,7 +123,8 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
             name = survey.name_machine(subject)
             message = (
                 f"{name} was serving when it wrote its report, but {', '.join(truncate_list(observers))} could not "
-                "reach it afterward. If it has stopped since, write new reports. Otherwise, check the network."
+                "reach it afterward. If it has stopped since, write new reports. Otherwise, check the firewalls, "
+                f"the address translation and the routes of all members for TCP port {survey.site.cluster.ports.peer}."
             )
             yield Finding(survey.find_target(subject).name, "unreachable", message)
 

@@ -45,7 +45,7 @@ def assert_cleared(host):
 def test_copy_refuses_rollback_and_uninstalls_without_leaving_the_cluster(added):
     become_copy(added)
     receipts = added.receipts()
-    assert re.search(r"(?s)is a clone of infra0.* uninstall --local", added.expect_exit(10, add_payload()))
+    assert re.search(r"(?s)infra0, as after cloning.* uninstall --local", added.expect_exit(10, add_payload()))
     added.expect_exit(10, add_payload(), "rollback")
     added.expect_exit(10, add_payload(), "etcdctl", "defrag")
     added.expect_exit(0, add_payload(), "uninstall")
@@ -72,7 +72,7 @@ def test_copy_becomes_a_new_member(added):
     added.execute("/bin/ip", "address", "add", "10.0.0.9/24", "dev", "lo")
     members = THREE_MEMBERS | {"infra0": "10.0.0.9"}
     other_bundle = Payload(host="infra3", members={"infra3": "10.0.0.9"})
-    assert re.search(r"is a clone of infra0.*\n.* uninstall --local", added.expect_exit(11, other_bundle))
+    assert re.search(r"infra0, as after cloning.*\n.* uninstall --local", added.expect_exit(11, other_bundle))
     added.expect_exit(0, other_bundle, "uninstall", "--local")
     assert_cleared(added)
     added.set_stub("members", member_list_json())

@@ -42,7 +42,12 @@ check_ports() {
       fi
     done
   done
-  if [[ -n ${conflicts} ]]; then
+  if [[ ${conflicts} == *'(process 1)'* ]]; then
+    fail_check "these ports are in use:${conflicts%;}" \
+      "Process 1 listens for a socket unit. To find it: systemctl list-sockets
+Then run: systemctl disable --now UNIT
+Also stop any other process in that list."
+  elif [[ -n ${conflicts} ]]; then
     fail_check "these ports are in use:${conflicts%;}" \
       "Stop those processes, or set other ports in the specification and rebuild the bundle."
   fi

@@ -154,6 +154,7 @@ assess_quorum() {
   if ((other_votes >= quorum)); then
     QUORUM_STATE=kept
     QUORUM_MESSAGE="${other_votes} of ${voter_count} members stay available during the restart, so quorum is kept"
+    QUORUM_MESSAGE+=" if they can reach each other"
   elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
     QUORUM_STATE=lost
     QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"

@@ -37,7 +37,7 @@ describe_clone() {
   has_displaced_installation || return 1
   name=$(installed_conf_value HOST) && address=$(installed_conf_value ADDRESS) || return 1
   is_peer_port_open "${address}" || return 1
-  printf 'this machine is a clone of %s, which is running on another machine at %s' "${name}" "${address}"
+  printf 'this machine is installed as %s, as after cloning, but another machine responds at %s' "${name}" "${address}"
 }
 
 # Tests whether a member is installed here whose address this machine lacks. It is a clone, or has lost the address.

@@ -21,7 +21,8 @@ report_installed_files() {
       fi
     elif [[ ! -f ${path} ]]; then
       missing+=" ${path}"
-    elif [[ ${path} == *.key && ${mode} != ??00 ]]; then
+    elif [[ ${path} == *.key && ${mode} != ??00 && $(stat -L -c %04a -- "${path}") != ??00 ]]; then
+      # The mode of a symbolic link says nothing about the key, so that of its target decides.
       exposed+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
