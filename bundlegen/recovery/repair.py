@@ -34,7 +34,7 @@ def repair_cluster(runbook: Runbook) -> None:
     can_rejoin = _can_rejoin(survey, broken)
     for member in startable:
         _hold_back_outdated_member(runbook, member)
-        _hold_back_edited_member(runbook, member)
+        _hold_back_damaged_member(runbook, member)
     attended = [member for member in survey.members if hosts.remove_obstacles(runbook, member)]
     certificates.provide_certificates(
         runbook, _list_hosts_without_bundle(runbook, startable), issues_later=bool(broken) and not can_rejoin
@@ -134,13 +134,14 @@ def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
         rescue.stop_member(runbook, machine, "Stop the member, so that it does not start before its bundle runs.")
 
 
-def _hold_back_edited_member(runbook: Runbook, member: Member) -> None:
-    """Stop an edited member during an outage. Once another one is repaired, the quorum could depend on it."""
+def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
+    """Stop a member that needs its bundle during an outage. After another one's repair, the quorum may need it."""
     machine, report = runbook.get_member_machine(member), member.report
     if member.condition is not Condition.WAITING or runbook.survey.serving_reports or machine.open_change:
         return
-    if report and report.edited_files and _needs_repair(runbook, member):
-        rescue.stop_member(runbook, machine, "Stop the member, so that its bundle can undo the edits.")
+    if report and _needs_repair(runbook, member):
+        purpose = "undo the edits" if report.edited_files else "repair its files"
+        rescue.stop_member(runbook, machine, f"Stop the member, so that its bundle can {purpose}.")
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
