@@ -43,11 +43,14 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
     # The data of a member that has a leader keeps changing, so its report cannot show who has the most.
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
+    writers += [member for member in survey.members_running_from_memory if member not in writers]
     for member in survey.members_serving_from_memory:
         rescue.save_running_member(runbook, runbook.get_member_machine(member))
     # Members with trusted data stop last, so that they receive every write that the others still acknowledge.
     for member in sorted(writers, key=lambda member: member.is_startable):
         description = "Stop the member, so that the data no longer changes. These steps take the cluster down."
+        if member in survey.members_running_from_memory:
+            description += " Use only this command, because it saves the database that etcd still has open."
         rescue.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
     holders = [member for member in survey.members if member.report and member.report.data]
     has_misread = any(evidence.has_misread_position(survey.site, report) for report in survey.reports)

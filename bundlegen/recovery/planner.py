@@ -127,7 +127,7 @@ def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     source = sources.choose_source(survey)
     if source and (question := consent.ask_before_restore(survey, source)):
         return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
-    if (source or survey.members_serving_from_memory) and (questions := inquiry.settle_data(runbook)):
+    if (source or survey.members_running_from_memory) and (questions := inquiry.settle_data(runbook)):
         return _ask(diagnosis, runbook, questions)
     if source is None:
         if holders := [report for report in survey.reports if report.data or report.database or report.other_data]:
@@ -148,6 +148,7 @@ def _require_outage(survey: Survey) -> None:
         for member in survey.members
         if member.condition is Condition.UNREPORTED or any(member.report is item for item in survey.serving_reports)
         if member.name not in survey.lost and not (member.report and member.report.has_outdated_wal)
+        if member not in survey.members_serving_from_memory
     ]
     if not survey.has_quorum(serving):
         return

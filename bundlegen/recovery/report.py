@@ -351,6 +351,13 @@ class Report(JsonModel):
         return 0 < data.index < database.applied_index
 
     @property
+    def has_data_only_in_process(self) -> bool:
+        """Whether etcd runs on files that were deleted or replaced, so that its data is gone once it exits."""
+        if self.data is None:
+            return self.etcd.has_leader or (self.etcd.is_running and bool(self.etcd.members and self.recorded_data))
+        return any(check.name == "data" and "replaced while etcd is running" in check.text for check in self.checks)
+
+    @property
     def is_behind_record(self) -> bool:
         """Whether the member has served with more data than it has now."""
         data, record = self.data, self.recorded_data

@@ -288,9 +288,12 @@ def _rank(survey: Survey, report: Report) -> tuple[object, ...]:
 def _estimate_revisions(source: Source) -> range:
     """Return the revisions that the data of a data directory may have reached. Empty if its report does not tell."""
     report = source.report
-    if report is None or report.database is None or not report.database.revision or source.other_data is not None:
+    if report is None or report.database is None or source.other_data is not None:
         return range(0)
     revision = report.database.revision
+    if not revision:
+        # No key was found. A cluster starts at revision 1, and each Raft entry raises that by at most one.
+        return range(1, report.position[1] + 2) if report.database.applied_index and report.position[1] else range(0)
     if source.kind is SourceKind.DATABASE:
         return range(revision, revision + 1)
     if report.position == (0, 0) or not report.database.applied_index:
@@ -313,6 +316,7 @@ def _is_newer(survey: Survey, snapshot: Source, on_disk: Source) -> bool:
     stored = on_disk.other_data or on_disk.report.database
     if stored is None or any(has_wrong_clock(item, survey.site.now) for item in (snapshot.report, on_disk.report)):
         return False
-    # A member's own snapshot was made from its database, or from a later state of it that the disk has lost.
+    # A member's own snapshot was made from its database, unless the disk has gone back to an earlier state.
     is_own_copy = snapshot.report is on_disk.report and not stored.is_set_aside and on_disk.kind is SourceKind.WAL
+    is_own_copy &= is_comparable or (survey.has_own_data(on_disk.report) and not on_disk.report.is_behind_record)
     return snapshot.snapshot.taken_at > stored.modified_at + _CLOCK_SKEW_SECONDS and not is_own_copy

@@ -90,10 +90,15 @@ class Survey:
         return [report for report in self.reports if report.etcd.has_leader and self.has_own_data(report)]
 
     @cached_property
-    def members_serving_from_memory(self) -> Sequence[Member]:
-        """The members that have a leader although their data files were deleted. Stopping one loses its copy."""
+    def members_running_from_memory(self) -> Sequence[Member]:
+        """The members that run although their data files were deleted or replaced. Restarting one loses its copy."""
         without_data = (member for member in self.members if member.condition is Condition.NO_DATA)
-        return [member for member in without_data if member.report and member.report.etcd.has_leader]
+        return [member for member in without_data if member.report and member.report.has_data_only_in_process]
+
+    @cached_property
+    def members_serving_from_memory(self) -> Sequence[Member]:
+        """Those of them that have a leader."""
+        return [item for item in self.members_running_from_memory if item.report and item.report.etcd.has_leader]
 
     @cached_property
     def listed(self) -> Mapping[str, ListedMember]:
@@ -333,11 +338,12 @@ class Survey:
             return Condition.BAD_DATA, "has not finished its rejoin"
         if first_start := self._judge_first_start(name, address, report):
             return first_start
+        if report.data is None and report.unmounted and name not in self.lost:
+            return Condition.DOWN, "cannot reach its data"
+        if report.has_data_only_in_process:
+            state = "is serving" if report.etcd.has_leader else "runs"
+            return Condition.NO_DATA, f"{state}, but its database or its WAL is gone from its data directory"
         if report.data is None:
-            if report.unmounted and name not in self.lost:
-                return Condition.DOWN, "cannot reach its data"
-            if report.etcd.has_leader:
-                return Condition.NO_DATA, "is serving, but its database or its WAL is gone from its data directory"
             if report.database is None or report.database.is_set_aside:
                 return Condition.NO_DATA, "has no etcd database in its data directory"
             database = "a database" if report.database.revision else "an empty or unreadable database"

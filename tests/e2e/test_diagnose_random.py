@@ -107,6 +107,8 @@ def recover(site: DiagnosedSite) -> list[dict[str, Any]]:
             # "If a result differs, write new reports."
             print(f"a step has failed: {error}")
         lost -= site.machines.keys()
+        if choice := re.search("To restore it in place of .*", diagnosis["findings"][-1]["message"]):
+            lost |= set(re.findall(r"--lost (\w+)", choice[0]))
     pytest.fail(f"the recovery does not end: {diagnoses[-1]}")
 
 
@@ -145,6 +147,20 @@ def test_newest_data_is_found_beneath_a_mount_and_in_parts_elsewhere(site, sessi
     assert [diagnosis["strategy"] for diagnosis in diagnoses] == ["none", "repair", "none"]
     assert (diagnoses[-1]["outcome"], writer.report.acknowledged > 0, writer.report.lost) == ("healthy", True, [])
     site.on_members("rm -rf /srv/#1?")
+    site.has_recovered = True
+
+
+@pytest.mark.parametrize("survivors", [["db1", "db2"], ["db1"]], ids=["with-leader", "without-leader"])
+def test_no_write_is_lost_after_a_backup_was_unpacked_over_running_members(survivors, site, session, tmp_path):
+    site.on_members("pkill -STOP -x etcd; tar -S -C / -cf earlier.tar var/lib/etcd; pkill -CONT -x etcd")
+    credentials = keys_of(site.machines["db1"], tmp_path / "client")
+    with Writer(session, site.endpoints, credentials) as writer:
+        site.on_members("sleep 2; tar -C / -xf earlier.tar")
+        for host in sorted(MEMBERS.keys() - survivors):
+            FAULTS["data_deleted"](site, host)
+        diagnoses = recover(site)
+        keys_of(site.machines["db1"], credentials)
+    assert (diagnoses[-1]["outcome"], writer.report.acknowledged > 0, writer.report.lost) == ("healthy", True, [])
     site.has_recovered = True
 
 

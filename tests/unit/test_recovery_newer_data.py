@@ -101,3 +101,34 @@ def test_restore_of_a_snapshot_names_the_newer_data_that_was_given_up():
     faults = ("snapshot_taken db1", "data_deleted db1", "data_deleted db3", "all_members_stopped")
     loss = break_site(*faults, lost=["db2"]).diagnose().loss
     assert any("leave out --lost db2" in text for text in loss.basis)
+
+
+def replace_files(rehearsal, *hosts):
+    check = Check(name="data", verdict="warning", text="db was deleted or replaced while etcd is running")
+    for host in hosts:
+        edit_report(rehearsal, host, checks=(check,))
+
+
+def test_members_that_serve_from_replaced_files_rejoin_in_turn():
+    rehearsal = break_site()
+    replace_files(rehearsal, "db1", "db2")
+    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose())[:-1]]
+    assert verbs == ["snapshot", "rejoin", "rejoin"]
+
+
+@pytest.mark.parametrize("faults", [["data_deleted db3"], ["data_deleted db2", "data_deleted db3"]])
+def test_data_in_replaced_files_is_saved_before_a_source_is_chosen(faults):
+    rehearsal = break_site(*faults)
+    replace_files(rehearsal, "db1")
+    recovery = rehearsal.diagnose()
+    (stop,) = (step for step in recovery.steps if "saves the database that etcd still has open" in step.description)
+    assert (recovery.outcome, stop.target.name) == ("needs-input", "db1")
+
+
+def test_snapshot_is_preferred_to_a_disk_from_before_the_first_write():
+    rehearsal = break_site("snapshot_taken db1", "data_deleted db2", "data_deleted db3", "all_members_stopped")
+    report = find_report(rehearsal, "db1")
+    empty = report.database.model_copy(update={"revision": 0, "applied_index": report.data.index})
+    snapshot = report.snapshots[0].model_copy(update={"revision": report.data.index + 2})
+    edit_report(rehearsal, "db1", database=empty, snapshots=(snapshot,))
+    assert f"The steps restore {snapshot.path}" in rehearsal.diagnose().loss.description

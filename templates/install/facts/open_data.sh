@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# The data files that the running etcd has open, which may no longer be those in its data directory.
+
+# Prints the path of the database or of a WAL segment if the running etcd uses another file than the one on disk.
+# Returns: 1 if there is none.
+find_replaced_data_file() {
+  local files name path
+  local -a paths=("${CONF[DATA_DIR]}/member/snap/db")
+  find_etcd_processes
+  # The "data-mount" check reports a data directory that is elsewhere.
+  if ((${#ETCD_PIDS[@]} != 1)) || find_relocated_data_dir > /dev/null; then
+    return 1
+  fi
+  files=$(list_open_files "${ETCD_PIDS[0]}")
+  while read -r _ name _; do
+    if [[ ${name} == *.wal ]]; then
+      paths+=("${LOCAL_WAL_DIR}/${name##*/}")
+    fi
+  done <<< "${files}"
+  # etcd opens its WAL after its database.
+  ((${#paths[@]} > 1)) || return 1
+  for path in "${paths[@]}"; do
+    if ! is_among_open_files "${path}" "${files}"; then
+      printf '%s' "${path}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints the path of the descriptor with which the running etcd has opened its database.
+# Returns: 1 if there is none.
+find_open_database() {
+  local descriptor
+  find_etcd_processes
+  while read -r descriptor _; do
+    if find_database_value "${descriptor}" meta consistent_index > /dev/null 2>&1; then
+      printf '%s' "${descriptor}"
+      return 0
+    fi
+  done < <(list_open_files "${ETCD_PIDS[0]-}")
+  return 1
+}
