@@ -41,3 +41,23 @@ find_open_database() {
   done < <(list_open_files "${ETCD_PIDS[0]-}")
   return 1
 }
+
+# Prints the directory that the installed manifest uses in place of the specified data directory, as it does after a
+# snapshot was restored by hand.
+# Returns: 1 if the manifest is missing or uses the specified directory.
+find_relocated_data_dir() {
+  local data_dir
+  [[ -f ${ROOT}${POD_MANIFEST} ]] || return 1
+  data_dir=$(print_manifest_data_dir "${ROOT}${POD_MANIFEST}")
+  [[ -n ${data_dir} && ${data_dir} != "${CONF[DATA_DIR]}" && ! ${ROOT}${data_dir} -ef ${ROOT}${CONF[DATA_DIR]} ]] \
+    || return 1
+  printf '%s' "${data_dir}"
+}
+
+# Prints the host directory in which a Pod manifest keeps etcd's data, by resolving --data-dir through the volumes.
+# Arguments: manifest file.
+# Outputs: nothing if the manifest has no --data-dir flag.
+print_manifest_data_dir() {
+  local manifest=$1
+  print_host_path "${manifest}" "$(list_pod_flags "${manifest}" | select_flag_value data-dir)"
+}
