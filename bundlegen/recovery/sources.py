@@ -316,7 +316,7 @@ def _is_newer(survey: Survey, snapshot: Source, on_disk: Source) -> bool:
     stored = on_disk.other_data or on_disk.report.database
     if stored is None or any(has_wrong_clock(item, survey.site.now) for item in (snapshot.report, on_disk.report)):
         return False
-    # A member's own snapshot was made from its database, unless the disk has gone back to an earlier state.
+    # A member's own snapshot cannot be newer than its data, unless that data was reverted.
     is_own_copy = snapshot.report is on_disk.report and not stored.is_set_aside and on_disk.kind is SourceKind.WAL
     is_own_copy &= is_comparable or (survey.has_own_data(on_disk.report) and not on_disk.report.is_behind_record)
     return snapshot.snapshot.taken_at > stored.modified_at + _CLOCK_SKEW_SECONDS and not is_own_copy

@@ -97,7 +97,7 @@ class Survey:
 
     @cached_property
     def members_serving_from_memory(self) -> Sequence[Member]:
-        """Those of them that have a leader."""
+        """The members that run on deleted or replaced data files, and have a leader."""
         return [item for item in self.members_running_from_memory if item.report and item.report.etcd.has_leader]
 
     @cached_property

@@ -72,6 +72,14 @@ def test_unreachable_peers_are_warning_unless_cluster_is_checked(host):
     assert run_health(host, "--cluster")[0] == 14
 
 
+@pytest.mark.parametrize(("mode", "is_exposed"), [(0o600, False), (0o644, True)])
+def test_linked_key_is_judged_by_the_mode_of_its_target(member, mode, is_exposed):
+    key = member.path(f"{PKI}/etcd/peer.key")
+    key.rename(key.with_name("target")).chmod(mode)
+    key.symlink_to("target")
+    assert ("other users have access" in member.execute(HEALTH).stdout) == is_exposed
+
+
 def _raise_alarm(host):
     host.set_stub("etcd-mode", "alarm")
 

@@ -245,3 +245,29 @@ def test_control_plane_refuses_to_write_below_a_missing_mount_and_reports_it(hos
     assert host.install(payload, "report", env={"USER_PWD": "/root"}).returncode == 0
     facts = read_facts(host.path("/root/infra0.report.txt"))
     assert (facts["missingMounts"], [run["exitCode"] for run in facts["failedRuns"]]) == ([PKI], [11])
+
+
+def test_unreadable_host_key_is_not_listed(member):
+    before = call(member, "list_held_key_ids").split()
+    member.write(f"{CLUSTER_STATE_DIR}/keys/{'a' * 64}.key", "damaged")
+    assert call(member, "list_held_key_ids").split() == before != []
+
+
+@pytest.mark.parametrize(
+    ("fault", "is_saved"), [("mv /srv/old snap/db", True), ("rm -r snap wal", True), ("true", False)]
+)
+def test_stop_saves_a_database_that_only_etcd_still_has_open(member, fault, is_saved):
+    content = write_database(member, f"{MEMBER_DIR}/snap/db", 300, 1700000000).read_bytes()
+    write_database(member, "/srv/old", 100, 1600000000)
+    script = f"""
+        cd {MEMBER_DIR}
+        {{ sleep 60 & }} 7< snap/db 8> wal/1.wal &> /dev/null
+        holder=$!
+        find_etcd_processes() {{ ETCD_PIDS=("$holder"); }}
+        stop_member_processes() {{ kill -KILL "$holder"; wait "$holder" || true; }}
+        is_local_member_serving() {{ false; }}
+        {fault}
+        stop_locally"""
+    call(member, script.strip())
+    saved = [file.read_bytes() for file in member.path(CLUSTER_STATE_DIR).glob("snapshots/*.db")]
+    assert saved == ([content + hashlib.sha256(content).digest()] if is_saved else [])

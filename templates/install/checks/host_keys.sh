@@ -16,7 +16,7 @@ check_host_keys() {
   elif ((EUID != 0)); then
     pass_check_by_default host-keys "skipped: only root can read this host's private keys"
   elif [[ -n ${missing} ]]; then
-    hint="The keys were generated on another machine, or ${CONF[STATE_DIR]}/keys was lost."
+    hint="The keys in ${CONF[STATE_DIR]}/keys may be lost, damaged or encrypted, or another machine was enrolled."
     hint+=$'\n'"Generate new keys on this host: ${RUN} ${CONF[HOST]}.run -- enroll"
     hint+=$'\n'"Then import them on the workstation: bundlegen enroll cluster.yaml ${CONF[HOST]}.enroll.json"
     hint+=$'\n'$(print_new_keys_hint)

@@ -28,7 +28,7 @@ find_replaced_data_file() {
   return 1
 }
 
-# Prints the path of the descriptor with which the running etcd has opened its database.
+# Prints the /proc path of the running etcd's file descriptor for its database.
 # Returns: 1 if there is none.
 find_open_database() {
   local descriptor

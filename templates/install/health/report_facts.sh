@@ -140,12 +140,8 @@ has_installed_payload() {
 # Prints the IDs of the private keys that this machine holds, one per line. An ID is a checksum of the public key.
 list_held_key_ids() {
   local file
-  for file in "${HOST_STATE_DIR}"/keys/*.key; do
-    if [[ -s ${file} && ${file##*/} =~ ^([0-9a-f]{64})\.key$ ]]; then
-      printf '%s\n' "${BASH_REMATCH[1]}"
-    fi
-  done
-  for file in "${CONF[PKI_DIR]}"/{etcd/{server,peer,healthcheck-client},apiserver-etcd-client}.key; do
+  for file in "${HOST_STATE_DIR}"/keys/*.key \
+    "${CONF[PKI_DIR]}"/{etcd/{server,peer,healthcheck-client},apiserver-etcd-client}.key; do
     if [[ -f ${file} ]] && print_key_id -in "${file}"; then
       printf '\n'
     fi

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The rescue of a database that exists only as long as etcd has it open, because its files were deleted or replaced.
 
-# Stops kubelet and etcd. If the data directory no longer has etcd's files, saves its database as a snapshot.
+# Stops kubelet and etcd. If etcd's data files were deleted or replaced, also saves its database as a snapshot.
 # Unlike a snapshot of the running member, that needs no leader, and includes the writes up to the stop.
 stop_member_and_keep_data() {
   local path descriptor database_fd file size
