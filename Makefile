@@ -42,11 +42,10 @@ test-long-shell: ## run every test of the installer in the sandbox
 	@.ci/setup test
 	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal tests/shell
 
-# These tests spend much of their time waiting. With even more workers, those with five members or an API server would
-# miss their own time limits.
+# With more workers than CPUs, the tests with five members or an API server miss their own time limits.
 test-long-hosts: ## run every end-to-end test except those of diagnose (needs root)
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder $(RECOVERY_TESTS:%=--ignore=%) tests/e2e
+	$(LONG_PYTEST) -n $$(nproc) --dist loadfile --no-loadscope-reorder $(RECOVERY_TESTS:%=--ignore=%) tests/e2e
 
 # Each worker sets up its own site, so these tests can run in any order.
 test-long-recovery: ## run the end-to-end tests of diagnose (needs root)
