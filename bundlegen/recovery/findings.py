@@ -73,8 +73,9 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         names = ", ".join(truncate_list([change.name for change in missed]))
         yield Finding(name, "missed-change", f"{name} does not have {names} installed.")
     if report.installed and not report.has_payload:
-        is_runtime_down = any(check.name == "runtime" and check.verdict != "ok" for check in report.checks)
-        problem = "the container runtime does not answer" if is_runtime_down else "a binary or an image is unavailable"
+        problem = "the report could not find all binaries and images"
+        if any(check.name == "runtime" and check.verdict != "ok" for check in report.checks):
+            problem = "the container runtime does not answer"
         yield Finding(name, "payload", f"On {name}, {problem}.")
     damage = [
         check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS

@@ -33,7 +33,8 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         command = f"systemctl unmask {' '.join(report.masked_units)}"
         runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
         runbook.mark_attended(machine)
-    for check in remedies.list_obstacles(report, runbook.site.now):
+    obstacles = remedies.list_obstacles(report, runbook.site.now)
+    for check in obstacles:
         # etcd's last error does not matter for a member that gets new data.
         if member.has_intact_data or check.name != "diagnosis":
             description = f"Fix what the check {check.name} reports: {check.quotation}"
@@ -48,7 +49,7 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
             runbook.add_manual_step(machine, description, expected)
     # The obstacles come first, because they may be what keeps the runtime from starting.
     runtime = next((check for check in report.checks if check.name == "runtime" and check.verdict != "ok"), None)
-    if runtime is not None and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
+    if runtime is not None and runtime not in obstacles and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
         description = (
             f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
             "If it is active, check the path of its socket. Otherwise, see: journalctl -u containerd -u crio -n 50"

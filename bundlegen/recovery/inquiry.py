@@ -222,7 +222,7 @@ def _ask_about_relocated_data(survey: Survey) -> Finding | None:
         f'restore by hand: "{next(iter(checks.values())).text}". Each directory may have writes that the other lacks, '
         f"so delete neither. To return to the data in {data_dir}, undo that edit on each of these hosts. To keep the "
         "other data, run bundlegen-health there, and follow the remedy of its check data-mount. Either way, etcd "
-        "restarts. Then write new reports."
+        "restarts. Wait for it with bundlegen-health --wait 120, and write new reports whatever the result is."
     )
     return Finding("", "disputed-data", message)
 

@@ -23,7 +23,7 @@ class ApiServerState:
         is_stopped: Whether its manifest was moved away, or kubelet is not running.
         has_outdated_ca: Whether it has to restart to read the CA certificate that a step has installed.
         has_new_endpoints: Whether a step has changed its endpoints, and none has stored them in the cluster yet.
-        is_unverified: Whether a step has changed it, and none has waited for it since.
+        is_unverified: Whether it has failed or a step has changed it, and no step has waited for it since.
     """
 
     endpoints: frozenset[str]
@@ -148,7 +148,10 @@ def _describe_api_server(survey: Survey, target: Target, report: Report | None) 
         return None
     is_stopped = report.api_server.is_parked or not report.is_kubelet_active
     endpoints = frozenset(report.api_server.etcd_addresses)
-    return ApiServerState(endpoints, members, is_stopped, remedies.needs_api_server_restart(report))
+    has_outdated_ca = remedies.needs_api_server_restart(report)
+    # An outage of etcd hides any other reason for which the API server fails.
+    is_unverified = report.has_failed("api-server") and not survey.serving_reports
+    return ApiServerState(endpoints, members, is_stopped, has_outdated_ca, is_unverified=is_unverified)
 
 
 def _format_expected_data(survey: Survey, target: Target, report: Report, *, is_restore: bool) -> str:

@@ -84,6 +84,9 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
         if check.name == "containers" and check.verdict == "warning":
             # If the runtime is the host's own, a failed trial container counts only while etcd does not start either.
             return not report.etcd.is_running and not report.etcd.fatal_error and not needs_bundle(report)
+        if check.name == "runtime" and "; it has logged: " in check.text:
+            # A bundle repairs the runtime's files and its database. Any other cause would make the bundle fail too.
+            return not report.etcd.has_leader and problems.isdisjoint({"files", "containers"})
         if check.name == "disk" and is_out_of_space:
             # A lack of inodes is only a warning, but causes the same error.
             return check.verdict != "ok"

@@ -344,8 +344,10 @@ class Survey:
             state = "is serving" if report.etcd.has_leader else "runs"
             return Condition.NO_DATA, f"{state}, but its database or its WAL is gone from its data directory"
         if report.data is None:
+            if any(check.name == "data-mount" and check.verdict != "ok" for check in report.checks):
+                return Condition.NO_DATA, "shows no data in the directory that its edited Pod manifest names"
             if report.database is None or report.database.is_set_aside:
-                return Condition.NO_DATA, "has no etcd database in its data directory"
+                return Condition.NO_DATA, "has no database at member/snap/db in its data directory"
             database = "a database" if report.database.revision else "an empty or unreadable database"
             return Condition.NO_DATA, f"has {database}, and no readable WAL, in its data directory"
         if problem := self._judge_data(name, address, report, report.data):
@@ -388,7 +390,7 @@ class Survey:
         if data.cluster_id != self.cluster_id:
             return (
                 Condition.FOREIGN_DATA,
-                f"has data with the cluster ID {data.cluster_id} instead of {self.cluster_id}",
+                f"has a WAL with the cluster ID {data.cluster_id} instead of {self.cluster_id}",
             )
         if report.installed is not None and report.installed.host != name:
             return (
@@ -403,7 +405,7 @@ class Survey:
             if entry is None and owner == name and not is_unrecorded:
                 return Condition.FOREIGN_DATA, "is no longer in etcd's member list"
             whose = owner if owner not in ("", name) else "a member that the cluster does not have at its address"
-            return Condition.FOREIGN_DATA, f"has the data of {whose}"
+            return Condition.FOREIGN_DATA, f"has the WAL of {whose}"
         if report.etcd.is_data_damaged:
             return Condition.BAD_DATA, f"has exited with an error that points to its data: {report.etcd.fatal_error}"
         if data.is_wal_damaged and not report.etcd.is_running:

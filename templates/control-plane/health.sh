@@ -100,7 +100,7 @@ report_api_server_readiness() {
   fi
   api_server_request '/readyz?verbose' || true
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
-    record_verdict api-server failed "the API server cannot reach etcd" "${API_SERVER_LOG_HINT}"
+    record_verdict api-server failed "the API server's own check of etcd fails" "${API_SERVER_LOG_HINT}"
     return 0
   elif is_access_denied; then
     record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \

@@ -184,3 +184,24 @@ def test_every_remedy_of_a_member_that_is_down_is_passed_on():
     rehearsal = break_site("member_stopped db2")
     edit_report(rehearsal, "db2", checks=(Check(name="profile", verdict="warning", hint="Edit zzz.conf."),))
     assert "Edit zzz.conf." in str(rehearsal.diagnose().notes)
+
+
+@pytest.mark.parametrize("repairable", [(), (Check(name="containers", verdict="failed"),)], ids=["host", "bundle"])
+def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(repairable):
+    rehearsal = break_site("member_stopped db2", choices=FULL_SITE)
+    check = Check(name="runtime", verdict="warning", text="no socket; it has logged: read-only", hint="Fix that.")
+    edit_report(rehearsal, "db2", has_payload=False, checks=(check, *repairable))
+    first = next(step for step in rehearsal.diagnose().steps if step.place == "host")
+    assert (check.quotation in first.description) == (not repairable)
+
+
+def test_api_server_that_fails_during_an_outage_is_checked_after_the_repair():
+    rehearsal = break_site("member_stopped db1", "member_stopped db2", choices=FULL_SITE)
+    edit_report(rehearsal, "cp1", checks=(Check(name="api-server", verdict="failed"),))
+    assert rehearsal.diagnose().steps[-1].description == "Wait for the API server."
+
+
+def test_member_that_came_up_during_its_report_leads_to_new_reports():
+    rehearsal = break_site()
+    edit_report(rehearsal, "db2", checks=(Check(name="container", verdict="failed"),))
+    assert "write new reports first" in rehearsal.diagnose().findings[-1].message

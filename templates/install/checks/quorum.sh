@@ -168,6 +168,7 @@ assess_quorum() {
     QUORUM_HINT="Result of a test connection to the local member: $(describe_connection_failure "${CONF[ADDRESS]}")"
   else
     QUORUM_STATE=none
-    QUORUM_MESSAGE="the cluster already has no quorum, so restarting this member does no harm:${UNHEALTHY_VOTERS}"
+    QUORUM_MESSAGE="this member fails its health check, and this host finds no quorum that a restart could break"
+    QUORUM_MESSAGE+=":${UNHEALTHY_VOTERS}"
   fi
 }

@@ -176,6 +176,10 @@ check_runtime() {
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
     error=$(find_runtime_start_error) || error=''
+    if [[ -n ${error} && ${IS_STORE_DAMAGED} == no ]]; then
+      hint="Remove the cause of that error. To see the unit and its drop-ins: systemctl cat $(print_runtime_unit)"
+      hint+=$'\n'"Then run: systemctl daemon-reload; systemctl restart $(print_runtime_unit)"
+    fi
     error=${error:+; it has logged: ${error}}
     if [[ ! -S ${socket} ]]; then
       error=", where there is no socket${error}"

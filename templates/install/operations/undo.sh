@@ -120,7 +120,7 @@ can_roll_back_with_quorum() {
 roll_back_failed_install() {
   local reason='' cause="First error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
   if [[ ${CONF[OPERATION]} == restore && ${VERB} != prepare ]] && ! is_moving_in; then
-    reason='a failed restore never restarts the old member automatically'
+    reason='the bundle of a restore never rolls back by itself'
   fi
   if [[ -n ${reason} ]] || reason=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then
     TRANSACTION_STATE=none
