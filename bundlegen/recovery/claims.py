@@ -149,23 +149,23 @@ def assess_repair(survey: Survey) -> Loss:
             f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
         )
     evidence = f"The data of {_describe_share(survey, voters)} is kept, and has every acknowledged write."
-    if holders := list_holders_of_other_clusters(survey):
-        return UnknownLoss(
-            f"The steps keep the data of the cluster {survey.cluster_id} on {_describe_share(survey, voters)}. The "
-            f"data on {_join(holders)} has another cluster ID, as after a restore. Any writes that only it has are "
-            "given up."
-        )
-    return NoLoss((evidence, NO_REVERT))
+    return _doubt_other_clusters(survey) or NoLoss((evidence, NO_REVERT))
 
 
-def list_holders_of_other_clusters(survey: Survey) -> list[str]:
-    """Return the members whose data has another cluster ID, and may have been served to this cluster's clients."""
-    return [
+def _doubt_other_clusters(survey: Survey) -> UnknownLoss | None:
+    """Return the claim for members with another cluster ID. No report shows whether clients have written to them."""
+    holders = [
         member.name
         for member in survey.members
         if (report := member.report) and report.data and not survey.has_own_data(report)
-        if report.data.cluster_id in survey.site.cluster_generations or report.etcd.has_leader
+        if report.data.cluster_id in survey.site.cluster_generations or not report.data.is_set_aside
     ]
+    if not holders:
+        return None
+    return UnknownLoss(
+        f"The steps keep the data of the cluster {survey.cluster_id}. The data on {_join(holders)} has another cluster "
+        "ID, as after a restore or an exchange of disks. Any writes that only it has are given up."
+    )
 
 
 def assess_restore(survey: Survey, source: Source) -> Loss:
@@ -240,7 +240,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     assumptions = [NO_REVERT]
     if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:
         assumptions.append(f"It also assumes that the machines taken for {_join(moved)} are the originals, not copies.")
-    return NoLoss((evidence, *assumptions))
+    return _doubt_other_clusters(survey) or NoLoss((evidence, *assumptions))
 
 
 def find_unfinished_restore(survey: Survey, report: Report) -> tuple[Change, list[str]] | None:

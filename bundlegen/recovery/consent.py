@@ -50,8 +50,15 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
             )
         if report.data and report.data.cluster_id == survey.timeline.current.cluster_id != survey.cluster_id:
             yield (
-                f"{member.name} has the data of the cluster that the store expects, but a majority has that of "
+                f"{member.name} has the data of the cluster that the store expects, but the steps would keep that of "
                 f"{survey.cluster_id}, as after a restore by hand. Each may have writes that the other lacks. {remedy}"
+            )
+        elif survey.serves_other_cluster(report):
+            yield (
+                f"{member.name} is serving a separate cluster, which may have acknowledged writes that the other "
+                "members lack. etcd cannot merge two clusters. To keep the writes of both, first keep all clients away "
+                f"from {member.name}. Then list its keys there ({layout.ETCDCTL_COMMAND} get '' --prefix), and write "
+                f"those that you need to another member. After that, decide about the data of {member.name}. {remedy}"
             )
 
     source = sources.choose_alternative(survey)

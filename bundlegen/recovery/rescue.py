@@ -19,6 +19,10 @@ from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 
 def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts_downtime: bool = False) -> None:
     """Stop kubelet and etcd on a machine, without changing any file."""
+    if machine.report and machine.guard and runbook.survey.serves_other_cluster(machine.report):
+        # The guard names that cluster, so the host refuses the step if it has rejoined this one since.
+        description = "Stop the member. This may take down the separate cluster that it serves."
+        accepts_downtime = True
     words = ["stop", "--local", *(["--accept-downtime"] if accepts_downtime else []), *machine.guard]
     _run(runbook, machine, words, description, "kubelet and etcd are stopped until the next boot.")
     machine.was_stopped = True

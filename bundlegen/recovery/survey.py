@@ -237,6 +237,10 @@ class Survey:
         """Return whether a machine has data of the cluster to recover."""
         return report.data is not None and report.data.cluster_id == self.cluster_id
 
+    def serves_other_cluster(self, report: Report) -> bool:
+        """Return whether a machine has a leader that is not one of the cluster to recover."""
+        return report.etcd.has_leader and report.data is not None and not self.has_own_data(report)
+
     def has_diverged(self, address: str, data: MemberData) -> bool:
         """Return whether a member's data differs from that of the largest group, or has raised the alarm CORRUPT."""
         if len(self.data_groups) > 1:
@@ -342,7 +346,7 @@ class Survey:
             return Condition.DOWN, "cannot reach its data"
         if report.has_data_only_in_process:
             state = "is serving" if report.etcd.has_leader else "runs"
-            return Condition.NO_DATA, f"{state}, but its database or its WAL is gone from its data directory"
+            return Condition.NO_DATA, f"{state}, but its database or its WAL on disk is missing, replaced or unreadable"
         if report.data is None:
             if any(check.name == "data-mount" and check.verdict != "ok" for check in report.checks):
                 return Condition.NO_DATA, "shows no data in the directory that its edited Pod manifest names"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.report import Check, MisplacedPart
+from bundlegen.recovery.report import Check, EtcdProcess, MisplacedPart
 from bundlegen.recovery.result import KnownLoss, UnknownLoss
 from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
 
@@ -132,3 +132,15 @@ def test_snapshot_is_preferred_to_a_disk_from_before_the_first_write():
     snapshot = report.snapshots[0].model_copy(update={"revision": report.data.index + 2})
     edit_report(rehearsal, "db1", database=empty, snapshots=(snapshot,))
     assert f"The steps restore {snapshot.path}" in rehearsal.diagnose().loss.description
+
+
+def test_member_that_serves_a_separate_cluster_is_stopped_only_after_the_loss_is_accepted():
+    rehearsal = break_site()
+    data = find_report(rehearsal, "db3").data.model_copy(update={"cluster_id": "abc"})
+    edit_report(rehearsal, "db3", data=data, etcd=EtcdProcess(is_running=True, has_leader=True))
+    recovery = rehearsal.diagnose()
+    assert (list_kinds(recovery)[-1], recovery.steps) == ("disputed-data", ())
+    rehearsal.model.accepts_loss = True
+    edit_report(rehearsal, "db3", has_payload=False)
+    (stop,) = (command for command in list_commands(rehearsal.diagnose()) if " stop " in command)
+    assert "--accept-downtime --expect-data abc:" in stop

@@ -214,7 +214,7 @@ def test_nothing_is_lost_only_if_half_of_the_voters_can_be_compared(edits, claim
         ({"commit": 101}, NoLoss),
         ({"commit": 102}, KnownLoss),
         ({"commit": 0}, KnownLoss),
-        ({"commit": 102, "cluster_id": "abc"}, NoLoss),
+        ({"commit": 102, "cluster_id": "abc"}, UnknownLoss),
     ],
 )
 def test_committed_entry_of_a_member_that_was_given_up_proves_a_loss(data, claim):

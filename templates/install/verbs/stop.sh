@@ -41,7 +41,8 @@ stop_locally() {
 
 # Exits unless the last assess_quorum found a quorum without the local member, or --accept-downtime was given.
 require_spare_member() {
-  local problem="the other members have no quorum without it${UNHEALTHY_VOTERS:+:}${UNHEALTHY_VOTERS}"
+  local problem="this host finds no quorum without it among the voters (${VOTERS[*]})"
+  problem+=${UNHEALTHY_VOTERS:+:}${UNHEALTHY_VOTERS}
   if [[ ${QUORUM_STATE} != kept && ${DOWNTIME} == no ]]; then
     refuse "$(describe_serving_member), and ${problem}" \
       "To make the cluster unavailable anyway, run the same command with --accept-downtime."
