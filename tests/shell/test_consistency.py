@@ -44,6 +44,15 @@ def test_health_fails_on_divergence_and_warns_if_not_comparable(three, name, tex
     assert not three.path("/var/stub/hit").exists()
 
 
+@pytest.mark.parametrize(("applied_index", "verdict"), [(71, "failed"), pytest.param(90028, "warning", marks=LONG)])
+def test_members_without_a_common_revision_have_diverged_unless_a_lag_explains_it(three, applied_index, verdict):
+    three.set_stub("infra1/hash", "404")
+    for name, revision, index in (("infra1", 90000, applied_index), ("infra2", 42, 70)):
+        status = json.loads(STATUS.format(77, revision, 1234, index)) | {"raftAppliedIndex": str(index)}
+        three.set_stub(f"{name}/status", json.dumps(status))
+    assert run_cluster_health(three)[2]["hash"] == verdict
+
+
 @pytest.mark.parametrize(("revision", "index"), [(42, 9), pytest.param(41, 70, marks=LONG)])
 def test_health_reports_diverged_when_revision_or_raft_index_regresses(three, revision, index):
     member_record = three.path(f"{CLUSTER_STATE_DIR}/member").read_text()

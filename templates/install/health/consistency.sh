@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Consistency checks. After a cluster has split or a member has lost data, every member still reports itself healthy.
 
+readonly STATUS_SKEW_ENTRIES=1000 # etcd keeps applying entries while it collects the fields of a status response.
+
 # Requests the status of all members in parallel. Use parse_member_status to read each response.
 fetch_member_statuses() {
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/status '{}' "${MEMBERS[@]}"
@@ -144,10 +146,11 @@ report_voters() {
 }
 
 # Records the "hash" verdict: whether all members hold the same data, according to their hashes at one revision.
+# If the hashes cannot be compared, it still fails when the revisions differ by more than a lag explains.
 # etcd 3.4 and 3.5.1 cannot provide the hash, which results in a warning.
 # Arguments: a revision that all members have reached. If it is empty, no verdict is recorded.
 report_data_hashes() {
-  local revision=$1 attempt name compact_revision members_without_hash
+  local revision=$1 attempt name compact_revision members_without_hash mismatch=''
   local -A members_by_hash compact_revisions
   # Members compact at slightly different times, and the hash depends on the compacted revision, so retry.
   for attempt in 1 2 3; do
@@ -173,7 +176,12 @@ report_data_hashes() {
       break
     fi
   done
-  if ((${#members_by_hash[@]} > 1 && ${#compact_revisions[@]} > 1)); then
+  if [[ -n ${members_without_hash} ]] || ((${#compact_revisions[@]} > 1)); then
+    mismatch=$(describe_revision_mismatch)
+  fi
+  if [[ -n ${mismatch} ]]; then
+    record_divergence hash "THE MEMBERS HOLD DIFFERENT DATA: ${mismatch}"
+  elif ((${#members_by_hash[@]} > 1 && ${#compact_revisions[@]} > 1)); then
     record_verdict hash warning "cannot compare the data: the members have compacted to different revisions" \
       "Try again in a minute: ${CONF[HEALTH_COMMAND]} --cluster"
   elif ((${#members_by_hash[@]} > 1)); then
@@ -184,6 +192,29 @@ report_data_hashes() {
       "Compare the hashes manually: $(print_tool_command etcdctl endpoint hashkv --cluster)"
   fi
   pass_check_by_default hash "all responding members hold the same data (revision ${revision})"
+}
+
+# Prints two members whose revisions differ by more than a lag explains, or nothing. Each Raft entry raises the revision
+# by at most one. Such members may have no revision in common at which their hashes could be compared.
+describe_revision_mismatch() {
+  local name revision index behind='' ahead='' low_revision=0 low_index=0 high_revision=0 high_index=0 lag
+  fetch_member_statuses
+  for name in "${MEMBERS[@]}"; do
+    parse_member_status "${name}" || continue
+    parse_number revision "${JSON_FIELDS[header.revision]-}" || continue
+    parse_number index "${JSON_FIELDS[raftappliedindex]-}" || continue
+    if [[ -z ${behind} ]] || ((revision < low_revision)); then
+      behind=${name} low_revision=$((revision)) low_index=$((index))
+    fi
+    if ((revision > high_revision)); then
+      ahead=${name} high_revision=$((revision)) high_index=$((index))
+    fi
+  done
+  lag=$((high_index > low_index ? high_index - low_index : 0))
+  if ((high_revision - low_revision > lag + STATUS_SKEW_ENTRIES)); then
+    printf '%s has revision %d at Raft index %d, but %s has revision %d at index %d' \
+      "${behind}" "${low_revision}" "${low_index}" "${ahead}" "${high_revision}" "${high_index}"
+  fi
 }
 
 # Parses the given body of a HashKV response.
