@@ -152,14 +152,30 @@ def assess_repair(survey: Survey) -> Loss:
     return _doubt_other_clusters(survey) or NoLoss((evidence, NO_REVERT))
 
 
+def describe_other_etcd(survey: Survey) -> str:
+    """Return two sentences about an API server that works without the address of any member, if there is one."""
+    changes = (*survey.site.changes, survey.timeline.current)
+    known = {address for change in changes for address in change.members.values()}
+    for name, report in survey.assignment.by_host.items():
+        addresses = report.api_server.etcd_addresses if report.api_server and not report.api_server.is_parked else ()
+        if addresses and known.isdisjoint(addresses) and not report.has_failed("api-server"):
+            return (
+                f"The API server on {name} is configured for the etcd at {_join(addresses)}. Unless that is a proxy "
+                "for the members, they lack the writes that it has acknowledged."
+            )
+    return ""
+
+
 def _doubt_other_clusters(survey: Survey) -> UnknownLoss | None:
-    """Return the claim for members with another cluster ID. No report shows whether clients have written to them."""
+    """Return the claim for a site with a second etcd cluster. No report shows what clients have written to that."""
     holders = [
         member.name
         for member in survey.members
         if (report := member.report) and report.data and not survey.has_own_data(report)
         if report.data.cluster_id in survey.site.cluster_generations or not report.data.is_set_aside
     ]
+    if detour := describe_other_etcd(survey):
+        return UnknownLoss(f"{detour} The steps do not copy them.")
     if not holders:
         return None
     return UnknownLoss(
@@ -282,10 +298,22 @@ def assess_total_loss(survey: Survey) -> Loss:
 def _find_regression(survey: Survey) -> str:
     """Quote a member that follows the leader and is still behind its own record, so that the leader is too."""
     for report in survey.serving_reports:
+        if _has_regressed_alone(survey, report):
+            continue
         for check in report.checks:
             if check.name == "past" and check.verdict == "failed":
                 return f'The check past on {survey.name_machine(report)} reports: "{check.text}".'
     return ""
+
+
+def _has_regressed_alone(survey: Survey, report: Report) -> bool:
+    """Return whether a member has the leader's whole log, but a database that no member of the quorum shares."""
+    if report.recorded_data and report.position[1] < report.recorded_data.index:
+        return False
+    keepers = [member for member in survey.members if member.is_startable]
+    hashes = {peer.address: peer.hash for peer in report.peers}
+    own = hashes.get(survey.find_target(report).address)
+    return bool(own) and survey.has_quorum(keepers) and all(hashes.get(member.address) != own for member in keepers)
 
 
 def _doubt_identity(survey: Survey, cluster_id: str) -> str:

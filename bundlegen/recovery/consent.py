@@ -24,6 +24,12 @@ def ask_before_restore(survey: Survey, source: Source) -> Finding | None:
 
 def _ask(survey: Survey, alternatives: Iterator[str]) -> Finding | None:
     alternative = next(alternatives, None)
+    if detour := claims.describe_other_etcd(survey):
+        alternative = (
+            f"{detour} Export the objects that you need with kubectl now, and apply them after the recovery. Then, if "
+            "that host has an etcd Pod, move etcd.yaml out of /etc/kubernetes/manifests. The steps do not use the "
+            f"data of that etcd. {alternative or ''}"
+        ).strip()
     if alternative is None or survey.site.accepts_loss:
         return None
     message = f"{alternative} To give it up, run diagnose again with --accept-loss. Either way, no data is deleted."

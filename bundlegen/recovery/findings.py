@@ -68,7 +68,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     if has_expired_certificates(report, runbook.site.now):
         yield Finding(name, "expired", f"A certificate on {name} has expired, by the workstation's clock.")
     if report.interrupted_change:
-        yield Finding(name, "interrupted", f"The run of {report.interrupted_change} on {name} has not finished.")
+        yield Finding(name, "interrupted", f"A run of {report.interrupted_change} on {name} has not finished.")
     elif report.installed and (missed := runbook.list_missed_changes(machine)):
         names = ", ".join(truncate_list([change.name for change in missed]))
         yield Finding(name, "missed-change", f"{name} does not have {names} installed.")

@@ -48,7 +48,7 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
         rescue.save_running_member(runbook, runbook.get_member_machine(member))
     # Members with trusted data stop last, so that they receive every write that the others still acknowledge.
     for member in sorted(writers, key=lambda member: member.is_startable):
-        description = "Stop the member, so that the data no longer changes. These steps take the cluster down."
+        description = "Stop the member, so that the data no longer changes. A serving cluster goes down here."
         if member in survey.members_running_from_memory:
             description += " Use only this command, because it saves the database that etcd still has open."
         rescue.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
@@ -247,6 +247,7 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
         yield Finding("", "disputed-data", message)
     if reverted := claims.find_reverted_majority(survey):
         yield from _ask_about_reverted_majority(survey, *reverted)
+    yield from _ask_about_revisions(survey)
     for member in survey.members:
         if not member.target.address and member.report is not None:
             addresses = ", ".join(truncate_list(member.report.machine.addresses)) or "none"
@@ -257,6 +258,27 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
                 f"write new reports. If its address has changed for good, set the new one in {survey.site.spec} "
                 f"instead, and run diagnose again. Its machine has these addresses: {addresses}.",
             )
+
+
+def _ask_about_revisions(survey: Survey) -> Iterator[Finding]:
+    """Yield the choice between members that could form a quorum, but whose databases contradict each other."""
+    startable = [member for member in survey.members if member.is_startable]
+    proofs = {member.name: survey.list_fuller_databases(member.report) for member in startable if member.report}
+    ahead = [member.name for member in startable if any(member.report in reports for reports in proofs.values())]
+    behind = [name for name, reports in proofs.items() if reports and name not in ahead]
+    if ahead and survey.has_quorum(startable):
+        yield Finding(
+            "",
+            "disputed-data",
+            f"The database on {', '.join(behind)} has a lower revision than that on {', '.join(ahead)}, by more than "
+            "their Raft logs differ. It may have been deleted or replaced, and etcd would not notice. To keep the "
+            f"higher revision, run diagnose again with {_format_lost(behind)}. Otherwise, add {_format_lost(ahead)}. "
+            "The other data is kept on disk.",
+        )
+
+
+def _format_lost(names: Sequence[str]) -> str:
+    return " ".join(f"--lost {name}" for name in names)
 
 
 def _ask_about_reverted_majority(survey: Survey, behind: list[str], gaps: list[claims.Gap]) -> Iterator[Finding]:
@@ -273,7 +295,7 @@ def _ask_about_reverted_majority(survey: Survey, behind: list[str], gaps: list[c
     if not available:
         return
     ahead, largest_gap = sorted(available), next(iter(available.values()))
-    give_up_ahead, give_up_behind = (" ".join(f"--lost {name}" for name in names) for names in (ahead, behind))
+    give_up_ahead, give_up_behind = _format_lost(ahead), _format_lost(behind)
     yield Finding(
         "",
         "disputed-data",

@@ -203,11 +203,17 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
     if runbook.survey.has_current_installation(member) and remedies.list_obstacles(report, runbook.site.now):
         return False
     if member.condition is Condition.WAITING and report.edited_files:
-        # If enough members run to elect a leader, the edit is the only known reason why it has none.
+        # An edit may be intended, so it stays if the absence of other members explains all that the report shows.
         running = [other for other in runbook.survey.members if other.is_running]
-        if runbook.survey.has_quorum(running):
+        if runbook.survey.has_quorum(running) or not report.etcd.members or _is_edit_undone_elsewhere(runbook, report):
             return True
     return member.condition in (Condition.DOWN, Condition.NEW) or remedies.needs_bundle(report)
+
+
+def _is_edit_undone_elsewhere(runbook: Runbook, report: Report) -> bool:
+    """Return whether a member that is down has an edit in the same file. Undoing only that may keep the two apart."""
+    others = (member.report for member in runbook.survey.members if member.condition is Condition.DOWN)
+    return any(other and set(other.edited_files) & set(report.edited_files) for other in others)
 
 
 def _can_run(runbook: Runbook, member: Member, changes: Sequence[Change]) -> bool:

@@ -239,23 +239,7 @@ def _may_use(survey: Survey, report: Report) -> bool:
 
 def _has_wrong_data(survey: Survey, report: Report) -> bool:
     has_diverged = report.data is not None and survey.has_diverged(survey.find_target(report).address, report.data)
-    return has_diverged or _lacks_revisions(survey, report)
-
-
-def _lacks_revisions(survey: Survey, report: Report) -> bool:
-    """Return whether a database lacks writes that it has applied, as when an older database was copied over it.
-
-    Each Raft entry raises the revision by at most one, so a comparison with a stopped member's database reveals this.
-    """
-    own = report.database
-    if own is None or not (own.revision and own.applied_index and survey.has_own_data(report)):
-        return False
-    others = (item.database for item in survey.reports if survey.has_own_data(item) and not item.etcd.has_leader)
-    return any(
-        other.revision - own.revision > max(0, other.applied_index - own.applied_index)
-        for other in others
-        if other is not None and other.applied_index
-    )
+    return has_diverged or bool(survey.list_fuller_databases(report))
 
 
 def _get_cluster_id(report: Report) -> str:

@@ -248,6 +248,24 @@ class Survey:
         is_cleared = self.has_refuted_alarm and address in self.data_groups[0]
         return data.member_id in self._corrupt_member_ids and not is_cleared
 
+    def list_fuller_databases(self, report: Report) -> list[Report]:
+        """Return the reports that prove that a database lacks writes of the Raft entries that it has applied.
+
+        Each entry raises the revision by at most one. A database falls short of that if an older one was copied over
+        it, or if etcd has rebuilt it from a WAL that begins after a restore.
+        """
+        own = report.database
+        if own is None or not (own.revision and own.applied_index and self.has_own_data(report)):
+            return []
+        given_up = [self.assignment.by_host.get(name) for name in self.lost]
+        return [
+            other
+            for other in self.reports
+            if self.has_own_data(other) and not other.etcd.has_leader and other not in given_up
+            if (database := other.database) and database.applied_index
+            if database.revision - own.revision > max(0, database.applied_index - own.applied_index)
+        ]
+
     @cached_property
     def has_refuted_alarm(self) -> bool:
         """Whether the alarm CORRUPT is active although the hashes agree, and the majority can spare none of them."""
@@ -388,7 +406,7 @@ class Survey:
 
     def _judge_data(self, name: str, address: str, report: Report, data: MemberData) -> tuple[Condition, str] | None:
         """Return why a member's data must not be used, or None if it can be."""
-        entry, record = self.listed.get(address), report.recorded_data
+        entry = self.listed.get(address)
         if name in self.lost:
             return Condition.BAD_DATA, "has data that you have given up with --lost"
         if data.cluster_id != self.cluster_id:
@@ -401,15 +419,8 @@ class Survey:
                 Condition.FOREIGN_DATA,
                 f"is installed as {report.installed.host}, as after cloning or an exchange of addresses",
             )
-        is_unlisted = bool(self.serving_reports and self.listed) and (entry is None or entry.id != data.member_id)
-        is_unrecorded = record is not None and record.cluster_id == data.cluster_id
-        is_unrecorded &= record is not None and record.member_id != data.member_id
-        if (is_unlisted or is_unrecorded) and not report.etcd.has_leader:
-            owner = self.find_owner(data)
-            if entry is None and owner == name and not is_unrecorded:
-                return Condition.FOREIGN_DATA, "is no longer in etcd's member list"
-            whose = owner if owner not in ("", name) else "a member that the cluster does not have at its address"
-            return Condition.FOREIGN_DATA, f"has the WAL of {whose}"
+        if not report.etcd.has_leader and (mismatch := self._describe_wrong_member_id(name, entry, report, data)):
+            return Condition.FOREIGN_DATA, mismatch
         if report.etcd.is_data_damaged:
             return Condition.BAD_DATA, f"has exited with an error that points to its data: {report.etcd.fatal_error}"
         if data.is_wal_damaged and not report.etcd.is_running:
@@ -418,6 +429,8 @@ class Survey:
             return Condition.BAD_DATA, "has a WAL that ends before the entries in its database"
         if report.is_behind_record:
             return Condition.BAD_DATA, "has less data than it has had before, as with an older copy"
+        if len(self.list_fuller_databases(report)) * 2 > len(self.timeline.current.members):
+            return Condition.BAD_DATA, "has a database whose revision is too low for its Raft index, unlike the others"
         if self.has_diverged(address, data):
             has_other_hash = len(self.data_groups) > 1
             reason = "holds different data than the other members" if has_other_hash else "has the alarm CORRUPT"
@@ -425,6 +438,18 @@ class Survey:
         if entry is not None and entry.is_learner:
             return Condition.BAD_DATA, "is only a learner"
         return None
+
+    def _describe_wrong_member_id(self, name: str, entry: ListedMember | None, report: Report, data: MemberData) -> str:
+        """Return how the member ID in a WAL differs from the host's record or from etcd's list, if it does."""
+        owner, record = self.find_owner(data), report.recorded_data
+        wal = f"has the WAL of {owner if owner not in ('', name) else f'member {data.member_id}'}"
+        if record is not None and record.cluster_id == data.cluster_id and record.member_id != data.member_id:
+            return f"{wal}, but its host has recorded member {record.member_id}"
+        if not (self.serving_reports and self.listed):
+            return ""
+        if entry is None:
+            return "is no longer in etcd's member list"
+        return "" if entry.id == data.member_id else f"{wal}, but etcd lists member {entry.id} at its address"
 
 
 def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:

@@ -2,9 +2,10 @@
 
 import pytest
 
-from bundlegen.recovery.report import Check, EtcdProcess, MisplacedPart
-from bundlegen.recovery.result import KnownLoss, UnknownLoss
+from bundlegen.recovery.report import ApiServer, Check, EtcdProcess, MisplacedPart
+from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
+from tests.support.site_choices import FULL_SITE
 
 REVERTS = ["all_data_exchanged_for_older_copies", "all_disks_reverted_to_before_a_snapshot"]
 
@@ -144,3 +145,39 @@ def test_member_that_serves_a_separate_cluster_is_stopped_only_after_the_loss_is
     edit_report(rehearsal, "db3", has_payload=False)
     (stop,) = (command for command in list_commands(rehearsal.diagnose()) if " stop " in command)
     assert "--accept-downtime --expect-data abc:" in stop
+
+
+def lower_revisions(rehearsal, *hosts):
+    for host in hosts:
+        edit_report(rehearsal, host, database=find_report(rehearsal, host).database.model_copy(update={"revision": 2}))
+
+
+def test_member_whose_database_was_rebuilt_without_the_restored_keys_rejoins():
+    rehearsal = break_site("all_members_stopped")
+    lower_revisions(rehearsal, "db3")
+    assert [step.target.name for step in rehearsal.diagnose().steps if " rejoin " in step.command] == ["db3"]
+
+
+def test_majority_with_rebuilt_databases_does_not_outvote_the_complete_one():
+    rehearsal = break_site("all_members_stopped")
+    lower_revisions(rehearsal, "db1", "db3")
+    assert "higher revision, run diagnose again with --lost db1 --lost db3" in rehearsal.diagnose().findings[-1].message
+    rehearsal.model.lost.update(["db1", "db3"])
+    assert find_saving_step(rehearsal.diagnose()).target.name == "db2"
+
+
+@pytest.mark.parametrize(("other_hash", "claim"), [("a", KnownLoss), ("", NoLoss)])
+def test_lower_revision_of_one_member_is_a_loss_only_if_the_others_share_its_data(other_hash, claim):
+    rehearsal = break_site()
+    *others, own = find_report(rehearsal, "db3").peers
+    peers = (*(peer.model_copy(update={"hash": other_hash}) for peer in others), own)
+    edit_report(rehearsal, "db3", peers=peers, checks=(Check(name="past", verdict="failed"),))
+    assert type(rehearsal.diagnose().loss) is claim
+
+
+def test_api_server_that_works_with_another_etcd_is_not_switched_unasked():
+    rehearsal = break_site(choices=FULL_SITE)
+    edit_report(rehearsal, "cp1", api_server=ApiServer(etcd_addresses=("127.0.0.1",)))
+    assert rehearsal.diagnose().steps == ()
+    rehearsal.model.accepts_loss = True
+    assert isinstance(rehearsal.diagnose().loss, UnknownLoss)

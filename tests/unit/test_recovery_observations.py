@@ -205,3 +205,20 @@ def test_member_that_came_up_during_its_report_leads_to_new_reports():
     rehearsal = break_site()
     edit_report(rehearsal, "db2", checks=(Check(name="container", verdict="failed"),))
     assert "write new reports first" in rehearsal.diagnose().findings[-1].message
+
+
+@pytest.mark.parametrize("edited", [("db1",), ("db1", "db2")])
+def test_edit_on_the_last_running_member_is_undone_only_together_with_that_of_another(edited):
+    rehearsal = break_site("member_stopped db2", "member_stopped db3")
+    check = Check(name="files", verdict="warning", text="modified since the install: /etc/etcd.yaml")
+    for host in edited:
+        edit_report(rehearsal, host, checks=(check,), is_kubelet_active=True)
+    assert ("sh db1.run -- --ignore edits" in list_commands(rehearsal.diagnose())) == ("db2" in edited)
+
+
+def test_member_that_was_added_again_by_hand_is_compared_with_its_record_and_not_with_the_list():
+    rehearsal = break_site("member_stopped db2")
+    (record,) = (report.recorded_data for report in rehearsal.reports if report.host == "db2")
+    edit_report(rehearsal, "db2", recorded_data=record.model_copy(update={"member_id": "abc"}))
+    expected = f"db2 has the WAL of member {record.member_id}, but its host has recorded member abc."
+    assert rehearsal.diagnose().findings[0].message == expected
