@@ -185,6 +185,6 @@ def _make_document(kind: Kind, start: int, pasted: PastedObject, lines: Sequence
     try:
         json.loads(text)
     except (ValueError, RecursionError):
-        problem = f"is damaged: text is missing from or was added to the JSON on lines {start + 1} to {last + 1}"
+        problem = f"is damaged: the JSON on lines {start + 1} to {last + 1} is invalid, as when text is missing"
         return HostDocument(kind, start + 1, problem=problem)
     return HostDocument(kind, start + 1, restore_receipt(pasted.tokens) if kind == "receipt" else text, "", alteration)

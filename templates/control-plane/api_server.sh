@@ -190,6 +190,7 @@ get_api_server_etcd_endpoints() {
 is_api_server_restart_needed() {
   local ca_file=${CONF[PKI_DIR]}/etcd/ca.crt ca_pem pid process_stat uptime now start_ticks modified_at
   local -a stat_fields
+  [[ -f ${ca_file} ]] || return 1
   read_text "${ca_file}" ca_pem
   if [[ ${ca_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
     return 1

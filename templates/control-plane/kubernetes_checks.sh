@@ -41,7 +41,7 @@ report_static_pod_problems() {
   for pod in kube-apiserver etcd; do
     report_manifest_copies "${pod}"
   done
-  pass_check_by_default static-pods "no other file in ${STATIC_POD_DIR} defines the API server or etcd"
+  pass_check_by_default static-pods "found no copy of kube-apiserver.yaml or etcd.yaml in ${STATIC_POD_DIR}"
 }
 
 # Records a failure for each file that defines a static Pod under another name than kubeadm's. kubelet reads every

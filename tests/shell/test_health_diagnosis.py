@@ -260,3 +260,19 @@ def test_killed_container_is_named_if_etcd_has_logged_no_error(host):
     host.set_stub("active", "active")
     host.write("/var/lib/containerd/io.containerd.grpc.v1.cri/containers/1/status", '{"Reason":"OOMKilled"}')
     assert "ran out of memory" in read_health_report(host).messages["diagnosis"]
+
+
+def test_predicate_that_exits_leaves_no_gap_in_a_report():
+    assert run_with_functions(build_install_script(), "print_json_boolean exit 1") == ["false"]
+
+
+@pytest.mark.parametrize(("verb", "is_fatal"), [("install", True), ("rollback", False)])
+def test_install_stops_waiting_when_the_manifest_is_deleted(tmp_path, verb, is_fatal):
+    script = """
+        VERB=$1 POD_MANIFEST=$2
+        count_etcd_exits() { :; }
+        is_kubelet_crash_looping() { false; }
+        if has_fatal_etcd_error; then echo "${HEALTH_REASON}"; fi
+    """
+    lines = run_with_functions(build_install_script(), script, verb, tmp_path / "etcd.yaml")
+    assert ["etcd.yaml is missing" in line for line in lines] == [True] * is_fatal

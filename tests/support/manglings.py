@@ -113,7 +113,7 @@ UNREADABLE: dict[str, tuple[Mangle, str]] = {
     "end missing": (lambda text: text[: text.index('"host"')], "ends before its closing brace"),
     "beginning missing": (lambda text: text[text.index('"host"') :], "is incomplete.* missing"),
     "pager": (lambda text: text.replace('"host"', '--More--(40%)\n"host"', 1), r"other text on line \d+"),
-    "part left out": (lambda text: text.replace('"host"', '...\n"host"', 1), "missing from or was added to"),
+    "part left out": (lambda text: text.replace('"host"', '...\n"host"', 1), "as when text is missing"),
     "Word": (lambda text: make_zip({"[Content_Types].xml": "", "word/document.xml": text}), "office document"),
     "RTF": (lambda text: "{\\rtf1 " + text.replace("\n", "\\par\n"), "RTF document"),
     "PDF": (lambda text: f"%PDF-1.7\n{text}", "PDF"),

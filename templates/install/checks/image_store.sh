@@ -182,8 +182,9 @@ print_store_repair_hint() {
       "${CONF[CHANGE]}" "${RUN}" "${CONF[HOST]}"
     printf "That restarts this host's containers and keeps etcd's data. The bundle names any other file that it needs."
   else
-    printf 'Check that the other members are healthy. Then stop kubelet and containerd, move the contents of %s' \
-      "$(image_store_dir)"
-    printf ' elsewhere, reboot, and run the bundle again to import its images: %s %s.run' "${RUN}" "${CONF[HOST]}"
+    printf 'If this member is serving, first check that the others are healthy. Stop kubelet and containerd, move the '
+    printf 'contents of %s elsewhere, and reboot. Then run the bundle again: %s %s.run\n' "$(image_store_dir)" \
+      "${RUN}" "${CONF[HOST]}"
+    printf 'If the bundle has no images and no registry provides them, import them first: %s' "$(import_command)"
   fi
 }

@@ -62,7 +62,7 @@ print_next_step() {
       if [[ ${VERB} != install ]] || ! has_untrusted_peer_certificate "${address}"; then
         continue
       fi
-      printf 'The certificates of %s (%s) have expired or are from a different CA. ' "${name}" "${address}"
+      printf 'The certificates of %s (%s) may have expired or be from a different CA. ' "${name}" "${address}"
       printf 'Next, run the newest bundle on that host.'
     elif find_member_id "${MEMBER_PEER_URL[${name}]}" member_id \
       && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
@@ -75,7 +75,7 @@ print_next_step() {
     return 0
   done
   if [[ ${VERB} == install && ${CONF[OPERATION]} == restore && ${HEALTH_LEVEL} == waiting ]]; then
-    printf 'The other members are starting. Continue when their bundles have finished.'
+    printf 'The other members may still be starting. Continue when their bundles have finished.'
     return 0
   fi
   print_diagnose_hint 'Wait a moment. If the problem remains'

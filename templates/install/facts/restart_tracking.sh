@@ -154,6 +154,8 @@ has_fatal_etcd_error() {
         HEALTH_REASON="etcd keeps crashing: ${last_error}"
       elif is_kubelet_crash_looping; then
         HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"
+      elif [[ ${VERB} == install && ! -e ${POD_MANIFEST} ]]; then
+        HEALTH_REASON="${POD_MANIFEST} is missing. If a timer or configuration management deletes it, stop that first"
       else
         return 1
       fi

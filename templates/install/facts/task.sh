@@ -116,6 +116,8 @@ describe_available_voters() {
     printf 'run with the restored data so far; etcd serves'
   elif may_peers_have_outdated_certificates; then
     printf 'run with valid certificates so far; etcd serves'
+  elif [[ ${PUBLISHED_MEMBER_IDS} != ' ' ]]; then
+    printf 'answer this host so far; etcd can serve'
   else
     printf 'run so far; etcd starts to serve'
   fi

@@ -83,7 +83,8 @@ join_hint_lines() {
 
 # Prints `true` if a command succeeds, and otherwise `false`.
 print_json_boolean() {
-  if "$@" > /dev/null; then
+  # A command that exits must not leave a gap in the JSON.
+  if ("$@") > /dev/null; then
     printf true
   else
     printf false

@@ -23,7 +23,7 @@ wait_for_etcd_health() {
 has_reached_health_level() {
   local minimum_level=$1
   HEALTH_LEVEL=down
-  HEALTH_REASON='kubelet has not started etcd yet'
+  HEALTH_REASON='etcd is not running from the current Pod manifest yet'
   ETCD_REPORTED_FAULT=''
   if is_expected_etcd_running; then
     probe_cluster_health served
@@ -38,10 +38,11 @@ has_reached_health_level() {
       (($(count_other_members_where can_form_quorum_with "${MEMBERS[@]}") < HEALTHY_MEMBER_COUNT))
       ;;
     waiting)
-      if [[ ${minimum_level} != member ]] && ((AVAILABLE_VOTER_COUNT <= ${#VOTERS[@]} / 2)); then
+      if ((AVAILABLE_VOTER_COUNT > ${#VOTERS[@]} / 2)); then
+        HEALTH_REASON+="; enough members accept connections"
+      elif [[ ${minimum_level} != member ]]; then
         return 0
       fi
-      HEALTH_REASON+="; enough members are running"
       return 1
       ;;
     *)
