@@ -276,3 +276,19 @@ def test_install_stops_waiting_when_the_manifest_is_deleted(tmp_path, verb, is_f
     """
     lines = run_with_functions(build_install_script(), script, verb, tmp_path / "etcd.yaml")
     assert ["etcd.yaml is missing" in line for line in lines] == [True] * is_fatal
+
+
+@pytest.mark.parametrize(("pids", "expected"), [("", ["restart"]), ("7", [])], ids=["down", "running"])
+def test_repair_restarts_kubelet_to_end_the_back_off_of_a_crashed_etcd(pids, expected):
+    script = """
+        PIDS=$1
+        for name in is_live_system enable_kubelet load_rollback_state detect_expected_restart is_kubelet_active; do
+          eval "${name}() { :; }"
+        done
+        is_kubelet_upgrade_pending() { false; }
+        list_etcd_pids() { printf %s "${PIDS}"; }
+        kubelet_log() { echo 'back-off 5m0s restarting failed container=etcd pod=etcd-infra0'; }
+        restart_kubelet() { echo restart; }
+        start_kubelet
+    """
+    assert run_with_functions(build_install_script(), script, pids) == expected

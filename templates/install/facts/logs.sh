@@ -100,6 +100,11 @@ find_message_before_repeated_exits() {
   print_log_line_message "${line#* std* [FP] }"
 }
 
+# Tests whether etcd is down, and kubelet delays its next start. That can take as long as an install waits.
+is_etcd_in_back_off() {
+  [[ -z $(list_etcd_pids) && $(kubelet_log 40) == *'restarting failed container=etcd '* ]]
+}
+
 # Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
 # Returns: 1 if the log shows no failure.
 find_kubelet_exit_cause() {

@@ -49,7 +49,7 @@ start_bundlegen_units() {
 }
 
 # Enables kubelet and makes sure that it runs with the installed files. Exits on failure.
-# A running kubelet is restarted only if its configuration changed, or to start a changed etcd Pod without delay.
+# A running kubelet is restarted only if its configuration changed, or to start a changed or crashed etcd without delay.
 # Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE, and those of detect_expected_restart
 start_kubelet() {
   local needs_restart=no kubelet_minor=0
@@ -68,7 +68,7 @@ start_kubelet() {
       needs_restart=yes
     fi
   fi
-  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && has_journaled_kubelet_file; then
+  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && { has_journaled_kubelet_file || is_etcd_in_back_off; }; then
     needs_restart=yes
   fi
   if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no ]] && is_kubelet_upgrade_pending; then
