@@ -29,6 +29,9 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if member.name in runbook.survey.lost and report.unmounted:
         description = f"Mount a new disk at {', '.join(report.unmounted)}, or remove that entry from /etc/fstab."
         runbook.add_manual_step(machine, description, "mount --all succeeds.")
+    for other in runbook.survey.members:
+        if other.report and other.report is not report and other.address in other.report.machine.addresses:
+            _drop_duplicate_address(runbook, machine, other)
     if report.masked_units:
         command = f"systemctl unmask {' '.join(report.masked_units)}"
         runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
@@ -61,6 +64,12 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if views and not report.etcd.has_leader and not any(view.is_reachable for view in views):
         _open_ports(runbook, machine, _describe_blocked([view.address for view in views]))
     return len(runbook.steps) > step_count
+
+
+def _drop_duplicate_address(runbook: Runbook, machine: Machine, owner: Member) -> None:
+    if machine.report is not None and owner.address in machine.report.machine.addresses:
+        description = f"Remove {owner.address} from this machine (ip address), because {owner.name} has that address."
+        runbook.add_manual_step(machine, description, f"Only {owner.name} has it.")
 
 
 def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:

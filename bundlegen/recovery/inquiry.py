@@ -86,6 +86,18 @@ def request_reports(runbook: Runbook, targets: Sequence[Target]) -> Inquiry:
     return Inquiry(targets)
 
 
+def request_comparable_reports(runbook: Runbook) -> Inquiry | None:
+    """Ask all members to report again if their reports are from different rounds, which can look like lost data."""
+    survey = runbook.survey
+    reported = [(member.target, member.report) for member in survey.members if member.report and member.target.address]
+    is_mixed = any(
+        report.requested_at != other.requested_at and evidence.is_from_earlier_round(report, other, survey.site.now)
+        for _, report in reported
+        for _, other in reported
+    )
+    return request_reports(runbook, [target for target, _ in reported]) if is_mixed else None
+
+
 def _repair_tools(runbook: Runbook) -> None:
     """Add a step for each member whose report cannot be trusted, because a tool that writes it does not work."""
     for member in runbook.survey.members:
@@ -230,8 +242,9 @@ def _ask_about_relocated_data(survey: Survey) -> Finding | None:
 def _list_questions(survey: Survey) -> Iterator[Finding]:
     """Yield the decisions that only the operator can make."""
     choice = (
-        "Find out which data is correct, and run diagnose again with --lost HOST for each other member. Their data is "
-        "kept on disk."
+        "Find out which data is correct: look for disk errors (journalctl -k), or save each copy with "
+        "bundlegen-snapshot and compare them. Then run diagnose again with --lost HOST for each other member. Their "
+        "data is kept on disk."
     )
     if len(survey.cluster_ids) > 1:
         holders = (
@@ -245,6 +258,8 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
         groups = "; ".join(", ".join(sorted(names.get(item, item) for item in group)) for group in survey.data_groups)
         message = f"These groups of members hold different data, and none is a majority: {groups}. {choice}"
         yield Finding("", "disputed-data", message)
+    if disagreement := _describe_undecided_disagreement(survey):
+        yield Finding("", "disputed-data", f"{disagreement} {choice}")
     if reverted := claims.find_reverted_majority(survey):
         yield from _ask_about_reverted_majority(survey, *reverted)
     yield from _ask_about_revisions(survey)
@@ -258,6 +273,19 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
                 f"write new reports. If its address has changed for good, set the new one in {survey.site.spec} "
                 f"instead, and run diagnose again. Its machine has these addresses: {addresses}.",
             )
+
+
+def _describe_undecided_disagreement(survey: Survey) -> str:
+    """Describe the members that failed etcd's corruption check, unless a majority is left to outvote them."""
+    holders = [(member, member.report) for member in survey.members if member.report and member.name not in survey.lost]
+    exited = [member.name for member, report in holders if report.data and report.disagrees_with_peer]
+    others = [member for member in survey.members if member.has_intact_data or member.is_startable]
+    if not exited or len(exited) + len(others) < 2 or survey.has_quorum(others):
+        return ""
+    return (
+        f"etcd on {', '.join(exited)} has found that the members hold different data. The member that starts last is "
+        "the one that exits, even if its data is correct, and no majority is left to decide."
+    )
 
 
 def _ask_about_revisions(survey: Survey) -> Iterator[Finding]:

@@ -271,7 +271,8 @@ def _extract_remedy(hint: str) -> str:
 
 
 def _quote(text: str, remedy: str) -> str:
-    return f'"{text}". The host advises: "{remedy}"' if remedy else f'"{text}".'
+    verb = "adds" if remedy.startswith("Last lines of") else "advises"
+    return f'"{text}". The host {verb}: "{remedy}"' if remedy else f'"{text}".'
 
 
 class Report(JsonModel):
@@ -356,6 +357,11 @@ class Report(JsonModel):
         if self.data is None:
             return self.etcd.has_leader or (self.etcd.is_running and bool(self.etcd.members and self.recorded_data))
         return any(check.name == "data" and "replaced while etcd is running" in check.text for check in self.checks)
+
+    @property
+    def disagrees_with_peer(self) -> bool:
+        """Whether etcd has exited because its hash differs from another member's. Either may have the wrong data."""
+        return "data inconsistency" in self.etcd.fatal_error
 
     @property
     def is_behind_record(self) -> bool:

@@ -170,7 +170,8 @@ def _is_database_ahead(report: Report, best: Report) -> bool:
 
 def has_usable_wal(report: Report) -> bool:
     """Return whether nothing shows that etcd cannot replay the machine's WAL."""
-    if report.data is None or report.data.is_wal_damaged or report.etcd.is_data_damaged or report.has_outdated_wal:
+    is_damaged = report.etcd.is_data_damaged and not report.disagrees_with_peer
+    if report.data is None or report.data.is_wal_damaged or is_damaged or report.has_outdated_wal:
         return False
     # A snapshot can also fail for other reasons, such as a full disk. Only a WAL error suggests --without-wal.
     return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))

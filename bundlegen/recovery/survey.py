@@ -422,7 +422,8 @@ class Survey:
         if not report.etcd.has_leader and (mismatch := self._describe_wrong_member_id(name, entry, report, data)):
             return Condition.FOREIGN_DATA, mismatch
         if report.etcd.is_data_damaged:
-            return Condition.BAD_DATA, f"has exited with an error that points to its data: {report.etcd.fatal_error}"
+            whose = "its data or another member's" if report.disagrees_with_peer else "its data"
+            return Condition.BAD_DATA, f"has exited with an error that points to {whose}: {report.etcd.fatal_error}"
         if data.is_wal_damaged and not report.etcd.is_running:
             return Condition.BAD_DATA, "has a damaged WAL"
         if report.has_outdated_wal:

@@ -181,3 +181,25 @@ def test_api_server_that_works_with_another_etcd_is_not_switched_unasked():
     assert rehearsal.diagnose().steps == ()
     rehearsal.model.accepts_loss = True
     assert isinstance(rehearsal.diagnose().loss, UnknownLoss)
+
+
+def test_members_with_reports_of_an_earlier_round_are_not_said_to_have_lost_writes():
+    rehearsal = break_site("all_members_stopped")
+    report = find_report(rehearsal, "db3")
+    data = report.data.model_copy(update={"index": 9000, "commit": 9000})
+    edit_report(rehearsal, "db3", data=data)
+    assert list_kinds(rehearsal.diagnose())[-1] == "disputed-data"
+    edit_report(rehearsal, "db3", requested_at=report.created_at)
+    recovery = rehearsal.diagnose()
+    assert ("disputed-data" in list_kinds(recovery), recovery.missing_reports) == (False, ("db1", "db2", "db3"))
+
+
+@pytest.mark.parametrize(("given_up", "source"), [("db1", "db3"), ("db3", "db1")])
+def test_operator_decides_between_the_last_two_members_if_their_data_differs(given_up, source):
+    rehearsal = break_site("all_members_stopped", "data_deleted db2")
+    error = "checkInitialHashKV failed: found data inconsistency with peers"
+    edit_report(rehearsal, "db3", etcd=EtcdProcess(fatal_error=error, is_data_damaged=True))
+    assert list_kinds(rehearsal.diagnose())[-1] == "disputed-data"
+    rehearsal.model.lost.add(given_up)
+    step = find_saving_step(rehearsal.diagnose())
+    assert (step.target.name, "--without-wal" in step.command) == (source, False)

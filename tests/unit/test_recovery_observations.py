@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Check, EtcdProcess, FailedRun
+from bundlegen.recovery.report import Check, EtcdProcess, FailedRun, MachineIdentity
 from bundlegen.recovery.site import CaState
 from tests.support.recovery.broken_sites import (
     break_site,
@@ -222,3 +222,10 @@ def test_member_that_was_added_again_by_hand_is_compared_with_its_record_and_not
     edit_report(rehearsal, "db2", recorded_data=record.model_copy(update={"member_id": "abc"}))
     expected = f"db2 has the WAL of member {record.member_id}, but its host has recorded member abc."
     assert rehearsal.diagnose().findings[0].message == expected
+
+
+def test_machine_that_also_has_the_address_of_another_member_gives_it_up():
+    rehearsal = break_site("all_members_stopped")
+    edit_report(rehearsal, "db1", machine=MachineIdentity(addresses=("10.0.0.1", "10.0.0.2")))
+    step = rehearsal.diagnose().steps[0]
+    assert (step.target.name, step.description.split()[:2]) == ("db1", ["Remove", "10.0.0.2"])
