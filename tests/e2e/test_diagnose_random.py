@@ -164,6 +164,14 @@ def test_no_write_is_lost_after_a_backup_was_unpacked_over_running_members(survi
     site.has_recovered = True
 
 
+def test_member_whose_certificate_directory_was_replaced_is_restarted(site):
+    site.on("db1", "cd /etc/kubernetes/pki && cp -a etcd new && rm -r etcd && mv new etcd")
+    remedy = site.diagnose("")["steps"][0]["description"]
+    stop, start = re.findall(r'(?:Stop etcd|Then run): ([^;"]+)', remedy)
+    site.on("db1", f"{stop} && {start} && /usr/local/sbin/bundlegen-health --cluster --wait 120")
+    site.has_recovered = True
+
+
 @pytest.mark.parametrize("seed", range(8))
 def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, tmp_path):
     site.on("db1", f"{ETCDCTL} put the-marker {seed} && sleep 1")

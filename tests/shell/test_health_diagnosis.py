@@ -292,3 +292,14 @@ def test_repair_restarts_kubelet_to_end_the_back_off_of_a_crashed_etcd(pids, exp
         start_kubelet
     """
     assert run_with_functions(build_install_script(), script, pids) == expected
+
+
+@pytest.mark.parametrize(("error", "verdict"), [("request is too large", "failed"), ("permission denied", "warning")])
+def test_member_that_rejects_a_raft_request_is_healthy_only_if_authentication_explains_it(error, verdict):
+    script = """
+        ERROR=$1
+        has_no_alarm() { ALARM=unknown HTTP_STATUS=400 HTTP_BODY="etcdserver: ${ERROR}"; }
+        record_verdict() { echo "$2"; }
+        report_alarms
+    """
+    assert run_with_functions(build_install_script(), script, error) == [verdict]

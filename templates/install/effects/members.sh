@@ -92,7 +92,7 @@ take_restart_lock() {
   if request_restart_lock || [[ -n ${HTTP_STATUS} ]]; then
     return 0
   fi
-  log_info "Another host is restarting etcd. Waiting up to ${RESTART_LOCK_WAIT_SECONDS} s for it to finish ..."
+  log_info "Another host may be restarting etcd. Waiting up to ${RESTART_LOCK_WAIT_SECONDS} s for it to finish ..."
   REQUEST_TIMEOUT_SECONDS=${RESTART_LOCK_WAIT_SECONDS}
   request_restart_lock || true
 }

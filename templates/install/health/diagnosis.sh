@@ -6,6 +6,13 @@
 # Globals: HEALTH_REASON (extended with etcd's fatal error)
 report_diagnosis() {
   local error runtime_error fix_hint='Fix that error, then run: systemctl restart kubelet'
+  if [[ ${HEALTH_LEVEL} == @(down|outage) ]] && has_outdated_certificate_mount; then
+    record_verdict diagnosis failed "the running etcd does not see the current ${CONF[PKI_DIR]}/etcd" \
+      "The directory may have been replaced. Stop etcd: $(print_verb_command stop --local)
+If that refuses, and the other members have the same problem, add --accept-downtime.
+Then run: systemctl start kubelet"
+    return 0
+  fi
   if [[ ${HEALTH_LEVEL} == @(outage|waiting) ]] && error=$(find_peer_connection_error); then
     record_verdict diagnosis warning "etcd has logged: ${error}"
   fi
@@ -28,6 +35,14 @@ report_diagnosis() {
   elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
     report_silent_failure
   fi
+}
+
+# Tests whether etcd's container has another certificate directory than the host. Its bind mount keeps the directory
+# that existed at its start. Call find_etcd_processes first.
+has_outdated_certificate_mount() {
+  local directory=${CONF[PKI_DIR]}/etcd
+  local mounted=/proc/${ETCD_PIDS[0]-0}/root${directory}
+  [[ -d ${directory} && -d ${mounted} && ! ${mounted} -ef ${directory} ]]
 }
 
 # Records the "diagnosis" verdict for an etcd that has logged no error, if containerd or kubelet shows the cause.

@@ -101,19 +101,23 @@ report_member_list() {
   pass_check_by_default member-list "etcd lists the expected members"
 }
 
-# Records the "alarms" verdict: whether etcd has an active alarm. It also fails if the request times out twice, because
-# writes then usually time out too.
+# Records the "alarms" verdict: whether etcd has an active alarm. It also fails if the request times out or etcd
+# rejects it twice, because writes then usually fail too.
 # Globals: METRIC_VALUES
 report_alarms() {
   local hint
   has_no_alarm "${CONF[ADDRESS]}" || true
   # Unlike a read, this request goes through the Raft log, as a write does.
-  if has_alarm_request_timed_out; then
+  if has_alarm_request_timed_out || was_alarm_request_rejected; then
     has_no_alarm "${CONF[ADDRESS]}" || true
   fi
   if has_alarm_request_timed_out; then
     record_verdict alarms failed "two requests for the alarms got no answer in time, so writes may time out too" \
       "$(print_diagnose_hint 'If the problem remains')"
+    return 0
+  elif was_alarm_request_rejected; then
+    record_verdict alarms failed "etcd rejects the request for the alarms, so writes may fail too$(describe_refusal)" \
+      "If a recent change of etcd.extraArgs is the cause, correct it and run: bundlegen build cluster.yaml"
     return 0
   elif [[ ${ALARM} == unknown ]]; then
     record_verdict alarms warning "cannot read this member's alarms$(describe_refusal)"
@@ -142,6 +146,11 @@ report_alarms() {
 # Tests whether the last call of has_no_alarm got no answer, or etcd's own timeout.
 has_alarm_request_timed_out() {
   [[ ${ALARM} == unknown && (-z ${HTTP_STATUS} || ${HTTP_BODY} == *'request timed out'*) ]]
+}
+
+# Tests whether etcd answered the last call of has_no_alarm with an error that is not about authentication.
+was_alarm_request_rejected() {
+  [[ ${ALARM} == unknown && ${HTTP_BODY} == *'etcdserver: '* ]] && ! is_authentication_refusal
 }
 
 # Records the "leader" verdict: whether this member has a leader. Its status also provides the size of the database.
