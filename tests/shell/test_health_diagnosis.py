@@ -297,7 +297,7 @@ def test_repair_restarts_kubelet_to_end_the_back_off_of_a_crashed_etcd(pids, exp
 @pytest.mark.parametrize(("error", "verdict"), [("request is too large", "failed"), ("permission denied", "warning")])
 def test_member_that_rejects_a_raft_request_is_healthy_only_if_authentication_explains_it(error, verdict):
     script = """
-        ERROR=$1
+        ERROR=$1 CONF[ADDRESS]=10.0.0.6
         has_no_alarm() { ALARM=unknown HTTP_STATUS=400 HTTP_BODY="etcdserver: ${ERROR}"; }
         record_verdict() { echo "$2"; }
         report_alarms
