@@ -44,6 +44,7 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
     if hosts.needs_bundle(runbook, machine):
         missed = runbook.list_missed_changes(machine)
         api_server.has_outdated_ca |= any(change.ca_round in ("2", "now", "renewal") for change in missed)
+        api_server.has_outdated_ca |= layout.pki_path("etcd/ca.crt") in machine.foreign_certificates
         api_server.wanted_endpoints = frozenset(runbook.get_newest_change(machine).members.values())
         api_server.is_unverified = True
         _install(runbook, machine)

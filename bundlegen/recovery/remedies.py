@@ -56,7 +56,13 @@ def has_foreign_certificates(report: Report) -> bool:
     """
     has_failure = any(check.verdict == "failed" for check in report.checks)
     is_waiting = report.etcd.is_running and not report.etcd.has_leader
-    return bool(list_foreign_certificates(report)) and (has_failure or is_waiting)
+    return bool(list_foreign_certificates(report)) and (has_failure or is_waiting or has_tls_error(report))
+
+
+def has_tls_error(report: Report) -> bool:
+    """Return whether a TLS handshake between a machine and a member has failed, according to OpenSSL's messages."""
+    texts = (check.text for check in report.checks if check.name in ("etcd", "member", "network"))
+    return any("verify error" in text or "SSL alert" in text for text in texts)
 
 
 def has_edited_files(report: Report) -> bool:

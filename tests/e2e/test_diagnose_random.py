@@ -172,6 +172,19 @@ def test_member_whose_certificate_directory_was_replaced_is_restarted(site):
     site.has_recovered = True
 
 
+def test_majority_that_serves_with_an_earlier_ca_gets_the_current_one(site):
+    site.on(
+        "db2",
+        "mkdir -p earlier && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=earlier -keyout earlier/key "
+        f"-out earlier/crt -addext subjectAltName=IP:127.0.0.1,IP:{MEMBERS['db2']},IP:{MEMBERS['db3']}",
+    )
+    site.copy_files("db2", "root/earlier")("db3")
+    with site.recovering("repair"):
+        for host in ("db2", "db3"):
+            edit_data('for file in /etc/kubernetes/pki/etcd/*; do cat "earlier/${file##*.}" > $file; done')(site, host)
+        site.on("db2", f"timeout 90 sh -c 'until {ETCDCTL} put x y; do sleep 1; done'")
+
+
 @pytest.mark.parametrize("seed", range(8))
 def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, tmp_path):
     site.on("db1", f"{ETCDCTL} put the-marker {seed} && sleep 1")

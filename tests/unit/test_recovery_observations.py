@@ -229,3 +229,13 @@ def test_machine_that_also_has_the_address_of_another_member_gives_it_up():
     edit_report(rehearsal, "db1", machine=MachineIdentity(addresses=("10.0.0.1", "10.0.0.2")))
     step = rehearsal.diagnose().steps[0]
     assert (step.target.name, step.description.split()[:2]) == ("db1", ["Remove", "10.0.0.2"])
+
+
+def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_the_intact_member():
+    rehearsal = break_site("member_cut_off db1")
+    files = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt")
+    network = Check(name="network", verdict="warning", text="requests from this host fail: SSL alert number 48")
+    for host in ("db2", "db3"):
+        edit_report(rehearsal, host, checks=(files, network))
+    commands = [command for command in list_commands(rehearsal.diagnose()) if ".run" in command]
+    assert ["stop --local --accept-downtime" in command for command in commands] == [True, True, False, False]

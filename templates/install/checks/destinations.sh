@@ -67,14 +67,14 @@ check_leftovers() {
     for path in "${CA_FILE}" \
       "${CONF[PKI_DIR]}"/{etcd/{server,peer,healthcheck-client},apiserver-etcd-client}.{crt,key}; do
       if [[ -e ${path} ]]; then
-        leftovers+=" ${path} does not belong to this cluster;"
+        leftovers+=" ${path} already exists;"
       fi
     done
   elif ! is_adopting_or_reinstalling; then
     for path in "${ENTRY_PATH[@]}"; do
       [[ ${path} == "${CONF[PKI_DIR]}"/* && -e ${ROOT}${path} ]] || continue
       if ! is_managed_file "${path}" && ! is_issued_by_cluster_ca "${path}"; then
-        leftovers+=" ${path} does not belong to this cluster;"
+        leftovers+=" ${path} is not from this bundle or its CA;"
       fi
     done
   fi
@@ -87,8 +87,8 @@ check_leftovers() {
     fi
   done
   if [[ -n ${leftovers} ]]; then
-    fail_check "found files from another installation:${leftovers%;}" \
-      "If these files are no longer needed, move them elsewhere. Otherwise, use another host."
+    fail_check "found files that may be from another installation:${leftovers%;}" \
+      "If no running etcd uses these files, move them elsewhere. Otherwise, stop it first, or use another host."
   fi
   pass_check_by_default leftovers "found no certificates or static Pods from another installation"
 }

@@ -239,7 +239,7 @@ CASES = [
     Case("disk", "/var/lib/containerd", _add_oversized_image),
     Case("destinations", "these paths are not writable: /usr/local/bin", _mount_destination_read_only),
     Case("disk", "grow by another 8192 MiB", _set_conf(QUOTA_BYTES=str(8 * 1024**3)), "warning"),
-    Case("leftovers", f"{PKI}/etcd/ca.crt does not belong to this cluster", _write_file(f"{PKI}/etcd/ca.crt")),
+    Case("leftovers", f"{PKI}/etcd/ca.crt is not from this bundle", _write_file(f"{PKI}/etcd/ca.crt")),
     Case("leftovers", "already exists", _write_file(POD_MANIFEST)),
     Case(
         "leftovers",
