@@ -202,7 +202,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         holder = survey.name_machine(source.later_wal)
         base = f"the database of {name}" if source.snapshot is None else f"the snapshot {source.snapshot.path}"
         text = (
-            f"The WAL of {holder} has no usable database, so the steps apply it to {base}, and restore the result. "
+            f"The database of {holder} is missing or in doubt, so the steps apply its WAL to {base}, and restore that. "
             f"Writes that had not reached {holder} are lost. If it was in contact with the others until the failure, "
             "that is at most the last moment before it."
         )
@@ -397,7 +397,7 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
         yield (
             f"The data of {_join([name for name, _ in without_data])} is missing or incomplete. A report does not look "
             "into archives, compressed files, network shares or unmounted disks. If the data may be there, put it "
-            "back, and write new reports before you continue."
+            "back, and write new reports before you continue. If a job has deleted it, disable that job."
         )
 
 

@@ -205,7 +205,8 @@ def _list_given_up(site: Site, reports: Sequence[Report], lost: Collection[str])
 
 
 def _list_overtaken(site: Site, reports: Sequence[Report]) -> Iterator[SetAside]:
-    """Yield the reports that were written before a change that their host has run, according to a receipt."""
+    """Yield the reports that were written before a change that their host has run, or before a restore."""
+    served = {report.data.cluster_id for report in reports if report.data and report.data.term > 1}
     for report in reports:
         name = report.installed.host if report.installed else report.host
         number = (layout.parse_change_number(report.installed.change) or 0) if report.installed else 0
@@ -213,6 +214,11 @@ def _list_overtaken(site: Site, reports: Sequence[Report]) -> Iterator[SetAside]
             is_later = change.built_at is not None and _estimate_time(report, site.now) < change.built_at
             if name in change.confirmed_hosts and change.number > number and is_later:
                 yield SetAside(report, Doubt.CONTRADICTED, f"a receipt shows that {name} has run {change.name} since")
+            elif change.operation == "restore" and change.cluster_id in served and name in change.members:
+                # A restored cluster starts in term 1, and needs a majority of restored members to leave it.
+                is_earlier_round = is_from_earlier_round(report, reports[0], site.now)
+                if change.number > number and is_later and is_earlier_round:
+                    yield SetAside(report, Doubt.CONTRADICTED, f"it is from before {change.name}, which has run since")
 
 
 def _list_contradicted(site: Site, reports: Sequence[Report]) -> Iterator[SetAside]:

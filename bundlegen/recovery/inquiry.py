@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery import claims, evidence, remedies, rescue
+from bundlegen.recovery import claims, evidence, remedies, rescue, sources
 from bundlegen.recovery.evidence import Doubt
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.result import Finding, Target
@@ -44,6 +44,8 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
     writers += [member for member in survey.members_running_from_memory if member not in writers]
+    unread = (member for member in survey.members if member.report and sources.is_database_unread(member.report))
+    writers += [member for member in unread if member not in writers]
     for member in survey.members_serving_from_memory:
         rescue.save_running_member(runbook, runbook.get_member_machine(member))
     # Members with trusted data stop last, so that they receive every write that the others still acknowledge.

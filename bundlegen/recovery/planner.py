@@ -82,8 +82,8 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
 def _describe_missing_remedy(survey: Survey) -> str:
     """Admit that no rule applies. An edit may be intended, so only the operator can decide to undo it."""
     text = "It knows no remedy for these findings. Follow the advice of the hosts."
-    if any(report.etcd.has_leader and report.has_failed("container") for report in survey.reports):
-        text += " If etcd was only starting while a report was written, write new reports first."
+    if any(report.has_failed("container", "kubelet") for report in survey.reports):
+        text += " If kubelet or etcd was only starting, wait a minute and write new reports first."
     if edited := [name for name, report in survey.assignment.by_host.items() if report.edited_files]:
         text += (
             f" The files that were edited on {', '.join(truncate_list(edited))} may be the cause. Each host's bundle "

@@ -100,6 +100,7 @@ class DatabaseFile(JsonModel):
     Attributes:
         applied_index: The Raft index of the last entry that it holds, or 0 if that is unknown.
         modified_at: When it was last written, in seconds since the epoch.
+        was_changing: Whether etcd wrote to it during the report, so that its index and revision are unknown.
     """
 
     path: _Text
@@ -108,6 +109,7 @@ class DatabaseFile(JsonModel):
     bytes: _Count = 0
     modified_at: _Seconds = 0
     is_set_aside: bool = False
+    was_changing: bool = False
 
 
 class HiddenData(MemberData):

@@ -84,7 +84,9 @@ def _get_wal_without_database(report: Report) -> MemberData | None:
     wal = report.lone_wal or report.data
     if wal is None or wal.is_wal_damaged or wal.is_set_aside or "wal" in report.etcd.fatal_error.lower():
         return None
-    return None if has_usable_wal(report) or report.has_outdated_wal else wal
+    # A member that was removed refuses to start, although its database is intact.
+    is_removed = "permanently removed" in report.etcd.fatal_error
+    return None if has_usable_wal(report) or report.has_outdated_wal or is_removed else wal
 
 
 def choose_disk(survey: Survey) -> Source | None:
@@ -255,7 +257,13 @@ def _get_generation(survey: Survey, cluster_id: str) -> int:
 def _has_usable_database(report: Report) -> bool:
     # An etcd that starts without its data creates a database without any key. The reports of 0.5 describe no database.
     has_keys = report.data is not None if report.database is None else report.database.revision > 0
+    has_keys |= is_database_unread(report)
     return has_keys and not report.has_tried("snapshot-without-wal")
+
+
+def is_database_unread(report: Report) -> bool:
+    """Return whether a database is all that a machine has, and was not read because a crashing etcd wrote to it."""
+    return report.database is not None and report.database.was_changing and not has_usable_wal(report)
 
 
 def _rank(survey: Survey, report: Report) -> tuple[object, ...]:

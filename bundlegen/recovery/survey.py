@@ -463,7 +463,7 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.fatal_error:
-        problem = "has no leader" if report.etcd.members else "the requests from its own host fail"
+        problem = "has no leader" if report.etcd.members else "a request from its own host has failed"
         return Condition.WAITING, f"runs, but {problem}"
     is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
     has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")

@@ -72,6 +72,7 @@ def test_report_describes_the_data_and_its_database(member):
         "modifiedAt": 1700000000,
         "revision": 300,
         "appliedIndex": 600,
+        "wasChanging": False,
         "isSetAside": False,
     }
     assert (facts["missingMount"], facts["missingMounts"]) == ("", ["/var/lib/containerd"])
@@ -127,7 +128,7 @@ def test_position_of_a_database_is_unknown_if_it_changes_while_it_is_read(host):
     write_database(host, f"{MEMBER_DIR}/snap/db", 300, 100)
     commit = f"printf x | dd of={MEMBER_DIR}/snap/db bs=1 seek=64 conv=notrunc status=none"
     facts = json.loads(call(host, f"print_database_revision() {{ {commit}; echo 300; }}; print_database_facts"))
-    assert (facts["appliedIndex"], facts["revision"]) == (0, 0)
+    assert (facts["appliedIndex"], facts["revision"], facts["wasChanging"]) == (0, 0, True)
 
 
 def test_wal_with_a_segment_of_another_cluster_is_damaged_and_has_no_position(host):

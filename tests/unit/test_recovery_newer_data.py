@@ -203,3 +203,22 @@ def test_operator_decides_between_the_last_two_members_if_their_data_differs(giv
     rehearsal.model.lost.add(given_up)
     step = find_saving_step(rehearsal.diagnose())
     assert (step.target.name, "--without-wal" in step.command) == (source, False)
+
+
+def test_database_that_changed_during_the_report_is_read_again_before_a_snapshot_is_chosen():
+    rehearsal = break_site("snapshot_taken db3", "wal_damaged db3", "data_deleted db1", "data_deleted db2")
+    unread = {"revision": 0, "applied_index": 0, "was_changing": True}
+    edit_report(rehearsal, "db3", database=find_report(rehearsal, "db3").database.model_copy(update=unread))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, recovery.missing_reports) == ("needs-input", ("db3",))
+    assert any(" stop --local" in command for command in list_commands(recovery))
+
+
+def test_reports_from_before_a_restore_do_not_lead_to_another_restore():
+    rehearsal = break_site("data_deleted db1", "data_deleted db2")
+    earlier = [report for report in rehearsal.reports if report.host != "db3"]
+    assert rehearsal.recover() == "healthy"
+    rehearsal.strike("all_members_stopped")
+    rehearsal.collect_reports()
+    rehearsal.reports = [*earlier, *(report for report in rehearsal.reports if report.host == "db3")]
+    assert {"db1", "db2"} <= set(rehearsal.diagnose().missing_reports)

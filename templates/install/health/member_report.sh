@@ -82,7 +82,7 @@ print_lone_wal_facts() {
 # Prints the database file as a JSON object. Its index and revision are 0 if etcd has written to it meanwhile.
 # Returns: 1, without any output, if there is none.
 print_database_facts() {
-  local file size modified_at commit_mark index revision
+  local file size modified_at commit_mark index revision was_changing=false
   find_database_source || return 1
   file=${SOURCE_DIR}/snap/db
   parse_number size "$(stat -L -c %s -- "${file}")" || true
@@ -91,9 +91,10 @@ print_database_facts() {
   index=$(print_database_index "${file}")
   revision=$(print_database_revision "${file}")
   if [[ $(print_database_commit_mark "${file}") != "${commit_mark}" ]]; then
-    index=0 revision=0
+    index=0 revision=0 was_changing=true
   fi
   json_printf '{"path": %s, ' "${file}"
+  printf '"wasChanging": %s, ' "${was_changing}"
   printf '"appliedIndex": %d, "bytes": %d, "modifiedAt": %d, "revision": %d, "isSetAside": %s}' "${index}" "${size}" \
     "${modified_at}" "${revision}" "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")"
 }

@@ -119,7 +119,7 @@ require_base_for_wal() {
   # A restore gives every member a new ID, and starts a new sequence of Raft indexes.
   if ! find_database_value "${BASE_SNAPSHOT}" members "$(printf '%x' "${WAL_MEMBER_ID}")" > /dev/null; then
     refuse "${BASE_SNAPSHOT} does not list this member, so it is from another cluster or older than the member" \
-      "Use a later snapshot, or restore this one alone."
+      "Use a later snapshot, or try the database file with --without-wal."
   fi
   parse_number wal_term "${position% *}" || true
   parse_number wal_index "${position#* }" || true
