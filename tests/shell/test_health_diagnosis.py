@@ -303,3 +303,27 @@ def test_member_that_rejects_a_raft_request_is_healthy_only_if_authentication_ex
         report_alarms
     """
     assert run_with_functions(build_install_script(), script, error) == [verdict]
+
+
+@pytest.mark.parametrize(("index", "expected"), [(70, ["outage"]), (0, ["waiting"])])
+def test_outage_is_recognized_by_the_member_record_if_the_member_list_cannot_be_read(index, expected):
+    script = """
+        INDEX=$1 VERB=health HEALTH_LEVEL=waiting
+        read_member_record() { MEMBER_RECORD[RAFT_INDEX]=${INDEX}; }
+        print_outage_hint() { :; }
+        detect_outage || true
+        echo "${HEALTH_LEVEL}"
+    """
+    assert run_with_functions(build_install_script(), script, index) == expected
+
+
+@pytest.mark.parametrize(("pids", "expected"), [("", ["yes"]), ("7", ["no"])], ids=["down", "running"])
+def test_repair_of_a_stopped_member_counts_as_ending_an_outage(pids, expected):
+    script = """
+        PIDS=$1 ETCD_RESTART_NEEDED=yes CONF[CA_ROUND]=''
+        assess_quorum() { QUORUM_STATE=none; }
+        list_etcd_pids() { printf %s "${PIDS}"; }
+        check_quorum
+        echo "${IS_ENDING_OUTAGE}"
+    """
+    assert run_with_functions(build_install_script(), script, pids) == expected

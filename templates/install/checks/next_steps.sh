@@ -16,7 +16,7 @@ has_untrusted_peer_certificate() {
 # Tests whether a cluster that has served requests before has now lost its leader. Call probe_cluster_health first.
 # Globals: HEALTH_LEVEL, HEALTH_REASON, NEXT_STEP_HINT (only if there is an outage)
 detect_outage() {
-  [[ ${HEALTH_LEVEL} == waiting && ${PUBLISHED_MEMBER_IDS} != ' ' ]] || return 1
+  [[ ${HEALTH_LEVEL} == waiting ]] && has_cluster_served || return 1
   # During an install, members with outdated certificates only mean that their bundles have yet to be run.
   if [[ ${VERB} != health && $(count_other_members_where has_untrusted_peer_certificate "${VOTERS[@]}") != 0 ]]; then
     return 1
@@ -24,6 +24,15 @@ detect_outage() {
   HEALTH_LEVEL=outage
   HEALTH_REASON='the cluster was working before, but this member has no leader now'
   NEXT_STEP_HINT=$(print_outage_hint)
+}
+
+# Tests whether the cluster has had a leader. If a health check could not read the member list, the record decides.
+has_cluster_served() {
+  if [[ ${VERB} == health ]] && ((${#MEMBER_IDS[@]} == 0)); then
+    read_member_record "${HOST_STATE_DIR}/member" && [[ ${MEMBER_RECORD[RAFT_INDEX]-0} != 0 ]]
+  else
+    [[ ${PUBLISHED_MEMBER_IDS} != ' ' ]]
+  fi
 }
 
 # Prints what to do if this member has lost its leader.

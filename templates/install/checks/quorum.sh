@@ -68,7 +68,8 @@ check_quorum() {
     return 0
   fi
   assess_quorum
-  if [[ ${QUORUM_STATE} == none && (${IS_REVIVING} == yes || ${CONF[CA_ROUND]} == renewal) ]]; then
+  if [[ ${QUORUM_STATE} == none ]] \
+    && [[ ${IS_REVIVING} == yes || ${CONF[CA_ROUND]} == renewal || -z $(list_etcd_pids) ]]; then
     IS_ENDING_OUTAGE=yes
   fi
   case ${QUORUM_STATE} in

@@ -24,6 +24,8 @@ report_installed_files() {
     elif [[ ${path} == *.key && ${mode} != ??00 && $(stat -L -c %04a -- "${path}") != ??00 ]]; then
       # The mode of a symbolic link says nothing about the key, so that of its target decides.
       exposed+=" ${path}"
+    elif [[ ${path} == *.key && "${modified} " == *" ${path%.key}.crt "* ]] && is_foreign_host_key "${path}"; then
+      modified+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
     elif [[ ${checksum} == "${ENTRY_SHA[index]}" ]]; then
@@ -82,6 +84,12 @@ report_installed_files() {
       "No action is needed if the member is healthy."
   fi
   pass_check_by_default files "all of the bundle's files are in place"
+}
+
+# Tests whether a key that this host should have generated is none of those in its key directory.
+# Arguments: the key.
+is_foreign_host_key() {
+  uses_host_keys && [[ -d ${HOST_STATE_DIR}/keys && $1 != */ca.key ]] && ! is_saved_host_key "$1"
 }
 
 # Tests whether a file belongs to a working key pair that the cluster's CA has issued for this host.
