@@ -241,6 +241,15 @@ def provide_machine(runbook: Runbook, machine: Machine) -> None:
         )
 
 
+def postpone_new_machines(runbook: Runbook) -> None:
+    """Move each step that provides a machine to just before its first use, so that an outage does not wait for it."""
+    steps = runbook.steps
+    for machine in runbook.machines:
+        positions = [index for index, step in enumerate(steps) if step.target == machine.target]
+        if machine.report is None and machine.target.name in runbook.survey.lost and len(positions) > 1:
+            steps.insert(positions[1] - 1, steps.pop(positions[0]))
+
+
 def prepare_for_new_member(runbook: Runbook, member: Member, *, can_move: bool) -> None:
     """Add the steps after which a machine accepts the bundle that re-creates its member.
 

@@ -116,6 +116,7 @@ def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
         return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
     _prepare_site(runbook, survey.lost)
     repair.repair_cluster(runbook)
+    hosts.postpone_new_machines(runbook)
     if len(runbook.steps) == 1:
         # That is the final check, which would lead to the same diagnosis forever.
         raise NoPlanError(_describe_missing_remedy(survey))

@@ -656,3 +656,10 @@ def test_restore_warns_about_a_mount_that_may_hide_newer_data():
     edit_reports(rehearsal, data_mount="/var/lib/etcd")
     basis = rehearsal.diagnose().loss.basis
     assert [line.split()[0] for line in basis if "mounted at /var/lib/etcd" in line] == ["db2", "db3"]
+
+
+def test_quorum_is_restored_before_the_steps_wait_for_a_new_machine():
+    rehearsal = break_site("all_members_stopped", "host_switched_off db3", lost=["db3"])
+    actions = [step.description.split()[0] for step in rehearsal.diagnose().steps]
+    assert actions.index("Start") < actions.index("Wait") < actions.index("Provide")
+    assert rehearsal.recover() == "healthy"
