@@ -217,6 +217,7 @@ RUNTIME_EXIT = "containerd: no snapshotter zfs"
         ([UNUSED_PLUGIN], False),
         ([CRI_FAILURE, STARTING], False),
         ([RUNTIME_EXIT, STARTING], True),
+        (["Dependency failed for containerd.service: no snapshotter zfs"], True),
         ([RUNTIME_EXIT, STARTING, "containerd successfully booted"], False),
     ],
 )
@@ -245,6 +246,12 @@ def test_member_without_leader_quotes_the_rejected_connection_but_not_the_probes
 )
 def test_resource_limit_is_not_blamed_on_the_data(error):
     assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == ["limit"]
+
+
+@pytest.mark.parametrize(("cause", "expected"), [("no locks available", "disk"), ("mmap too large", "other")])
+def test_failed_system_call_is_not_blamed_on_the_data(cause, expected):
+    error = f"failed to open database: {cause}"
+    assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == [expected]
 
 
 def test_certificate_with_another_mode_is_not_called_modified_or_reissued(host):

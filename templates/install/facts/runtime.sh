@@ -141,7 +141,7 @@ dump_runtime_config() {
 find_runtime_start_error() {
   local line error='' has_exited=no
   while IFS= read -r line; do
-    if [[ ${line} =~ ^containerd:\ |level=fatal|Failed\ at\ step ]]; then
+    if [[ ${line} =~ ^containerd:\ |level=fatal|Failed\ at\ step|^Dependency\ failed ]]; then
       error=${line} has_exited=yes
     elif [[ ${line} == *'failed to load plugin'*.cri[.\"\ ]* ]]; then
       error=${line} has_exited=no

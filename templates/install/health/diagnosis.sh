@@ -93,12 +93,14 @@ classify_etcd_error() {
   case ${1,,} in
     *'no space left'* | *'disk quota exceeded'*) printf full-disk ;;
     *'read-only file system'* | *'input/output error'*) printf disk ;;
+    *'no such device'* | *'no locks available'* | *'stale '*'file handle'* | *'needs cleaning'*) printf disk ;;
     *'permission denied'* | *'operation not permitted'*) printf access ;;
     *'file descriptor limit'* | *'too many open files'* | *'file too large'*) printf limit ;;
     *'out of memory'* | *'cannot allocate memory'* | *newosproc* | *pthread_create*) printf limit ;;
     *'address already in use'* | *'file already locked'*) printf conflict ;;
     *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*) printf flag ;;
     *'cannot assign requested address'*) printf address ;;
+    *'mmap too large'* | *'function not implemented'* | *'operation not supported'*) printf other ;;
     *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
     *'permanently removed'* | *'cluster id mismatch'* | *'data inconsistency'*) printf data ;;
     *tocommit* | *'fatal error: fault'*) printf data ;;
