@@ -203,7 +203,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         base = f"the database of {name}" if source.snapshot is None else f"the snapshot {source.snapshot.path}"
         text = (
             f"The database of {holder} is missing or in doubt, so the steps apply its WAL to {base}, and restore that. "
-            f"Writes that had not reached {holder} are lost. If it was in contact with the others until the failure, "
+            f"Writes that had not reached {holder} are lost. If it kept up with the others until the failure, "
             "that is at most the last moment before it."
         )
         gap = find_gap(survey, [source.later_wal])
@@ -244,7 +244,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     if not sources.has_every_write(survey):
         text = (
             f"The diagnosis relies on the data of only {len(compared)} of {len(survey.voters)} members. Any writes "
-            f"that the others acknowledged and that had not reached {name} are lost. If it was in contact with them "
+            f"that the others acknowledged and that had not reached {name} are lost. If it kept up with them "
             "until the failure, that is at most the last moment before it."
         )
         return UnknownLoss(text, basis)

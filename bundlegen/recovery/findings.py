@@ -107,7 +107,7 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
     elif remedies.needs_api_server_restart(report):
         yield Finding(name, "control-plane", f"The API server on {name} fails, and is older than its etcd CA file.")
     elif api_server and set(api_server.etcd_addresses) != set(runbook.survey.timeline.current.members.values()):
-        yield Finding(name, "control-plane", f"The etcd endpoints of the API server on {name} are not the members.")
+        yield Finding(name, "control-plane", f"The --etcd-servers on {name} differ from the members' addresses.")
 
 
 def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
@@ -235,7 +235,8 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     for data in report.other_data:
         yield (
             f"{name} has etcd data in another directory: {data.path} (cluster "
-            f"{data.cluster_id}, up to Raft index {data.index:,})."
+            f"{data.cluster_id}, up to Raft index {data.index:,}). Unless it is only a copy, it may have writes that "
+            "the cluster lacks."
         )
     if hidden := sources.find_hidden_data(survey, report):
         yield f"The mount at {hidden.mount_point} on {name} hides the member's data up to Raft index {hidden.index:,}."

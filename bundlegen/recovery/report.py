@@ -294,7 +294,7 @@ class Report(JsonModel):
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
         missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
         recorded_data: The member that has run on the machine, and the index that it has reached while it served.
-        other_data: The data that someone has moved or copied to another directory. A serving member does not search.
+        other_data: The data that someone has moved or copied to another directory.
         lone_wal: The WAL in its place, if the database file is missing or empty.
         misplaced_wal: If the member's WAL is missing, the newest directory elsewhere that holds a WAL with its ID.
         misplaced_database: The most advanced database file outside any data directory that lists the member.

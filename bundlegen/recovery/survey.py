@@ -470,7 +470,7 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     is_port_open = any(peer.is_reachable and peer.address in report.machine.addresses for peer in report.peers)
     occupied = "has no etcd on its data directory, but another process has its peer port" if is_port_open else ""
     if is_complete and not report.is_kubelet_active and not has_crashed:
-        return Condition.STOPPED, occupied or "is stopped, and so is its kubelet"
+        return Condition.STOPPED, occupied or "is down, and its kubelet is not active"
     error = report.etcd.fatal_error
     return Condition.DOWN, f"is down; etcd exited with: {error}" if error else occupied or "is down"
 

@@ -80,12 +80,10 @@ def test_report_describes_the_data_and_its_database(member):
     assert (facts["requestedAt"], facts["failedRuns"]) == (None, [])
 
 
-def test_data_outside_the_data_directory_is_reported_unless_the_member_serves_or_has_given_it_up(member):
+def test_data_outside_the_data_directory_is_reported_unless_a_bundle_has_moved_it_aside(member):
     write_member_data(member, index=70)
     for directory in ("/srv/old/member", "/var/lib/etcd/member.bundlegen-1", "/srv/$(id)/member"):
         shutil.copytree(member.path(MEMBER_DIR), member.path(directory))
-    assert list_items(member, "list_other_data_facts") == []
-    stop_local_member(member)
     (other,) = list_items(member, "list_other_data_facts")
     assert (other["path"], other["index"]) == ("/srv/old/member", 70)
 
@@ -137,6 +135,14 @@ def test_wal_with_a_segment_of_another_cluster_is_damaged_and_has_no_position(ho
     segment.rename(segment.with_name(f"{1:016x}-{5:016x}.wal"))
     write_member_data(host, index=70)
     assert call(host, f"print_wal_summary {MEMBER_DIR}/wal").split() == ["0", "0", "0", "true"]
+
+
+def test_file_that_etcd_ignores_is_not_taken_for_the_last_wal_segment(host):
+    write_member_data(host, index=20)
+    (segment,) = host.path(f"{MEMBER_DIR}/wal").iterdir()
+    segment.rename(segment.with_name("old-copy.wal"))
+    write_member_data(host, index=70)
+    assert call(host, f"print_wal_position {MEMBER_DIR}/wal").split()[1] == "70"
 
 
 def test_foreign_key_and_ca_are_listed_beside_a_missing_file_and_replaced_once_they_are_moved_aside(member):

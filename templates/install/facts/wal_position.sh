@@ -21,7 +21,8 @@ print_wal_position() {
 # Arguments: the WAL directory.
 print_wal_summary() {
   local wal_dir=$1 records
-  local -a files=("${wal_dir}"/*.wal)
+  # etcd ignores files with other names.
+  local -a files=("${wal_dir}"/????????????????-????????????????.wal)
   if ((${#files[@]} > 1)) && are_segments_of_different_members "${files[0]}" "${files[-1]}"; then
     printf '0 0 0 true\n'
     return 0

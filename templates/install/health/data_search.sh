@@ -37,12 +37,9 @@ list_other_member_dirs() {
 }
 
 # Prints one line of JSON for each copy of etcd data outside the data directory.
-# Skips the search if the local member is serving, because its own data is then current.
+# A serving member is searched too, because it may be serving an older copy that someone has restored by hand.
 list_other_data_facts() {
   local dir facts count=0
-  if is_local_member_serving; then
-    return 0
-  fi
   while ((count < REPORT_OTHER_DATA_COUNT)) && IFS= read -r dir; do
     if facts=$(DATA_DIR_OPTION=${dir} print_data_facts); then
       printf '%s\n' "${facts//$'\n'/}"
