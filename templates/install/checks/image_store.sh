@@ -153,6 +153,9 @@ report_containers() {
   elif [[ ${RUNTIME_FAULT} =~ ${RUNTIME_PROGRAM_PATTERN} ]]; then
     hint="Check that runc and containerd-shim-runc-v2 are intact and executable."
   fi
+  if [[ ${IS_STORE_DAMAGED} == no && -n ${RUNTIME_FAULT} ]]; then
+    hint+=$'\n'$(print_drop_in_hint containerd)
+  fi
   # The host's own containerd may use another snapshotter than ctr, so the trial proves less there.
   if [[ ${IS_STORE_DAMAGED} == yes ]] && has_managed_binaries; then
     record_verdict containers failed "${RUNTIME_FAULT}" "${hint}"
@@ -162,6 +165,14 @@ report_containers() {
     record_verdict containers ok "skipped: containerd does not respond"
   fi
   pass_check_by_default containers "no trial container has failed"
+}
+
+# Prints how to find and remove a restriction of a systemd unit, which its child processes inherit.
+# Arguments: the unit.
+print_drop_in_hint() {
+  local unit=$1
+  printf 'A drop-in that restricts %s can also be the cause. To list them: systemctl cat %s\n' "${unit}" "${unit}"
+  printf 'After you have removed one, run: systemctl daemon-reload; systemctl restart %s' "${unit}"
 }
 
 # Prints the path of one of the container runtime's programs, even if it is not executable.

@@ -31,6 +31,11 @@ Then run: systemctl start kubelet"
     if runtime_error=$(find_runtime_start_error); then
       error+="; the container runtime has logged: ${runtime_error}"
     fi
+    if [[ ${error} == *'kubelet server cert'* ]]; then
+      fix_hint='Move /var/lib/kubelet/pki aside, so that kubelet re-creates it. Then run: systemctl restart kubelet'
+    else
+      fix_hint+=$'\n'$(print_drop_in_hint kubelet)
+    fi
     record_verdict diagnosis failed "kubelet fails to start: ${error}" "${fix_hint}"
   elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
     report_silent_failure
@@ -72,7 +77,8 @@ print_pod_start_remedy() {
     printf 'Or name a pause image that it has in its configuration (sandbox_image, sandbox or pause_image), and '
     printf 'restart it.\nThen run: systemctl restart kubelet'
   else
-    printf 'Fix that error, then run: systemctl restart kubelet'
+    printf 'Fix that error, then run: systemctl restart kubelet\n'
+    print_drop_in_hint "$(print_runtime_unit)"
   fi
 }
 
@@ -125,8 +131,8 @@ print_crash_remedy() {
       print_diagnose_hint
       ;;
     access)
-      printf 'etcd cannot access that file. Check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
-      printf '%s' "${restart}"
+      printf 'If the error names a file, check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
+      printf '%s\n%s' "$(print_drop_in_hint "$(print_runtime_unit)")" "${restart}"
       ;;
     limit)
       printf 'Check the free memory (free -m), and the resource limits of the container '
