@@ -148,10 +148,12 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     """Yield the lines of the diagnosis. Every line that is indented by four spaces is a complete command."""
     as_of = "an unknown time" if recovery.as_of is None else format_timestamp(recovery.as_of)
     if recovery.outcome == "healthy":
-        advice = "But read the notes." if recovery.has_warnings else "There is nothing to do."
+        advice = "But read the notes." if recovery.has_warnings else "The reports show nothing to do."
         yield f"The cluster {cluster} is healthy. {advice}"
         yield f"That is its state as of {as_of}, when the oldest report was written."
         yield "It means that the members answer reads and that no check has failed. The reports test no write."
+        yield "They cannot rule out that keys were deleted, or that all members were reverted to older data."
+        yield "If data is missing, keep every disk and snapshot, and see: bundlegen help recovery"
     else:
         yield f"What is wrong with {cluster}{'' if recovery.as_of is None else f', as of {as_of}'}:"
         yield from (_wrap(finding.message, "* ") for finding in recovery.findings)

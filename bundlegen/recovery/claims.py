@@ -220,9 +220,10 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     if source.other_data is not None:
         text = (
             f"The steps restore the data in {source.other_data.path} on {name}, which is outside the data directory, "
-            f"because no other usable data goes as far (Raft index {source.other_data.index:,}). If it is only a copy, "
-            "the writes since it was made are lost. If the members have accepted other writes after they lost this "
-            "data, those are lost too. To rule this data out, rename its wal directory, and write a new report."
+            f"because the reports show no usable data beyond its Raft index, {source.other_data.index:,}. If it is "
+            "only a copy, the writes since it was made are lost. If the members have accepted other writes after "
+            "they lost this data, those are lost too. To rule this data out, rename its wal directory, and write a new "
+            "report."
         )
         return UnknownLoss(text, basis)
     gap = find_gap(survey, [report])

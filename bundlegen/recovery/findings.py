@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import Final
 
@@ -233,10 +234,11 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
     for data in report.other_data:
+        remedy = f" To save it, run there: bundlegen-snapshot --data-dir {shlex.quote(data.path)}"
         yield (
             f"{name} has etcd data in another directory: {data.path} (cluster "
             f"{data.cluster_id}, up to Raft index {data.index:,}). Unless it is only a copy, it may have writes that "
-            "the cluster lacks."
+            f"the cluster lacks.{remedy if report.etcd.has_leader else ''}"
         )
     if hidden := sources.find_hidden_data(survey, report):
         yield f"The mount at {hidden.mount_point} on {name} hides the member's data up to Raft index {hidden.index:,}."

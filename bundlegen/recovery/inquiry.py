@@ -84,7 +84,7 @@ def request_reports(runbook: Runbook, targets: Sequence[Target]) -> Inquiry:
     words += ["--accept-loss"] if site.accepts_loss else []
     words += [] if site.snapshot is None else ["--snapshot", str(site.snapshot)]
     command = Command("diagnose", SPEC, *dict.fromkeys((*site.report_paths, directory)), *words)
-    runbook.add_workstation_step("Diagnose again.", command, "The steps to a healthy cluster.", exit_codes=(0, 6))
+    runbook.add_workstation_step("Diagnose again.", command, "The next steps, if any.", exit_codes=(0, 6))
     return Inquiry(targets)
 
 

@@ -95,6 +95,7 @@ def _describe_missing_remedy(survey: Survey) -> str:
 def _conclude_health(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     warnings = tuple(findings.list_warnings(runbook.survey))
     has_warnings = bool(warnings) or any(machine.api_server is None for machine in runbook.control_planes)
+    has_warnings |= any(report.other_data for report in runbook.survey.reports)
     notes = tuple(dict.fromkeys((*diagnosis.notes, *warnings)))
     return replace(diagnosis, outcome="healthy", notes=notes, has_warnings=has_warnings)
 

@@ -62,7 +62,7 @@ def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = 
 
 def save_running_member(runbook: Runbook, machine: Machine) -> None:
     """Take a snapshot from a serving etcd. It stays on the machine, where the next report finds it."""
-    description = "Save a snapshot first, because this member has its data only as long as it runs. Do not restart it."
+    description = "Save a snapshot first, because this member may lose its data when it stops. Do not restart it."
     _run(runbook, machine, ["snapshot"], description, "It prints the path of the snapshot.")
 
 

@@ -364,12 +364,13 @@ class Survey:
             return Condition.DOWN, "cannot reach its data"
         if report.has_data_only_in_process:
             state = "is serving" if report.etcd.has_leader else "runs"
-            return Condition.NO_DATA, f"{state}, but its database or its WAL on disk is missing, replaced or unreadable"
+            return Condition.NO_DATA, f"{state}, but the report did not find its current data in the data directory"
         if report.data is None:
             if any(check.name == "data-mount" and check.verdict != "ok" for check in report.checks):
                 return Condition.NO_DATA, "shows no data in the directory that its edited Pod manifest names"
             if report.database is None or report.database.is_set_aside:
-                return Condition.NO_DATA, "has no database at member/snap/db in its data directory"
+                record = "" if report.installed else ", and no record of a bundle"
+                return Condition.NO_DATA, f"has no database at member/snap/db in its data directory{record}"
             database = "a database" if report.database.revision else "an empty or unreadable database"
             return Condition.NO_DATA, f"has {database}, and no readable WAL, in its data directory"
         if problem := self._judge_data(name, address, report, report.data):

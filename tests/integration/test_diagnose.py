@@ -39,8 +39,8 @@ def test_healthy_cluster_gets_no_steps_and_nothing_is_written(site):
     write_reports(site, *(describe_member(site, name) for name in site.host_names))
     before = {path: path.stat().st_mtime_ns for path in site.directory.rglob("*")}
     result = run_cli_in_process(site.directory, *site.complete("diagnose", "reports"))
-    first_line, second_line, _ = result.stdout.splitlines()
-    assert (result.returncode, first_line) == (0, "The cluster prod is healthy. There is nothing to do.")
+    first_line, second_line, *_ = result.stdout.splitlines()
+    assert (result.returncode, first_line) == (0, "The cluster prod is healthy. The reports show nothing to do.")
     assert f"as of {diagnose(site, 'reports')['asOf']}" in second_line
     assert {path: path.stat().st_mtime_ns for path in site.directory.rglob("*")} == before
 

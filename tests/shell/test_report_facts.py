@@ -82,10 +82,10 @@ def test_report_describes_the_data_and_its_database(member):
 
 def test_data_outside_the_data_directory_is_reported_unless_a_bundle_has_moved_it_aside(member):
     write_member_data(member, index=70)
-    for directory in ("/srv/old/member", "/var/lib/etcd/member.bundlegen-1", "/srv/$(id)/member"):
+    for directory in ("/var/lib/docker/member", "/var/lib/etcd/member.bundlegen-1", "/srv/$(id)/member"):
         shutil.copytree(member.path(MEMBER_DIR), member.path(directory))
     (other,) = list_items(member, "list_other_data_facts")
-    assert (other["path"], other["index"]) == ("/srv/old/member", 70)
+    assert (other["path"], other["index"]) == ("/var/lib/docker/member", 70)
 
 
 def test_missing_wal_is_found_elsewhere_if_it_has_the_id_of_the_member(member):

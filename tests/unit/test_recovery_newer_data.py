@@ -222,3 +222,13 @@ def test_reports_from_before_a_restore_do_not_lead_to_another_restore():
     rehearsal.collect_reports()
     rehearsal.reports = [*earlier, *(report for report in rehearsal.reports if report.host == "db3")]
     assert {"db1", "db2"} <= set(rehearsal.diagnose().missing_reports)
+
+
+def test_healthy_cluster_with_data_in_another_directory_points_to_that_data():
+    rehearsal = break_site()
+    assert not rehearsal.diagnose().has_warnings
+    copy = find_report(rehearsal, "db1").data.model_copy(update={"path": "/srv/old/member"})
+    edit_report(rehearsal, "db1", other_data=(copy,))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, recovery.has_warnings) == ("healthy", True)
+    assert any(note.endswith("--data-dir /srv/old/member") for note in recovery.notes)

@@ -9,7 +9,7 @@ readonly SEARCH_TIME_LIMIT=20 SEARCH_DEPTH=9 REPORT_OTHER_DATA_COUNT=5
 find_local_files() {
   local dir
   local -a skipped=(-name '*.bundlegen-*' -o -fstype nfs -o -fstype nfs4 -o -fstype cifs -o -fstype autofs)
-  for dir in /dev /proc /run /sys /usr /var/lib/{containerd,containers,docker,kubelet}; do
+  for dir in /dev /proc /run /sys /usr; do
     skipped+=(-o -path "${dir}")
   done
   timeout "${SEARCH_TIME_LIMIT}" find / -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
