@@ -19,6 +19,7 @@ from bundlegen.recovery.site import Site
 from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.load import load_spec
+from bundlegen.spec.signers import explain_unusable_signer
 from bundlegen.status.recovery_site import load_site
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_current_spec
@@ -103,6 +104,8 @@ def _find_signing_key_problem(site: Site, key: Path | None, recovery: Recovery) 
     is_store_outdated = any(finding.kind == "store" for finding in recovery.findings)
     if latest is not None and not is_store_outdated:
         trust = parse_recorded_spec(latest).trust
+    if trust is not None and (reason := explain_unusable_signer(trust.signers, trust.signer, site.now)):
+        return f"The hosts' entry for {trust.signer} cannot verify any signature: {reason}."
     problem = check_signing_key(key, trust)
     return problem and f"{problem} once they have run the latest change."
 
@@ -111,9 +114,9 @@ def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
     """Withhold the steps, because they would build files that the hosts refuse."""
     message = (
         f"{problem} To get the steps as complete commands, run the same command with --sign-key and a key that they "
-        "trust. The diagnosis itself signs nothing. If every such key is lost, omit --sign-key, and comment out trust "
-        "in the specification until a step has you put it back. The steps then run unsigned bundles. Afterward, give "
-        "the hosts a new key: bundlegen help signing"
+        "trust. The diagnosis itself signs nothing. If every such key is lost or has expired, omit --sign-key, and "
+        "comment out trust in the specification until a step has you put it back. The steps then run unsigned bundles. "
+        "Afterward, give the hosts a new key: bundlegen help signing"
     )
     findings = (*recovery.findings, Finding("", "signing-key", message))
     return replace(recovery, outcome="needs-input", findings=findings, steps=(), loss=None, given_up=())

@@ -155,7 +155,8 @@ def _find_preexisting_violations(
     return {
         finding: None
         for finding in findings
-        if _get_json_at(requested, finding.path) is not None
+        # The allowed signers file has been replaced with its entries, on which its finding depends.
+        if (_get_json_at(requested, finding.path) is not None or (current and finding.path[-1:] == ("allowedSigners",)))
         and all(
             _get_json_at(requested, path) == _get_json_at(current, path) for path in (finding.path, *finding.depends_on)
         )

@@ -4,12 +4,15 @@ import hashlib
 import json
 import shutil
 import subprocess
+from datetime import timedelta
 from pathlib import Path
+from unittest import mock
 
 import pytest
 import yaml
 
 from bundlegen.store.history_file import load_history
+from bundlegen.system import clock
 from tests.support import company_pki
 from tests.support.builds import run_cli_in_process
 from tests.support.etcd_database import make_snapshot
@@ -237,6 +240,19 @@ def test_lost_signing_key_is_named_and_leads_to_steps_without_signatures(tmp_pat
     spec.write_text(original)
     assert any(step["command"].startswith("sh infra2.run") for step in diagnosis["steps"] if step["command"])
     assert run_workstation_steps(site, diagnosis) == ["create", "2-replace"]
+
+
+def test_expired_signer_is_named_and_does_not_block_an_unsigned_change(tmp_path):
+    site = create_site(tmp_path, PLAIN_SITE._replace(signatures="signed"))
+    signers = site.directory / "signers"
+    identity, key_type, key = signers.read_text().split()[:3]
+    now = clock.now()
+    signers.write_text(f'{identity} valid-before="{now + timedelta(days=2):%Y%m%d}" {key_type} {key}\n')
+    site.run("build")
+    with mock.patch.object(clock, "now", return_value=now + timedelta(days=4)):
+        assert "cannot verify any signature: it expired" in diagnose(site)["findings"][-1]["message"]
+        del site.options["--sign-key"]
+        site.run("renew")
 
 
 def test_change_that_replaces_the_signing_key_is_verified_with_the_previous_key(tmp_path):
