@@ -1,5 +1,7 @@
 """The explanations that health gives for a member that crashes, is cut off or refuses requests."""
 
+import hashlib
+
 import pytest
 
 from bundlegen.bundle.install_script import build_install_script
@@ -334,3 +336,34 @@ def test_repair_of_a_stopped_member_counts_as_ending_an_outage(pids, expected):
         echo "${IS_ENDING_OUTAGE}"
     """
     assert run_with_functions(build_install_script(), script, pids) == expected
+
+
+@pytest.mark.parametrize(("later_lines", "is_quoted"), [([], True), (["Started kubelet.service."], False)])
+def test_skipped_start_of_kubelet_is_quoted_despite_the_complaints_of_a_reload(later_lines, is_quoted):
+    skipped = "kubelet.service was skipped because of an unmet condition check (ConditionPathExists=/a)."
+    complaint = "/etc/systemd/system/kubelet.service.d/kubelet.conf:1: Assignment outside of section. Ignoring."
+    script = """
+        LOG=$1
+        has_command() { true; }
+        journalctl() { echo "${LOG}"; }
+        find_skipped_kubelet_start || true
+    """
+    log = "\n".join([skipped, *later_lines, *[complaint] * 50])
+    assert run_with_functions(build_install_script(), script, log) == [skipped] * is_quoted
+
+
+@pytest.mark.parametrize(("line", "expected"), [("starting", [DAMAGED]), ("ready to serve client requests", [])])
+def test_error_of_the_previous_container_is_not_quoted_once_etcd_has_served(tmp_path, line, expected):
+    (tmp_path / "0.log").write_text(f"{DAMAGED}\n")
+    (tmp_path / "1.log").write_text(f"{line}\n")
+    script = """
+        DIR=$1 ETCD_PIDS=(7)
+        find_etcd_logs() { newest=${DIR}/1.log previous=${DIR}/0.log; }
+        find_fatal_etcd_error || true
+    """
+    assert run_with_functions(build_install_script(), script, tmp_path) == expected
+
+
+def test_checksum_is_correct_if_openssl_is_broken():
+    script = "openssl() { false; }; printf a | print_stream_checksum"
+    assert run_with_functions(build_install_script(), script) == [hashlib.sha256(b"a").hexdigest()]

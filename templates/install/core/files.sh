@@ -81,7 +81,8 @@ sha256() {
 # Returns: 1 if the input cannot be read.
 print_stream_checksum() {
   local line
-  if has_command openssl; then
+  # A broken configuration makes openssl fail, which would look like a modified file.
+  if openssl dgst -sha256 < /dev/null > /dev/null 2>&1; then
     line=$(openssl dgst -sha256 -r 2> /dev/null) || return 1
   else
     line=$(sha256sum 2> /dev/null) || return 1

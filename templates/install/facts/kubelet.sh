@@ -81,7 +81,9 @@ is_kubelet_using_bundle_config() {
 kubelet_log() {
   local line_count=$1
   if has_command journalctl; then
-    journalctl --unit kubelet.service --lines "${line_count}" --no-pager --output cat 2> /dev/null || true
+    # The Kubernetes guide keeps kubelet.conf among the drop-ins, so systemd complains about each line at every reload.
+    journalctl --unit kubelet.service --lines 400 --no-pager --output cat 2> /dev/null \
+      | grep -a -v -E -e '/kubelet\.conf:[0-9]+: ' | tail -n "${line_count}" || true
   fi
 }
 

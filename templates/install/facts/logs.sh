@@ -26,7 +26,10 @@ find_fatal_etcd_error() {
     return 0
   fi
   # In a crash loop, a new process may be running that has not reached the error yet. But the previous exit says nothing
-  # about a process that has been running for a while.
+  # about a process that has served, or that has been running for a while.
+  if grep -q -a -F 'ready to serve client requests' -- "${newest}"; then
+    return 1
+  fi
   [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" "${MAX_BACK_OFF_SECONDS}" \
     && print_fatal_log_message "${previous}"
 }
@@ -103,6 +106,12 @@ find_message_before_repeated_exits() {
 # Tests whether etcd is down, and kubelet delays its next start. That can take as long as an install waits.
 is_etcd_in_back_off() {
   [[ -z $(list_etcd_pids) && $(kubelet_log 40) == *'restarting failed container=etcd '* ]]
+}
+
+# Prints systemd's message if it has not even tried to start kubelet the last time.
+# Returns: 1 otherwise.
+find_skipped_kubelet_start() {
+  kubelet_log 1 | grep -a -E -e 'unmet condition|failed condition|being skipped|^(Assertion|Dependency) failed'
 }
 
 # Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.

@@ -31,7 +31,7 @@ Then run: systemctl start kubelet"
     if runtime_error=$(find_runtime_start_error); then
       error+="; the container runtime has logged: ${runtime_error}"
     fi
-    if [[ ${error} == *'kubelet server cert'* ]]; then
+    if [[ ${error} == *'kubelet server cert'* && -e /var/lib/kubelet/pki/kubelet.key ]]; then
       fix_hint='Move /var/lib/kubelet/pki aside, so that kubelet re-creates it. Then run: systemctl restart kubelet'
     else
       fix_hint+=$'\n'$(print_drop_in_hint kubelet)
@@ -39,6 +39,8 @@ Then run: systemctl start kubelet"
     record_verdict diagnosis failed "kubelet fails to start: ${error}" "${fix_hint}"
   elif ((${#ETCD_PIDS[@]} == 0)) && is_kubelet_active; then
     report_silent_failure
+  elif error=$(find_skipped_kubelet_start); then
+    record_verdict diagnosis failed "systemd has not started kubelet: ${error:0:400}" "$(print_drop_in_hint kubelet)"
   fi
 }
 
@@ -155,8 +157,9 @@ print_crash_remedy() {
       ;;
     flag)
       # Do not advise a rollback. A bundle with an invalid flag rolls itself back, so this would undo an older change.
-      printf 'etcd rejects a flag of its Pod. Find the file that has it in %s, and undo that edit.\n%s' \
-        "${POD_MANIFEST%/*}" "${restart}"
+      printf 'etcd rejects a flag of its Pod. If someone has edited a file in %s, undo that edit.\n' \
+        "${POD_MANIFEST%/*}"
+      printf 'If the flag is from etcd.extraArgs, restore what it refers to, on every member.\n%s' "${restart}"
       ;;
     data)
       printf '%s\n' "This error points to the member's data, which a restart does not repair."
