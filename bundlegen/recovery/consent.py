@@ -80,13 +80,15 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
 def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
-    if not unfinished:
+    if source.report is None or not unfinished:
         return
     restore, holders = unfinished
     if available := [name for name in holders if name not in survey.lost]:
         record = survey.site.output / restore.name / layout.RECORD_MARKDOWN
         yield (
             f"The data on {', '.join(available)} is from before {restore.name}, and may have writes that are newer "
-            f"than its snapshot. To return to that data, follow the rollback plan in {record}, run "
+            "than its snapshot. Returning to it gives up any writes that the restored cluster has acknowledged, so "
+            f"first run bundlegen-snapshot on {survey.name_machine(source.report)}. To return to the earlier data, "
+            f"follow the rollback plan in {record}, run "
             f"{Command('withdraw', SPEC, '--change', restore.name)}, and write new reports."
         )

@@ -149,8 +149,8 @@ def _describe_api_server(survey: Survey, target: Target, report: Report | None) 
     is_stopped = report.api_server.is_parked or not report.is_kubelet_active
     endpoints = frozenset(report.api_server.etcd_addresses)
     has_outdated_ca = remedies.needs_api_server_restart(report)
-    # An outage of etcd hides any other reason for which the API server fails.
-    is_unverified = report.has_failed("api-server") and not survey.serving_reports
+    # A problem of etcd hides any other reason for which the API server fails.
+    is_unverified = report.has_failed("api-server") and any(member.reason for member in survey.members)
     return ApiServerState(endpoints, members, is_stopped, has_outdated_ca, is_unverified=is_unverified)
 
 

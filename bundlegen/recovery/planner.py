@@ -161,8 +161,10 @@ def _require_outage(survey: Survey) -> None:
     names = ", ".join(member.name for member in serving)
     options = " ".join(f"--lost {member.name}" for member in survey.members if not member.is_startable)
     cause = (
-        "it is the cluster from before the latest restore. Finish that restore as its change record says, or roll it "
-        "back on each host that has run it, and withdraw it."
+        "it is the cluster from before the latest restore. Each of the two may have writes that the other lacks, and "
+        "etcd cannot merge them, so first save the data. To give up the writes of the serving cluster, follow the "
+        "change record of that restore on each host that lacks it. To give up those of the restored cluster, roll it "
+        "back on each host that has it, and withdraw it."
         if survey.is_earlier_cluster
         else "too few members have data that can be trusted. To give up the data of the others and restore the "
         f"cluster, run diagnose again with: {options}"

@@ -194,7 +194,8 @@ class Runbook:
             return
         failure = failures[-1]
         has_other_circumstances = machine.target in self._attended or bool(self._changed - {machine.target})
-        if has_other_circumstances and len(failures) < _MAX_ATTEMPTS:
+        is_recurring = any(not run.is_refusal and run.error == failure.error for run in failures[:-1])
+        if has_other_circumstances and len(failures) < _MAX_ATTEMPTS and not is_recurring:
             return
         is_harmless = failure.is_refusal or verb == "snapshot"
         if is_harmless and failure.remedy and len(failures) == 1:
@@ -500,7 +501,7 @@ class Runbook:
         for change in reversed(unstarted):
             self.forecast.withdraw(change.number)
             self.add_workstation_step(
-                f"Withdraw {change.name}, which would block the next change. "
+                f"Withdraw {change.name}, so that the next change starts from what the hosts have. "
                 f"No report shows {change.describe_proof_of_start()}.",
                 Command("withdraw", SPEC, "--change", change.name),
                 "Exit status 0.",

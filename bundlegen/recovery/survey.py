@@ -398,7 +398,7 @@ class Survey:
             return None
         entry, is_blank = self.listed.get(address), report.data is None and address in report.machine.addresses
         is_blank &= report.database is None or report.installed is not None
-        reason = f"has not completed {change.name}"
+        reason = f"has no complete installation of {change.name}"
         if change.operation == "create":
             return (Condition.NEW, reason) if is_blank and entry is not None and not entry.has_started else None
         is_waiting = change.operation == "replace" or (bool(self.listed) and (entry is None or not entry.has_started))
@@ -473,6 +473,8 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if is_complete and not report.is_kubelet_active and not has_crashed:
         return Condition.STOPPED, occupied or "is down, and its kubelet is not active"
     error = report.etcd.fatal_error
+    if report.etcd.is_running:
+        return Condition.DOWN, f"runs, but does not serve; at its last exit, etcd logged: {error}"
     return Condition.DOWN, f"is down; etcd exited with: {error}" if error else occupied or "is down"
 
 

@@ -195,8 +195,9 @@ def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(
     assert (check.quotation in first.description) == (not repairable)
 
 
-def test_api_server_that_fails_during_an_outage_is_checked_after_the_repair():
-    rehearsal = break_site("member_stopped db1", "member_stopped db2", choices=FULL_SITE)
+@pytest.mark.parametrize("stopped", [["db1"], ["db1", "db2"]])
+def test_api_server_that_fails_is_checked_after_the_repair(stopped):
+    rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
     edit_report(rehearsal, "cp1", checks=(Check(name="api-server", verdict="failed"),))
     assert rehearsal.diagnose().steps[-1].description == "Wait for the API server."
 

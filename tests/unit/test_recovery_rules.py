@@ -663,3 +663,11 @@ def test_quorum_is_restored_before_the_steps_wait_for_a_new_machine():
     actions = [step.description.split()[0] for step in rehearsal.diagnose().steps]
     assert actions.index("Start") < actions.index("Wait") < actions.index("Provide")
     assert rehearsal.recover() == "healthy"
+
+
+@pytest.mark.parametrize(("first_error", "outcome"), [("timeout", "recoverable"), ("incompatible", "needs-input")])
+def test_step_that_has_failed_twice_with_the_same_error_is_not_repeated(first_error, outcome):
+    rehearsal = break_site("member_stopped db1", "data_deleted db2")
+    runs = tuple(FailedRun(verb="rejoin", exit_code=13, error=error) for error in (first_error, "incompatible"))
+    edit_report(rehearsal, "db2", failed_runs=runs)
+    assert rehearsal.diagnose().outcome == outcome
