@@ -70,7 +70,7 @@ def test_removal_of_the_leader_resumes_after_a_kill_and_cleans_the_host(running:
         leaving.exec(["bash", "-c", script], check=False, timeout=120)
         assert member_names(running) == ["infra0", "infra2"]
         result = run_bundle(leaving, change.bundle("infra1"))
-        assert "Done: the installer has undone its changes." in result.stdout
+        assert "Done: this host is as it was before." in result.stdout
         for name in ("infra0", "infra2"):
             run_bundle(running.hosts[name], change.bundle(name))
     print(f"the leader leaves: {writer.report}")

@@ -91,7 +91,7 @@ run_rollback() {
   fi
   remove_empty_state
   if ((exit_code == 0)); then
-    log_info "Done: the installer has undone its changes."
+    log_info "Done: this host is as it was before."
   fi
   report_kept_host_keys
 }
