@@ -88,6 +88,28 @@ def test_parallel_runs_lose_no_writes(running: RunningCluster) -> None:
         assert "--snapshot-count=40000" in running.etcd_flags(name)
 
 
+@pytest.mark.long("tests/shell/test_quorum_tables.py covers the check after the handover")
+@pytest.mark.parametrize("verb", ["install", "stop --local", "maintain", "rejoin"])
+def test_leader_keeps_running_if_the_others_cannot_reach_each_other(running: RunningCluster, verb: str) -> None:
+    first, second, leader = (running.hosts[name] for name in running.hosts_leader_last())
+    address = second.spec.addresses[0].partition("/")[0]
+    pid = leader.exec(["pgrep", "--exact", "etcd"]).stdout
+    first.exec(["ip", "route", "add", "blackhole", address])
+    try:
+        if verb == "install":
+            change = running.build_with_etcd_flags(**{"snapshot-count": "50000"})
+            result = running.run(change, leader.name, expect=FAILED)
+        else:
+            script = f"/var/lib/bundlegen/{running.cluster.name}/bundle/install.sh"
+            result = leader.exec(["bash", script, *verb.split()], check=False, timeout=COMMAND_TIMEOUT)
+            assert result.returncode == PREFLIGHT_FAILED, result.stdout + result.stderr
+    finally:
+        first.exec(["ip", "route", "del", "blackhole", address])
+    assert re.search("no quorum (of their own|without it)", result.stderr), result.stderr
+    leader.exec([HEALTH, "--cluster", "--wait", "90"], timeout=COMMAND_TIMEOUT)
+    assert leader.exec(["pgrep", "--exact", "etcd"]).stdout == pid
+
+
 @pytest.mark.long("tests the write load generator, not the product")
 def test_writer_detects_downtime_and_lost_writes(running: RunningCluster) -> None:
     hosts = [running.hosts["infra0"], running.hosts["infra1"]]

@@ -151,7 +151,7 @@ def test_leadership_goes_to_the_voter_with_the_longest_log(start):
         }
         transfer_leadership() { echo "$1"; }
         OWN_ID=1 hand_over_leadership
-        OWN_ID=6 hand_over_leadership
+        ! OWN_ID=6 hand_over_leadership
     """
     assert finish(start(script)) == (0, "4\n")
 

@@ -97,6 +97,8 @@ def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
         "down m2": "take_restart_lock failed",
         "down m2 m3": "take_restart_lock failed",
         "stub take_restart_lock 'down m2'": "failed",
+        "stub hand_over_leadership 'down m2'": "take_restart_lock failed",
+        "without hand_over_leadership": "take_restart_lock",
         "outage; down m2": "take_restart_lock failed",
         "IS_REVIVING=yes; run_checks quorum; down m2": "take_restart_lock failed",
         "IS_REVIVING=yes; outage; down m2": "take_restart_lock",
@@ -213,12 +215,13 @@ def test_member_removes_itself_only_if_the_rest_has_a_quorum():
         "members m1 m2 m3 m4 m5; down m2": removed,
         "members m1 m2 m3 m4 m5; down m2 m3": "no",
         "members m1 m2 m3 m4; lists m1 m2 m3 m4+learner; down m2": "no",
-        "members m1 m2 m3 m4; lists m1+learner m2 m3 m4; down m2 m3": removed,
+        "members m1 m2 m3 m4; lists m1+learner m2 m3 m4; down m2 m3; without hand_over_leadership": removed,
         "VERB=uninstall; given has_address": removed,
         "VERB=uninstall; without has_address": "no",
         "wal_of 77 9": "yes",
         "TASK=leave; without has_wal read_local_wal_identity; lists m1+moved m2 m3": "no",
         "without remove_member": "no",
+        "stub hand_over_leadership 'down m2'": "no",
     }
     assert_decisions("ask leave_cluster error", "given hand_over_leadership remove_origin_marker", table)
 
@@ -258,6 +261,7 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
         "down m2 m3": "refused",
         "members m1 m2": "refused",
         "stub take_restart_lock 'down m2'": "refused",
+        "stub hand_over_leadership 'down m2'": "refused",
         "down m2; DOWNTIME=yes": "stop_member_processes",
         "down m2; without is_local_member_serving": "stop_member_processes",
     }
@@ -302,11 +306,12 @@ def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_st
     setup = """
     OWN_MEMBER_ID=1
     given survey_peers hand_over_leadership remove_helper_container stop_member_processes release_restart_lock_at
-    given clear_alarms_of_former_members remove_rejoin_state
+    given clear_alarms_of_former_members remove_rejoin_state probe_installed_member
     spy restart_kubelet
     """
     table = {
         "": "remove_member",
+        "stub hand_over_leadership 'down m2'": "refused",
         "without survey_peers": "restart_kubelet failed",
         "stub survey_peers OWN_MEMBER_ID=11": "restart_kubelet failed",
         "OWN_MEMBER_ID=''": "ok",

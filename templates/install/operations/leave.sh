@@ -8,21 +8,22 @@ MEMBER_HAS_LEFT=no # Whether the local member has left the cluster, in which cas
 # Arguments: the variable that receives an error message; optionally, a journal directory to record the removal in.
 # Returns: 1 if the member could not be removed or the journal could not be written.
 leave_cluster() {
-  local error_var=$1 journal_dir=${2-} healthy_address member_id healthy_voters problem=''
+  local error_var=$1 journal_dir=${2-} healthy_address member_id healthy_voters quorum problem=''
   if ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
     problem="cannot remove ${CONF[HOST]} from the cluster, because no other member is healthy"
   elif find_own_member_id member_id; then
     healthy_voters=$(count_serving_voters "${CONF[HOST]}")
+    quorum=$(((VOTER_COUNT - 1) / 2 + 1))
     # A bundle that removes the member was built for that purpose, and has already checked the address.
     if [[ ${VERB} != install ]] && is_listed_elsewhere "${member_id}"; then
       problem="etcd lists ${CONF[HOST]} at ${PEER_URL_BY_ID[${member_id}]}, so this machine may be a copy of it"
-    elif [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < (VOTER_COUNT - 1) / 2 + 1)); then
+    elif [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < quorum)); then
       problem="without ${CONF[HOST]} the cluster would lose its quorum (other healthy members: ${healthy_voters})"
-    else
-      hand_over_leadership
-      if ! remove_member "${healthy_address}" "${member_id}"; then
-        problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
-      fi
+    elif hand_over_leadership && ! has_other_serving_voters "${quorum}"; then
+      problem="without ${CONF[HOST]} the cluster would lose its quorum, because too few members reach the new leader"
+      problem+="; check TCP port ${CONF[PEER_PORT]} between them"
+    elif ! remove_member "${healthy_address}" "${member_id}"; then
+      problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
     fi
   elif [[ ${TASK} == leave && " ${MEMBER_NAME_BY_ID[*]} " == *" ${CONF[HOST]} "* ]] && ! has_wal; then
     problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, withdraw this change"
@@ -39,6 +40,13 @@ leave_cluster() {
     printf -v "${error_var}" 'cannot write to %s/journal' "${journal_dir}"
     return 1
   fi
+}
+
+# Probes the other members again, and tests whether at least the given number of voters among them are serving.
+has_other_serving_voters() {
+  local required_count=$1
+  probe_members_after_election "${OTHER_MEMBERS[@]}"
+  (($(count_serving_voters "${CONF[HOST]}") >= required_count))
 }
 
 # Runs the `leave` task: removes this host's member from the cluster, then rolls back everything that was installed.

@@ -22,19 +22,36 @@ lock_and_check_quorum() {
     KEY_SOURCE=earlier assess_quorum
   fi
   if [[ ${QUORUM_STATE} == kept ]]; then
-    hand_over_leadership
+    hand_over_and_check_quorum || true
   fi
   [[ ${QUORUM_STATE} != @(lost|unknown) ]]
 }
 
+# Hands over leadership if the local member has it, and then assesses the quorum again. A member's health shows only
+# that it reaches the leader, so members that cannot reach each other look healthy while the local member leads.
+# Globals: after a handover, sets the same variables as assess_quorum.
+# Returns: 1 if the other members have no quorum of their own under the new leader.
+hand_over_and_check_quorum() {
+  hand_over_leadership || return 0
+  assess_quorum
+  if [[ ${QUORUM_STATE} != kept ]]; then
+    # The cluster was serving a moment ago, so this is no outage that would justify a restart.
+    QUORUM_STATE=lost
+    QUORUM_MESSAGE="the other members have no quorum of their own since one of them became leader:${UNHEALTHY_VOTERS}"
+    QUORUM_HINT="Check that they can reach each other on TCP port ${CONF[PEER_PORT]}. $(print_diagnose_hint)"
+    return 1
+  fi
+}
+
 # Transfers leadership if the local member is the leader, so that writes need not wait for an election when it stops.
 # The successor is the voter with the longest Raft log, because the cluster accepts no writes while it catches up.
-# A failure is ignored, and takes at most REQUEST_TIMEOUT_SECONDS for each of the three requests.
+# A failure takes at most REQUEST_TIMEOUT_SECONDS for each of the three requests.
+# Returns: 1 unless the leadership was transferred.
 hand_over_leadership() {
   local member leader_id id index successor_id='' highest_index=0
-  fetch_etcd_status "${CONF[ADDRESS]}" || return 0
+  fetch_etcd_status "${CONF[ADDRESS]}" || return 1
   leader_id=${JSON_FIELDS[leader]-}
-  [[ -n ${leader_id} && ${leader_id} == "${JSON_FIELDS[header.member_id]-}" ]] || return 0
+  [[ -n ${leader_id} && ${leader_id} == "${JSON_FIELDS[header.member_id]-}" ]] || return 1
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/status '{}' "${OTHER_MEMBERS[@]}"
   for member in "${OTHER_MEMBERS[@]}"; do
     parse_json "${HTTP_BODY_BY_MEMBER[${member}]}" || continue
@@ -44,7 +61,5 @@ hand_over_leadership() {
       successor_id=${id} highest_index=${index}
     fi
   done
-  if [[ -n ${successor_id} ]]; then
-    transfer_leadership "${successor_id}" || true
-  fi
+  [[ -n ${successor_id} ]] && transfer_leadership "${successor_id}"
 }

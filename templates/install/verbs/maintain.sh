@@ -215,8 +215,8 @@ die_maintenance_failed() {
 defragment_local_member() {
   local size_before=${MEASURED_FILE_BYTES}
   require_defragmentation_space
-  if [[ ${QUORUM_STATE} == kept ]]; then
-    hand_over_leadership
+  if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
+    refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
   defragment_database || die_maintenance_failed "defragment the database"
   # A linearizable read returns only after the member has applied everything that was committed during its pause.

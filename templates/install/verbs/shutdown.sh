@@ -13,7 +13,7 @@ do_shutdown() {
   [[ -n $(list_etcd_pids) ]] || return 0
   # etcd hands over by itself when it stops, but only after it has waited for its clients to disconnect.
   if has_address "${CONF[ADDRESS]}"; then
-    hand_over_leadership
+    hand_over_leadership || true
   fi
   # Clients that see their connections close switch to another member at once, instead of waiting for a timeout.
   for pid in $(list_etcd_pids); do
