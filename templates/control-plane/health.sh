@@ -102,6 +102,10 @@ report_api_server_readiness() {
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
     record_verdict api-server failed "the API server's own check of etcd fails" "${API_SERVER_LOG_HINT}"
     return 0
+  elif [[ ${HTTP_STATUS} == 403 ]]; then
+    record_verdict api-server failed "the API server forbids the request for its readiness" \
+      "That also happens until it has read its RBAC rules from etcd. ${API_SERVER_LOG_HINT}"
+    return 0
   elif is_access_denied; then
     record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \
       "Unless it has just started, renew its client certificate: kubeadm certs renew apiserver-kubelet-client"

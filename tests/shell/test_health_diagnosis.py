@@ -220,6 +220,7 @@ RUNTIME_EXIT = "containerd: no snapshotter zfs"
         ([CRI_FAILURE, STARTING], False),
         ([RUNTIME_EXIT, STARTING], True),
         (["Dependency failed for containerd.service: no snapshotter zfs"], True),
+        (["panic: no snapshotter zfs", STARTING], True),
         ([RUNTIME_EXIT, STARTING, "containerd successfully booted"], False),
     ],
 )

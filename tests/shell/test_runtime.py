@@ -53,6 +53,7 @@ def start_runtime(host, *arguments, name="containerd"):
         (containerd_config("nvidia", ("nvidia", "true"), ("runc", "false")), "ok"),
         (containerd_config("nvidia", ("runc", "false"), ("nvidia", "true # set by hand")), "ok"),
         (containerd_config("nvidia-cdi", ("nvidia", "false"), ("nvidia-cdi", "true"), quote='"'), "ok"),
+        (containerd_config("runc", ("runc", "true")).replace("\n", "\r\n"), "ok"),
         (containerd_config("", ("nvidia", "false"), ("runc", "true")), "ok"),
         (containerd_config("runc", ("runc", "false"), ("nvidia", "true"), plugin=NEW_PLUGIN), "failed"),
         (containerd_config("nvidia", ("runc", "true"), plugin=NEW_PLUGIN), "failed"),

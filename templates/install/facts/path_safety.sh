@@ -36,7 +36,7 @@ is_inside_root() {
 require_secure_state_dir() {
   local record path expected
   local private_dirs='@(|/transaction|/generations|/generations/+([!/])|/receipts|/undone|/edited|/keys|/bundle)'
-  local -a records
+  local -a records insecure_paths=()
   # Each record is "UID MODE TYPE PATH".
   mapfile -d '' -t records < <(
     stat --printf '%u %a %F %n\0' -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}"/{,.[!.]}* \
@@ -55,9 +55,12 @@ require_secure_state_dir() {
       expected='0 700 directory '
     fi
     if [[ ${record} != ${expected}/* ]]; then
-      refuse "${path} has an unexpected owner, mode or file type" \
-        "Only root may have access to the installer's state. Find out who created or changed this path." \
-        "If only its owner or mode is wrong, run: chown root: ${path@Q} && chmod 0700 ${path@Q}"
+      insecure_paths+=("${path}")
     fi
   done
+  if ((${#insecure_paths[@]} > 0)); then
+    refuse "${insecure_paths[0]} has an unexpected owner, mode or file type" \
+      "Only root may have access to the installer's state. Find out who created or changed this path." \
+      "If only the owner or mode is wrong, run: chown root: ${insecure_paths[*]@Q} && chmod 0700 ${insecure_paths[*]@Q}"
+  fi
 }

@@ -56,7 +56,7 @@ load_runtime_settings() {
     if [[ ${value} =~ ^\"([^\"]*) ]]; then
       value=${BASH_REMATCH[1]}
     elif [[ ${value} != '['* ]]; then
-      value=${value%%[[:blank:]#]*}
+      value=${value%%[[:space:]#]*}
     fi
     if [[ ${key} == sandbox && ${section} != *pinned_images* ]]; then
       continue
@@ -141,7 +141,7 @@ dump_runtime_config() {
 find_runtime_start_error() {
   local line error='' has_exited=no
   while IFS= read -r line; do
-    if [[ ${line} =~ ^containerd:\ |level=fatal|Failed\ at\ step|^Dependency\ failed ]]; then
+    if [[ ${line} =~ ^(containerd|panic):\ |level=fatal|Failed\ at\ step|^Dependency\ failed ]]; then
       error=${line} has_exited=yes
     elif [[ ${line} == *'failed to load plugin'*.cri[.\"\ ]* ]]; then
       error=${line} has_exited=no
