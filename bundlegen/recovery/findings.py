@@ -175,7 +175,9 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
         path = stored.path or f"{survey.site.cluster.etcd.data_dir}/member"
         what = f"The database file {path}"
         if report.data is not None:
-            position = f"up to Raft index {report.data.index:,}, " if report.data.index else ""
+            # The database is ahead of a WAL that is outdated or incomplete.
+            index = max(report.data.index, report.database.applied_index if report.database else 0)
+            position = f"highest Raft index found {index:,}, " if report.data.index else ""
             size = format_size(report.data.database_bytes)
             what = f"The data in {path} (cluster {report.data.cluster_id}, {position}{size})"
         place = "where it is" if stored.is_set_aside else _MOVED_ASIDE
@@ -230,6 +232,8 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
     elif evidence.is_from_earlier_round(report, survey.reports[0], site.now):
         yield f"{report.file} is from an earlier round than {survey.reports[0].file}, and may be outdated."
+    if report.installed and report.installed.change in site.withdrawn and not report.interrupted_change:
+        yield f"{name} has {report.installed.change} installed, although that change was withdrawn."
     yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)

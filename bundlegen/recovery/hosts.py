@@ -55,7 +55,8 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if runtime is not None and runtime not in obstacles and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
         description = (
             f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
-            "If it is active, check the path of its socket. Otherwise, see: journalctl -u containerd -u crio -n 50"
+            "If it is active, check the path of its socket. Otherwise, see its log (journalctl -u containerd -u crio "
+            "-n 50), and look for a drop-in that restricts it (systemctl cat containerd crio)."
         )
         runbook.add_manual_step(machine, description, "bundlegen-health no longer reports the check runtime.")
     survey = runbook.survey

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Sequence
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from bundlegen import layout
@@ -11,7 +12,7 @@ from bundlegen.recovery import claims, evidence, remedies, rescue, sources
 from bundlegen.recovery.evidence import Doubt
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.result import Finding, Target
-from bundlegen.recovery.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 from bundlegen.recovery.survey import Survey
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
@@ -29,6 +30,7 @@ def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
     survey = runbook.survey
     _repair_tools(runbook)
     targets = [*_mount_disks(runbook), *(_return_swapped_addresses(runbook) or _return_swapped_disks(runbook))]
+    targets += _roll_back_withdrawn_changes(runbook)
     if targets := [*targets, *_list_missing_reports(survey, has_problems=has_problems)]:
         return request_reports(runbook, targets)
     if has_problems and (question := _ask_about_relocated_data(survey)):
@@ -125,6 +127,31 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
         description = "Start what depends on these disks. If that fails, the next report shows why."
         runbook.add_host_step(machine, description, command, "Any result.", exit_codes=(0, 1, 5))
         yield machine.target
+
+
+def _roll_back_withdrawn_changes(runbook: Runbook) -> list[Target]:
+    """Add a rollback for each member that waits for a leader with the CA or the settings of a withdrawn change.
+
+    The rollbacks of other operations affect the data or the membership, so they are left to the operator.
+    """
+    survey, step_count = runbook.survey, len(runbook.steps)
+    for member in survey.members:
+        report = member.report
+        if member.condition is not Condition.WAITING or not report or not report.installed or report.interrupted_change:
+            continue
+        change = report.installed.change
+        if change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure")):
+            script = layout.installed_script_path(survey.site.cluster.name)
+            # A repeated step must not roll back the change before it.
+            guard = f"grep -qx \"CHANGE='{change}'\" {PurePosixPath(script).with_name('bundle.conf')}"
+            runbook.add_host_step(
+                runbook.get_member_machine(member),
+                f"Roll back {change}, which was withdrawn, and may be why this member has no leader.",
+                f"{guard} && bash {script} rollback",
+                "The change is rolled back. Exit status 14 only means that etcd does not serve yet.",
+                exit_codes=(0, EXIT_UNHEALTHY),
+            )
+    return [member.target for member in survey.members if member.is_running and len(runbook.steps) > step_count]
 
 
 def _return_swapped_addresses(runbook: Runbook) -> list[Target]:

@@ -127,8 +127,7 @@ def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]
 
 def _has_damaged_verifier(report: Report) -> bool:
     """Return whether bundlegen-apply or its list of keys is missing or modified."""
-    text = " ".join(check.text for check in report.checks if check.name == "files" and check.verdict != "ok")
-    return layout.ALLOWED_SIGNERS in text or layout.APPLY_COMMAND in text
+    return any(remedies.is_file_damaged(report, path) for path in (layout.ALLOWED_SIGNERS, layout.APPLY_COMMAND))
 
 
 def _has_edited_files(report: Report) -> bool:

@@ -70,6 +70,11 @@ def has_edited_files(report: Report) -> bool:
     return any(check.name == "files" and check.verdict != "ok" for check in report.checks)
 
 
+def is_file_damaged(report: Report, path: str) -> bool:
+    """Return whether an installed file is missing or modified."""
+    return any(check.name == "files" and check.verdict != "ok" and path in check.text for check in report.checks)
+
+
 def list_obstacles(report: Report, now: datetime) -> list[Check]:
     """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
     is_out_of_space = "no space left on device" in report.etcd.fatal_error

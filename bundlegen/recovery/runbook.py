@@ -15,6 +15,7 @@ from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.plan.model import Plan
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
+from bundlegen.recovery import remedies
 from bundlegen.recovery.forecast import Forecast
 from bundlegen.recovery.machine_state import Machine, describe_machine
 from bundlegen.recovery.members import Member
@@ -30,6 +31,11 @@ from bundlegen.system.invocation import SPEC, Command
 HOST_DIR: Final = "/root"
 EXIT_UNHEALTHY: Final = 14
 _MAX_ATTEMPTS: Final = 3
+_WRAPPED_VERBS: Final = {
+    layout.HEALTH_COMMAND: "health",
+    layout.ETCDCTL_COMMAND: "etcdctl",
+    layout.MAINTAIN_COMMAND: "maintain",
+}
 _COMMANDS: Final = {"snapshot-without-wal": "snapshot --without-wal", "snapshot-elsewhere": "snapshot --data-dir"}
 
 
@@ -141,13 +147,23 @@ class Runbook:
                 place="host",
                 target=machine.target,
                 description=description,
-                command=command,
+                command=command and self._bypass_damaged_wrappers(machine, command),
                 expected=expected,
                 exit_codes=exit_codes,
                 copy=new_files,
                 fetch=tuple(fetch),
             )
         )
+
+    def _bypass_damaged_wrappers(self, machine: Machine, command: str) -> str:
+        """Call the installer directly in place of each of its wrapper commands that is missing or modified."""
+        if machine.report is None or machine.has_new_install:
+            return command
+        script = layout.installed_script_path(self.site.cluster.name)
+        for wrapper, verb in _WRAPPED_VERBS.items():
+            if remedies.is_file_damaged(machine.report, wrapper):
+                command = command.replace(wrapper, f"bash {script} {verb}")
+        return command
 
     def add_manual_step(self, machine: Machine, description: str, expected: str) -> None:
         """Add a step on a machine that only a person can do."""

@@ -240,3 +240,21 @@ def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_t
         edit_report(rehearsal, host, checks=(files, network))
     commands = [command for command in list_commands(rehearsal.diagnose()) if ".run" in command]
     assert ["stop --local --accept-downtime" in command for command in commands] == [True, True, False, False]
+
+
+def test_steps_do_not_run_a_wrapper_command_that_was_modified():
+    rehearsal = break_site("member_stopped db2")
+    text = "modified since the install: /usr/local/sbin/bundlegen-health"
+    edit_reports(rehearsal, checks=(Check(name="files", verdict="warning", text=text),))
+    assert "install.sh health --cluster" in list_commands(rehearsal.diagnose())[-1]
+
+
+@pytest.mark.parametrize(("change", "is_rolled_back"), [("2-rotate-ca", True), ("2-restore", False)])
+def test_withdrawn_change_of_a_member_without_a_leader_is_rolled_back_unless_it_affects_data(change, is_rolled_back):
+    rehearsal = break_site("member_stopped db2", "member_stopped db3")
+    (installed,) = (report.installed for report in rehearsal.reports if report.host == "db1")
+    edit_report(rehearsal, "db1", installed=installed.model_copy(update={"change": change}))
+    site = replace(describe_site(rehearsal.model), withdrawn=frozenset({change}))
+    recovery = plan_recovery(site, rehearsal.reports, ())
+    assert f"db1 has {change} installed, although that change was withdrawn." in recovery.notes
+    assert any(command.endswith("rollback") for command in list_commands(recovery)) == is_rolled_back
