@@ -44,7 +44,8 @@ leave_cluster() {
 
 # Probes the other members again, and tests whether at least the given number of voters among them are serving.
 has_other_serving_voters() {
-  local required_count=$1
+  local required_count
+  parse_number required_count "$1" || return 1
   probe_members_after_election "${OTHER_MEMBERS[@]}"
   (($(count_serving_voters "${CONF[HOST]}") >= required_count))
 }
