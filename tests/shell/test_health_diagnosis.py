@@ -195,6 +195,8 @@ EXIT = ["kubelet.service: Main process exited, status=1/FAILURE", "kubelet.servi
         (["E1228 harmless", "E1228 unknown cause", *EXIT, "E1228 harmless"], ["E1228 unknown cause"]),
         (["F1228 fatal", "E1228 harmless", *EXIT], ["F1228 fatal"]),
         (EXIT, EXIT[:1]),
+        (["F1228 earlier", "Starting kubelet.service", *EXIT, "Starting kubelet.service"], EXIT[:1]),
+        (["E1228 earlier", "Failed at step EXEC", *EXIT], ["Failed at step EXEC"]),
         (["E1228 harmless"], []),
     ],
 )

@@ -179,7 +179,7 @@ check_boot() {
       report_transient_address
     fi
   fi
-  pass_check_by_default boot "found no unit, disk mount or address that a reboot would drop"
+  pass_check_by_default boot "found no unit, mount of a block device or address that a reboot would drop"
 }
 
 # Records a `boot` warning if the installed etcd image or the sandbox image is missing from the container runtime.

@@ -117,10 +117,15 @@ find_skipped_kubelet_start() {
 # Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
 # Returns: 1 if the log shows no failure.
 find_kubelet_exit_cause() {
-  local log
+  local log before_failure
   log=$(kubelet_log 40)
+  # The errors of earlier processes do not explain why the last one failed.
+  before_failure=${log%Failed with result*}
+  if [[ ${before_failure} == *$'\nStarting kubelet'* ]]; then
+    log=${log#"${before_failure%$'\nStarting kubelet'*}"}
+  fi
   # bundlegen-guard also writes to this log when it keeps kubelet from starting.
-  if grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start" <<< "${log}" | tail -n 1; then
+  if grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start|Failed at step" <<< "${log}" | tail -n 1; then
     return 0
   fi
   [[ ${log} == *'Failed with result'* ]] || return 1
