@@ -119,7 +119,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
 def list_future_obstacles(report: Report) -> list[Check]:
     """Return the problems of a serving member that may keep its etcd from starting the next time."""
     warnings = (check for check in report.checks if check.verdict == "warning" and report.etcd.has_leader)
-    return [check for check in warnings if check.name in _START_CONDITIONS or check.edited_files]
+    return [check for check in warnings if check.name in (*_START_CONDITIONS, "data-dir") or check.edited_files]
 
 
 def list_side_failures(report: Report, now: datetime) -> list[Check]:

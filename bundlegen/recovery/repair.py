@@ -40,6 +40,10 @@ def repair_cluster(runbook: Runbook) -> None:
         runbook, _list_hosts_without_bundle(runbook, startable), issues_later=bool(broken) and not can_rejoin
     )
     hosts.clear_strays(runbook)
+    # No bundle succeeds while the alarm is active, so it is cleared as soon as there is a quorum.
+    serving = next((member for member in startable if member.condition is Condition.SERVING), None)
+    if survey.has_refuted_alarm and serving is not None:
+        _clear_refuted_alarm(runbook, runbook.get_member_machine(serving))
 
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
@@ -58,12 +62,8 @@ def repair_cluster(runbook: Runbook) -> None:
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         hosts.wait_for_quorum(runbook, first)
     with hosts.suspend_authentication(runbook):
-        if survey.has_refuted_alarm:
-            description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
-            guard = f"{layout.HEALTH_COMMAND} --cluster | grep -E '^ +ok +hash '"
-            command = f"{guard} && {layout.ETCDCTL_COMMAND} alarm disarm"
-            runbook.add_host_step(first, description, command, "Exit status 0.")
-            runbook.mark_changed(first)
+        if survey.has_refuted_alarm and serving is None:
+            _clear_refuted_alarm(runbook, first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
             _reset_lowered_quotas(runbook, startable)
@@ -96,6 +96,13 @@ def rejoin_in_turn(runbook: Runbook) -> None:
     for machine in machines:
         rescue.rejoin_member(runbook, machine)
     hosts.wait_for_health(runbook, machines[-1], "Check the cluster.")
+
+
+def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
+    description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
+    guard = f"{layout.HEALTH_COMMAND} --cluster | grep -E '^ +ok +hash '"
+    runbook.add_host_step(machine, description, f"{guard} && {layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
+    runbook.mark_changed(machine)
 
 
 def _correct_member_list(runbook: Runbook, machine: Machine) -> None:

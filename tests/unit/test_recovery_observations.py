@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Check, EtcdProcess, FailedRun, MachineIdentity
+from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, MachineIdentity
 from bundlegen.recovery.site import CaState
 from tests.support.recovery.broken_sites import (
     break_site,
@@ -258,3 +258,12 @@ def test_withdrawn_change_of_a_member_without_a_leader_is_rolled_back_unless_it_
     recovery = plan_recovery(site, rehearsal.reports, ())
     assert f"db1 has {change} installed, although that change was withdrawn." in recovery.notes
     assert any(command.endswith("rollback") for command in list_commands(recovery)) == is_rolled_back
+
+
+def test_refuted_alarm_is_cleared_before_a_member_starts():
+    rehearsal = break_site("member_stopped db3")
+    alarm = Alarm(type="CORRUPT", member_id=rehearsal.model.listed["10.0.0.2"])
+    for report in [report for report in rehearsal.reports if report.etcd.has_leader]:
+        edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
+    first, second, _ = list_commands(rehearsal.diagnose())
+    assert (first.endswith("alarm disarm"), second.endswith("kubelet")) == (True, True)
