@@ -93,6 +93,7 @@ SHARED_PARTS: Final = (
     "facts/client.sh",
     "facts/desired_files.sh",
     "facts/diff.sh",
+    "facts/disk_search.sh",
     "facts/failed_runs.sh",
     "facts/fstab.sh",
     "facts/host_keys.sh",

@@ -277,10 +277,10 @@ def assess_total_loss(survey: Survey) -> Loss:
     """Return the claim for a cluster of which no machine has any data."""
     site = survey.site
     text = (
-        "No data survives that the reports have found: they list no etcd database and no intact snapshot. They do not "
-        "look into archives, compressed files or unmounted disks. If you have a snapshot there or elsewhere, run "
-        "diagnose again with --snapshot FILE. If you can still read an old data disk, put it back on a host and write "
-        "a new report there."
+        "No data survives that the members' reports have found: they list no etcd database and no intact snapshot. "
+        "They do not look into archives, compressed files or unmounted disks. If you have a snapshot there or "
+        "elsewhere, run diagnose again with --snapshot FILE. If you can still read an old data disk, put it back on a "
+        "host and write a new report there."
     )
     if len(site.changes) == 1 and not site.changes[0].confirmed_hosts:
         text += f" If the cluster has never run, follow {site.changes[0].name}/CHANGE.md instead."
@@ -376,8 +376,21 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
         )
 
 
+def list_other_snapshots(survey: Survey, *, after: int = 0) -> Iterator[str]:
+    """Yield how to use each snapshot on a control plane that was written after a time, in seconds since the epoch."""
+    for report in survey.reports:
+        if (snapshot := report.other_snapshot) and snapshot.taken_at > after:
+            yield (
+                f"{survey.name_machine(report)} has the etcd snapshot {snapshot.path}, written at "
+                f"{format_timestamp(sources.get_snapshot_time(snapshot))}. If it is of this cluster and has newer "
+                "data, fetch it, and run diagnose again with --snapshot FILE."
+            )
+
+
 def _list_misplaced_data(survey: Survey) -> Iterator[str]:
     """Yield where to look for the data that members used to have."""
+    if survey.site.snapshot is None:
+        yield from list_other_snapshots(survey)
     without_data = [
         (member.name, member.report)
         for member in survey.members

@@ -79,6 +79,8 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
 
 def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
+    if source.snapshot is not None and source.later_wal is None:
+        yield from claims.list_other_snapshots(survey, after=source.snapshot.taken_at)
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
     if source.report is None or not unfinished:
         return

@@ -298,6 +298,7 @@ class Report(JsonModel):
         lone_wal: The WAL in its place, if the database file is missing or empty.
         misplaced_wal: If the member's WAL is missing, the newest directory elsewhere that holds a WAL with its ID.
         misplaced_database: The most advanced database file outside any data directory that lists the member.
+        other_snapshot: The newest intact snapshot on a control plane. It may be that of any cluster.
     """
 
     format: Annotated[int, Field(ge=1)]
@@ -330,6 +331,7 @@ class Report(JsonModel):
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    other_snapshot: Snapshot | None = None
     api_server: ApiServer | None = None
     move: Move | None = None
     checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)

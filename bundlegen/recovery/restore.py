@@ -135,7 +135,7 @@ def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -
     """Add the steps that save ``source`` as a snapshot and copy it to ``file`` on the workstation."""
     machine = runbook.get_reporting_machine(report)
     if source.snapshot is not None:
-        path, description = f"{HOST_DIR}/{file.name}", f"Take the newest snapshot to the workstation. {_CAUTION}"
+        path, description = f"{HOST_DIR}/{file.name}", f"Take the snapshot to the workstation. {_CAUTION}"
         command = f"install -m 600 {quote_path(source.snapshot.path)} {path}"
         runbook.add_host_step(machine, description, command, "No output.", fetch=[Fetch(path, file)])
         machine.files[file.name] = file

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The parts of a report that only a control plane has.
 
-# Prints the fields of the facts that describe a move and the API server, each followed by a comma.
+# Prints the fields of the facts that describe a move, a snapshot and the API server, each followed by a comma.
 print_role_facts() {
   local phase url
   local -a etcd_addresses=()
@@ -10,6 +10,7 @@ print_role_facts() {
   else
     printf '"move": null,\n'
   fi
+  printf '"otherSnapshot": %s,\n' "$(print_other_snapshot_facts || printf null)"
   has_api_server_manifest || is_api_server_parked || return 0
   for url in $(list_configured_etcd_urls); do
     if [[ ${url} =~ ^https://\[?([0-9.]+|[0-9a-f.]*:[0-9a-f.:]+)\]?:[0-9]+$ ]]; then
@@ -19,6 +20,22 @@ print_role_facts() {
   printf '"apiServer": {"isParked": %s, "hasOutdatedCa": %s, "etcdAddresses": %s},\n' \
     "$(print_json_boolean is_api_server_parked)" "$(print_json_boolean is_api_server_restart_needed)" \
     "$(json_list "${etcd_addresses[@]}")"
+}
+
+# Prints the newest intact etcd snapshot on this host as a JSON object. Many sites keep backups on a control plane.
+# Returns:
+#   1, without any output, if there is none.
+print_other_snapshot_facts() {
+  local modified_at file taken_at
+  # A snapshot consists of whole pages and a checksum.
+  while read -r modified_at _ file; do
+    if [[ ${file} =~ ^/[A-Za-z0-9._@+/#:=,\ -]{1,1000}$ ]] && parse_number taken_at "${modified_at%.*}" \
+      && is_snapshot_intact "${file}"; then
+      printf '{"path": "%s", "takenAt": %d}' "${file}" "${taken_at}"
+      return 0
+    fi
+  done < <(find_local_files -size +15k | awk '$2 % 4096 == 32' | sort -rn)
+  return 1
 }
 
 # Prints how far this control plane has moved from another etcd cluster: `pending` while its API server uses that

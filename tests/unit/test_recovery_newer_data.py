@@ -232,3 +232,15 @@ def test_healthy_cluster_with_data_in_another_directory_points_to_that_data():
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.has_warnings) == ("healthy", True)
     assert any(note.endswith("--data-dir /srv/old/member") for note in recovery.notes)
+
+
+@pytest.mark.parametrize(("seconds_later", "outcome"), [(60, "needs-input"), (-60, "recoverable")])
+def test_snapshot_on_a_control_plane_is_named_and_needs_a_decision_if_it_is_newer(seconds_later, outcome):
+    deletions = [f"data_deleted db{number}" for number in (1, 2, 3)]
+    rehearsal = break_site("snapshot_taken db1", *deletions, choices=FULL_SITE)
+    own = find_report(rehearsal, "db1").snapshots[0]
+    other = own.model_copy(update={"path": "/var/backups/etcd.db", "taken_at": own.taken_at + seconds_later})
+    edit_report(rehearsal, "cp1", other_snapshot=other)
+    recovery = rehearsal.diagnose()
+    assert recovery.outcome == outcome
+    assert "cp1 has the etcd snapshot /var/backups/etcd.db" in str((recovery.findings, recovery.loss))
