@@ -133,7 +133,7 @@ def test_rolling_upgrade_loses_no_writes(running: RunningCluster, programs: Bina
         host.exec([HEALTH, "--cluster", "--wait", "60"])
 
 
-def test_completed_upgrade_can_be_rolled_back_only_if_it_is_a_patch(running: RunningCluster, step: Step) -> None:
+def test_completed_upgrade_needs_a_restore_to_undo_unless_it_is_a_patch(running: RunningCluster, step: Step) -> None:
     """Depends on the previous test."""
     change = replace(running.cluster, change_name="2-upgrade")
     if step is PATCH:
@@ -151,14 +151,12 @@ def test_completed_upgrade_can_be_rolled_back_only_if_it_is_a_patch(running: Run
     assert running.pids() == pids
     rerun = run_bundle(running.hosts["infra1"], change.bundle("infra1"))
     assert "Already installed; nothing changed." in rerun.stdout
+    assert_hint_restores_the_previous_etcd(running, step, refused.stderr)
 
 
-def test_snapshot_from_before_the_upgrade_restores_the_previous_etcd(running: RunningCluster, step: Step) -> None:
-    """Follows the steps that the refused rollback prints. Depends on the previous tests."""
-    if step is PATCH:
-        pytest.skip("a patch upgrade is reversed by a rollback")
-    upgrade, host = replace(running.cluster, change_name="2-upgrade"), running.hosts["infra1"]
-    hint = running.run(upgrade, "infra1", "rollback", expect=PREFLIGHT_FAILED).stderr
+def assert_hint_restores_the_previous_etcd(running: RunningCluster, step: Step, hint: str) -> None:
+    """Follow the steps that the refused rollback on infra1 has printed."""
+    host = running.hosts["infra1"]
     [directory] = re.findall(r"/\S+/snapshots", hint)
     [command] = re.findall(r"run: bundlegen (restore .*)", hint)
     snapshot = running.cluster.directory / command.split()[-1]
