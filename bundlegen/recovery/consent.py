@@ -23,17 +23,19 @@ def ask_before_restore(survey: Survey, source: Source) -> Finding | None:
 
 
 def _ask(survey: Survey, alternatives: Iterator[str]) -> Finding | None:
-    alternative = next(alternatives, None)
+    """Name every alternative, because --accept-loss gives up all of them."""
+    passages = list(alternatives)
     if detour := claims.describe_other_etcd(survey):
-        alternative = (
+        passages.append(
             f"{detour} Export the objects that you need with kubectl now, and apply them after the recovery. Then, if "
             "that host has an etcd Pod, move etcd.yaml out of /etc/kubernetes/manifests. The steps do not use the "
-            f"data of that etcd. {alternative or ''}"
-        ).strip()
-    if alternative is None or survey.site.accepts_loss:
+            "data of that etcd."
+        )
+    if not passages or survey.site.accepts_loss:
         return None
-    message = f"{alternative} To give it up, run diagnose again with --accept-loss. Either way, no data is deleted."
-    return Finding("", "disputed-data", message)
+    subject = "it" if len(passages) == 1 else "all of this data"
+    passages.append(f"To give {subject} up, run diagnose again with --accept-loss. Either way, no data is deleted.")
+    return Finding("", "disputed-data", " ".join(passages))
 
 
 def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
@@ -79,8 +81,11 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
 
 def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
+    stored = source.other_data or (source.report and source.report.database)
     if source.snapshot is not None and source.later_wal is None:
         yield from claims.list_other_snapshots(survey, after=source.snapshot.taken_at)
+    elif stored and source.later_wal is None and not sources.has_every_write(survey):
+        yield from claims.list_other_snapshots(survey, after=stored.modified_at)
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
     if source.report is None or not unfinished:
         return

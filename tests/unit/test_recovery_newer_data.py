@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.report import ApiServer, Check, EtcdProcess, MisplacedPart
+from bundlegen.recovery.report import ApiServer, Check, EtcdProcess, MisplacedPart, Snapshot
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
 from tests.support.site_choices import FULL_SITE
@@ -244,3 +244,20 @@ def test_snapshot_on_a_control_plane_is_named_and_needs_a_decision_if_it_is_newe
     recovery = rehearsal.diagnose()
     assert recovery.outcome == outcome
     assert "cp1 has the etcd snapshot /var/backups/etcd.db" in str((recovery.findings, recovery.loss))
+
+
+@pytest.mark.parametrize(("seconds_later", "outcome"), [(60, "needs-input"), (-60, "recoverable")])
+def test_last_member_that_is_older_than_a_snapshot_on_a_control_plane_needs_a_decision(seconds_later, outcome):
+    rehearsal = break_site("member_stopped db1", "data_deleted db2", "data_deleted db3", choices=FULL_SITE)
+    database = find_report(rehearsal, "db1").database.model_copy(update={"modified_at": 1000})
+    edit_report(rehearsal, "db1", database=database)
+    edit_report(rehearsal, "cp1", other_snapshot=Snapshot(path="/var/backups/etcd.db", taken_at=1000 + seconds_later))
+    assert rehearsal.diagnose().outcome == outcome
+
+
+def test_question_names_all_data_that_accepting_the_loss_gives_up():
+    rehearsal = break_site("member_stopped db4", "member_stopped db5", members=5)
+    for host in ("db1", "db2", "db3"):
+        edit_report(rehearsal, host, data=find_report(rehearsal, host).data.model_copy(update={"cluster_id": "abc"}))
+    question = rehearsal.diagnose().findings[-1].message
+    assert all(f"{host} has the data of the cluster that the store expects" in question for host in ("db4", "db5"))
