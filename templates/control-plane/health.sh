@@ -100,11 +100,11 @@ report_api_server_readiness() {
   fi
   api_server_request '/readyz?verbose' || true
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
-    record_verdict api-server failed "the API server's own check of etcd fails" "${API_SERVER_LOG_HINT}"
+    record_verdict api-server failed "the API server's own check of etcd fails" "$(print_api_server_hint)"
     return 0
   elif [[ ${HTTP_STATUS} == 403 ]]; then
     record_verdict api-server failed "the API server forbids the request for its readiness" \
-      "That also happens until it has read its RBAC rules from etcd. ${API_SERVER_LOG_HINT}"
+      "That also happens until it has read its RBAC rules from etcd. $(print_api_server_hint)"
     return 0
   elif is_access_denied; then
     record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \
@@ -112,7 +112,7 @@ report_api_server_readiness() {
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
     record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \
-      "${API_SERVER_LOG_HINT}"
+      "$(print_api_server_hint)"
     return 0
   fi
   METRIC_VALUES[api_server_ready]=1
@@ -127,6 +127,36 @@ report_api_server_readiness() {
       "Restart it, on one control plane at a time: $(print_api_server_restart_command)"
   fi
   pass_check_by_default api-server "the API server is ready and can reach etcd"
+}
+
+# Prints what to check if the API server fails. The `etcd` verdict tests only the bundle's settings, so this names the
+# settings with which the API server connects differently.
+print_api_server_hint() {
+  local flag name expected advice=''
+  local -A installed_files=(
+    ['--etcd-cafile']=${CONF[PKI_DIR]}/etcd/ca.crt
+    ['--etcd-certfile']=${CONF[PKI_DIR]}/apiserver-etcd-client.crt
+    ['--etcd-keyfile']=${CONF[PKI_DIR]}/apiserver-etcd-client.key
+  )
+  for name in "${!installed_files[@]}"; do
+    expected=${installed_files[${name}]}
+    if [[ $(read_api_server_flag "${name#--}") != "${expected}" ]]; then
+      advice+=" Set ${name}=${expected}."
+    fi
+  done
+  while IFS= read -r flag; do
+    name=${flag%%=*}
+    if [[ ${name} =~ ^--etcd-[a-z-]+$ && ${name} != --etcd-servers && -z ${installed_files[${name}]-} ]]; then
+      advice+=" Check that ${name} is intended."
+    fi
+  done < <(list_pod_flags "${API_SERVER_MANIFEST}")
+  if grep -q -s -i -E 'name: .?https_proxy' -- "${API_SERVER_MANIFEST}"; then
+    advice+=" It sets HTTPS_PROXY, so check that NO_PROXY has the members' addresses."
+  fi
+  if [[ -n ${advice} ]]; then
+    printf 'Review the etcd settings in %s.%s\n' "${API_SERVER_MANIFEST}" "${advice}"
+  fi
+  printf '%s' "${API_SERVER_LOG_HINT}"
 }
 
 # Computes the metrics that summarize all checks. Called by write_health_metrics.

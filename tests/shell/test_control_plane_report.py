@@ -1,8 +1,10 @@
-"""The search of a control plane's report for etcd snapshots."""
+"""The snapshots and the API server settings that a control plane's report names."""
 
 import hashlib
 import json
 import os
+
+import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script
 from tests.support.shell.functions import run_with_functions
@@ -21,3 +23,24 @@ def test_newest_intact_snapshot_is_reported(tmp_path):
     """
     (line,) = run_with_functions(build_control_plane_script(), script, tmp_path)
     assert json.loads(line) == {"path": f"{tmp_path}/new one", "takenAt": 1}
+
+
+@pytest.mark.parametrize(
+    ("flag", "advice"),
+    [
+        ("--secure-port=6443", []),
+        ("--etcd-cafile=/pki/ca.crt", ["Set --etcd-cafile=/pki/etcd/ca.crt."]),
+        ("--etcd-servers-overrides=/events#https://old:2379", ["Check that --etcd-servers-overrides is intended."]),
+    ],
+)
+def test_hint_for_a_failing_api_server_names_only_the_etcd_flags_that_differ_from_the_bundle(flag, advice):
+    script = r"""
+        FLAG=$1 CONF[PKI_DIR]=/pki
+        list_pod_flags() {
+          printf '%s\n' --etcd-servers=https://10.0.0.6:2379 --etcd-cafile=/pki/etcd/ca.crt \
+            --etcd-certfile=/pki/apiserver-etcd-client.crt --etcd-keyfile=/pki/apiserver-etcd-client.key "${FLAG}"
+        }
+        print_api_server_hint
+    """
+    *lines, _log_hint = run_with_functions(build_control_plane_script(), script, flag)
+    assert [line.partition(".yaml. ")[2] for line in lines] == advice

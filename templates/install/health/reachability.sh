@@ -35,8 +35,11 @@ report_reachability() {
     fi
     exec {fd}<&-
   done
+  if [[ ${findings} == *'fail: '@(verify error|alert )* ]]; then
+    hint="For a TLS error, check the certificates and the clocks of both hosts."$'\n'
+  fi
   if [[ -n ${findings} ]]; then
-    hint="If etcd is running there, check that TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} are open "
+    hint+="If etcd is running there, check that TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} are open "
     hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"
     record_verdict network warning "${findings%; }" "${hint}"
   fi
