@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
-from tests.support.shell.members import kill_peers
+from tests.support.shell.members import kill_peers, restart_peer
 from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, POD_MANIFEST, Payload
 
 COPY_DIR = f"{CLUSTER_STATE_DIR}/bundle"
@@ -86,3 +86,15 @@ def test_uninstall_on_a_terminal_asks_before_it_gives_up_the_quorum(three, optio
     )  # fmt: skip
     assert result.returncode == exit_code, result.stdout
     assert three.path(POD_MANIFEST).exists() == (exit_code != 0)
+
+
+def test_install_does_not_finish_a_rollback_that_would_end_the_quorum(three):
+    (journal,) = three.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal")
+    journal.write_text(journal.read_text() + "undo\n")
+    kill_peers(three, "infra1")
+    before = three.tree()
+    result = three.install(Payload(members=THREE_MEMBERS))
+    assert (result.returncode, three.tree()) == (11, before), result.stdout + result.stderr
+    assert "a member that the quorum needs" in result.stderr
+    restart_peer(three, "infra1")
+    assert "finishing it first" in three.expect_exit(0, Payload(members=THREE_MEMBERS))

@@ -61,18 +61,35 @@ needs_rollback_quorum_check() {
   [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]
 }
 
+# Tests whether the other members lose their quorum if a rollback removes this member's Pod.
+# Arguments: the directories of the journals to roll back, newest first.
+would_end_quorum() {
+  # A member that joined later is removed from the member list first, which lowers the quorum.
+  if ! is_live_system || [[ -z $(list_etcd_pids) ]] || find_join_journal "$@" > /dev/null; then
+    return 1
+  fi
+  assess_quorum
+  [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]
+}
+
 # Warns if stopping this member for good leaves the cluster without a quorum. This is not an error, because it is also
 # how a whole cluster is shut down.
 # Arguments: the directories of the journals to roll back, newest first.
 warn_if_quorum_will_be_lost() {
-  # A member that joined later is removed from the member list first, which lowers the quorum.
-  if ! is_live_system || [[ -z $(list_etcd_pids) ]] || find_join_journal "$@" > /dev/null; then
-    return 0
-  fi
-  assess_quorum
-  if [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]; then
+  if would_end_quorum "$@"; then
     warn "without this member, the cluster has no quorum and cannot accept writes" \
       "To bring this member back, run its bundle again: ${RUN} ${CONF[HOST]}.run"
+  fi
+}
+
+# Exits if the interrupted rollback would remove the Pod of a member that the quorum needs. Only an explicit rollback or
+# uninstall may do that, because the cluster may have changed since the interruption. Call find_pending_rollback first.
+require_quorum_after_pending_rollback() {
+  load_rollback_state "${PENDING_JOURNALS[@]}"
+  if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]] && would_end_quorum "${PENDING_JOURNALS[@]}"; then
+    refuse "an earlier ${PENDING_VERB} is unfinished, and finishing it would stop a member that the quorum needs" \
+      "Start or repair any other member that is down, and then run this command again." \
+      "To accept the downtime instead, first run: ${RUN} ${CONF[HOST]}.run -- ${PENDING_VERB}"
   fi
 }
 

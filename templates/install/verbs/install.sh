@@ -83,7 +83,7 @@ finish_interrupted_run() {
   local journal_dir=${HOST_STATE_DIR}/transaction
   if find_pending_rollback; then
     # The subshell keeps the effects of that rollback out of this run's receipt.
-    (trap release_restart_lock EXIT && finish_pending_rollback) || exit
+    (trap release_restart_lock EXIT && require_quorum_after_pending_rollback && finish_pending_rollback) || exit
     # The rollback may have replaced an installed key.
     load_host_keys
   elif has_journal_entry "${journal_dir}" commit && is_journal_of_this_bundle "${journal_dir}"; then
