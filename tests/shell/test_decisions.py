@@ -73,3 +73,18 @@ def test_move_in_refuses_members_of_different_clusters():
     assert read_key("7", "7", "8") == "refused"
     assert read_key(None, "8", "7") == "refused"
     assert read_key(None, None) == "refused"
+
+
+def test_fatal_error_counts_only_until_the_data_of_a_stopped_member_changes(tmp_path):
+    script = r"""
+        LOG=$1/0.log CONF[DATA_DIR]=$1 LOCAL_WAL_DIR=$1/member/wal
+        find_etcd_logs() { printf -v "$1" %s "${LOG}"; }
+        is_kubelet_active() { return 1; }
+        mkdir -p "$1/member/snap"
+        echo 'panic: damaged' > "${LOG}"
+        for time in yesterday tomorrow; do
+          touch -d "${time}" "$1/member/snap"
+          echo "$(find_fatal_etcd_error || echo none)"
+        done
+    """
+    assert run_with_functions(build_install_script(), script, tmp_path) == ["panic: damaged", "none"]

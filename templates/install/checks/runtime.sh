@@ -82,7 +82,9 @@ check_kubelet_files() {
     if has_cis_profile && [[ ${path} == "${CONF[PKI_DIR]}"/etcd/@(ca.crt|server.crt|server.key) ]]; then
       continue
     fi
-    if [[ ! -f ${path} || ! -r ${path} ]]; then
+    if [[ -L ${path} && ! -e ${path} ]]; then
+      missing+=" ${path} (${field}, a dangling link to $(readlink -m -- "${path}"));"
+    elif [[ ! -f ${path} || ! -r ${path} ]]; then
       missing+=" ${path} (${field});"
     fi
   done

@@ -22,6 +22,10 @@ readonly FATAL_LOG_PATTERNS=(
 find_fatal_etcd_error() {
   local newest previous
   find_etcd_logs newest previous || return 1
+  if was_data_changed_since "${newest}" && ((${#ETCD_PIDS[@]} == 0)) && ! is_kubelet_active; then
+    # Someone may have repaired the data, and etcd has not tried it yet.
+    return 1
+  fi
   if print_fatal_log_message "${newest}"; then
     return 0
   fi
@@ -32,6 +36,13 @@ find_fatal_etcd_error() {
   fi
   [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" "${MAX_BACK_OFF_SECONDS}" \
     && print_fatal_log_message "${previous}"
+}
+
+# Tests whether a file of the member's data was added, removed or replaced after a log was last written.
+# Arguments: the log.
+was_data_changed_since() {
+  local log_file=$1
+  [[ ${CONF[DATA_DIR]}/member/snap -nt ${log_file} || ${LOCAL_WAL_DIR} -nt ${log_file} ]]
 }
 
 # Finds the logs of etcd's last two containers.

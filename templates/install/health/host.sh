@@ -99,7 +99,7 @@ Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a
   done
   if link=$(find_link_out_of_data_dir); then
     fail_check "${link} is a symbolic link that etcd cannot follow, because its container has only ${CONF[DATA_DIR]}" \
-      "Stop kubelet, and replace the link with the files that it points to."
+      "Stop kubelet, and replace the link with the files that it points to: $(readlink -m -- "${link}")"
     return 0
   fi
   warn_about_unsafe_data_dir || true
