@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from bundlegen.recovery import sources
@@ -278,7 +279,7 @@ def assess_total_loss(survey: Survey) -> Loss:
     site = survey.site
     text = (
         "No data survives that the members' reports have found: they list no etcd database and no intact snapshot. "
-        "They do not look into archives, compressed files or unmounted disks. If you have a snapshot there or "
+        "They do not unpack archives or read unmounted disks. If you have a snapshot there or "
         "elsewhere, run diagnose again with --snapshot FILE. If you can still read an old data disk, put it back on a "
         "host and write a new report there."
     )
@@ -350,7 +351,7 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
     if source.kind is SourceKind.WAL and source.report and (gap := find_gap(survey, [source.report])):
         own, other = survey.find_target(source.report).name, survey.find_target(gap.witness).name
         is_available = other not in survey.lost and any(gap.witness is report for report in survey.reports)
-        if own and is_available and gap.data is gap.witness.data and _has_damaged_wal(gap.witness):
+        if own and is_available and gap.data is gap.witness.data and sources.has_damaged_wal(gap.witness):
             yield (
                 f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
                 f"writes. To try it instead, add --lost {own}."
@@ -361,8 +362,8 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
         if holder in survey.lost:
             yield (
                 f"You have given up the data of {holder}, which may be more complete. If you want it and its disk can "
-                f"still be read, leave out --lost {holder}. Or run bundlegen-snapshot there, fetch the file, and run "
-                "diagnose again with --snapshot FILE."
+                f"still be read, leave out --lost {holder}. Or run {survey.site.snapshot_command} there, fetch the "
+                "file, and run diagnose again with --snapshot FILE."
             )
     is_on_disk = source.kind in (SourceKind.WAL, SourceKind.OTHER_DATA, SourceKind.DATABASE)
     if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):
@@ -376,8 +377,21 @@ def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
         )
 
 
-def list_other_snapshots(survey: Survey, *, after: int = 0) -> Iterator[str]:
-    """Yield how to use each snapshot on a control plane that was written after a time, in seconds since the epoch."""
+def list_unread_data(survey: Survey, *, after: int = 0) -> Iterator[str]:
+    """Yield how to use the files of unknown content that were written after a time, in seconds since the epoch."""
+    archives = [
+        f"{archive.path} on {survey.name_machine(report)} "
+        f"({format_timestamp(datetime.fromtimestamp(archive.modified_at, UTC))})"
+        for report in survey.reports
+        for archive in report.archives
+        if archive.modified_at > after and survey.find_target(report).name not in survey.lost
+    ]
+    if archives:
+        yield (
+            f"These files may hold etcd data, but a report cannot read them: {', '.join(archives)}. To keep that data, "
+            "unpack or rename each file and any others like it in its directory, without overwriting anything, and "
+            "write new reports. Fetch a snapshot from a control plane, and pass it with --snapshot FILE."
+        )
     for report in survey.reports:
         if (snapshot := report.other_snapshot) and snapshot.taken_at > after:
             yield (
@@ -390,7 +404,7 @@ def list_other_snapshots(survey: Survey, *, after: int = 0) -> Iterator[str]:
 def _list_misplaced_data(survey: Survey) -> Iterator[str]:
     """Yield where to look for the data that members used to have."""
     if survey.site.snapshot is None:
-        yield from list_other_snapshots(survey)
+        yield from list_unread_data(survey)
     without_data = [
         (member.name, member.report)
         for member in survey.members
@@ -399,7 +413,7 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
     if holders := [name for name, report in without_data if report.lone_wal]:
         yield (
             f"The WAL on {_join(holders)} has no database. No step uses or deletes it, and it may hold newer writes. "
-            "To apply it to a snapshot, run there: bundlegen-snapshot --onto FILE"
+            f"To apply it to a snapshot, run there: {survey.site.snapshot_command} --onto FILE"
         )
     for name, report in without_data:
         if report.data_mount not in ("", "/"):
@@ -409,16 +423,10 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
             )
     if without_data:
         yield (
-            f"The data of {_join([name for name, _ in without_data])} is missing or incomplete. A report does not look "
-            "into archives, compressed files, network shares or unmounted disks. If the data may be there, put it "
+            f"The data of {_join([name for name, _ in without_data])} is missing or incomplete. A report cannot read "
+            "data in archives, compressed files, network shares or unmounted disks. If the data may be there, put it "
             "back, and write new reports before you continue. If a job has deleted it, disable that job."
         )
-
-
-def _has_damaged_wal(report: Report) -> bool:
-    """Return whether it is the WAL, and not the database, that keeps a member's data from being used."""
-    is_named = "wal" in report.etcd.fatal_error.lower() or bool(report.list_failed_runs("snapshot"))
-    return is_named or (report.data is not None and report.data.is_wal_damaged)
 
 
 def _describe_share(survey: Survey, names: Sequence[str]) -> str:

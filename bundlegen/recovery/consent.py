@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from bundlegen import layout
 from bundlegen.recovery import claims, sources
@@ -10,6 +11,9 @@ from bundlegen.recovery.result import Finding
 from bundlegen.recovery.sources import Source, SourceKind
 from bundlegen.recovery.survey import Survey
 from bundlegen.system.invocation import SPEC, Command
+
+_POSSIBLE_LAG_SECONDS: Final = 24 * 3600
+"""How much older than its file a database may be. etcd also writes to it at every start, even without a leader."""
 
 
 def ask_before_repair(survey: Survey) -> Finding | None:
@@ -82,10 +86,11 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
 def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
     stored = source.other_data or (source.report and source.report.database)
-    if source.snapshot is not None and source.later_wal is None:
-        yield from claims.list_other_snapshots(survey, after=source.snapshot.taken_at)
-    elif stored and source.later_wal is None and not sources.has_every_write(survey):
-        yield from claims.list_other_snapshots(survey, after=stored.modified_at)
+    if source.snapshot is not None:
+        yield from claims.list_unread_data(survey, after=source.snapshot.taken_at)
+    elif stored and not sources.has_every_write(survey):
+        yield from claims.list_unread_data(survey, after=stored.modified_at - _POSSIBLE_LAG_SECONDS)
+        yield from _list_snapshots_of_reverted_members(survey)
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
     if source.report is None or not unfinished:
         return
@@ -95,7 +100,23 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
         yield (
             f"The data on {', '.join(available)} is from before {restore.name}, and may have writes that are newer "
             "than its snapshot. Returning to it gives up any writes that the restored cluster has acknowledged, so "
-            f"first run bundlegen-snapshot on {survey.name_machine(source.report)}. To return to the earlier data, "
-            f"follow the rollback plan in {record}, run "
+            f"first run {survey.site.snapshot_command} on {survey.name_machine(source.report)}. To return to the "
+            f"earlier data, follow the rollback plan in {record}, run "
             f"{Command('withdraw', SPEC, '--change', restore.name)}, and write new reports."
         )
+
+
+def _list_snapshots_of_reverted_members(survey: Survey) -> Iterator[str]:
+    """Yield the snapshots that are ahead of their host's disk. After a revert, a higher revision proves nothing."""
+    for member in survey.members:
+        report = member.report
+        if report is None or member.name in survey.lost:
+            continue
+        for snapshot in report.snapshots:
+            source = Source(SourceKind.HOST_SNAPSHOT, report, snapshot)
+            if snapshot.is_intact and sources.has_later_revision(source, report):
+                yield (
+                    f"{snapshot.path} on {member.name} is ahead of the data on that host's disk, as after a revert. If "
+                    "the other members were reverted too, it has writes that they lack. To restore it in place of "
+                    "their data, fetch it, and run diagnose again with --snapshot FILE."
+                )

@@ -165,10 +165,11 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
     survey = runbook.survey
     for machine in runbook.given_up:
         report = machine.report
-        if report is None or not (stored := report.data or report.database):
+        if report is None or not (report.data or report.database or report.recorded_data):
             continue
-        if stored.is_set_aside and report.recorded_data and report.data is None:
-            # An earlier change moved this database aside. The current database is gone, but its WAL may remain.
+        stored = report.data or report.database
+        if stored is None or (stored.is_set_aside and report.recorded_data and report.data is None):
+            # The current database is gone, but its WAL or other files may remain.
             what = f"Whatever is left in the data directory of {survey.name_machine(report)}"
             yield GivenUpData(machine.target, f"{what} is kept on that machine, {_MOVED_ASIDE}.")
             continue
@@ -238,7 +239,7 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
     for data in report.other_data:
-        remedy = f" To save it, run there: bundlegen-snapshot --data-dir {shlex.quote(data.path)}"
+        remedy = f" To save it, run there: {site.snapshot_command} --data-dir {shlex.quote(data.path)}"
         yield (
             f"{name} has etcd data in another directory: {data.path} (cluster "
             f"{data.cluster_id}, up to Raft index {data.index:,}). Unless it is only a copy, it may have writes that "

@@ -78,7 +78,8 @@ def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
     description = (
         f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both directions. "
         f"{evidence} If no firewall is in the way, check the routes (ip rule; ip route get ADDRESS), the neighbors "
-        "(ip neigh), the MTU (ip link), the rate limits (tc qdisc), and IPsec (ip xfrm policy)."
+        "(ip neigh), the MTU (ip link), the rate limits (tc qdisc), IPsec (ip xfrm policy), and the source ports "
+        "(sysctl -a --pattern ip_local)."
     )
     runbook.add_manual_step(machine, description, "The members can connect to each other.")
 

@@ -272,7 +272,8 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
     """Yield the decisions that only the operator can make."""
     choice = (
         "Find out which data is correct: look for disk errors (journalctl -k), or save each copy with "
-        "bundlegen-snapshot and compare them. Then run diagnose again with --lost HOST for each other member. Their "
+        f"{survey.site.snapshot_command} and compare them. "
+        "Then run diagnose again with --lost HOST for each other member. Their "
         "data is kept on disk."
     )
     if len(survey.cluster_ids) > 1:

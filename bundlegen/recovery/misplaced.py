@@ -61,5 +61,6 @@ def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
         yield _Return(
             f"Copy the database {found.path} into place. It lists this member, and has the entries up to Raft index "
             f"{found.index:,}. If a file is in its place, that is kept as db.~NUMBER~.",
-            f"(umask 077 && mkdir -p {destination}) && cp -p --backup=numbered {source} {destination}/db",
+            f"(umask 077 && mkdir -p {destination}) && cp -p -T {source} {destination}/db.tmp.copy && "
+            f"mv -T --backup=numbered {destination}/db.tmp.copy {destination}/db",
         )

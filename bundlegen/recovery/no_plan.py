@@ -6,7 +6,6 @@ import shlex
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from bundlegen import layout
 from bundlegen.recovery import findings
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Finding, Recovery
@@ -33,7 +32,7 @@ def _save_data(runbook: Runbook, report: Report) -> None:
     name = f"{HOST_DIR}/{site.cluster.name}-{site.now:%Y%m%dT%H%M%SZ}"
     if report.etcd.has_leader:
         file = f"{name}.db"
-        command = f"bash {layout.installed_script_path(site.cluster.name)} snapshot --output {file}"
+        command = f"{site.snapshot_command} --output {file}"
     else:
         file, directories = f"{name}.tar", [f"{site.cluster.etcd.data_dir}/member"]
         if report.data is not None:

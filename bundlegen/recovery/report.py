@@ -125,6 +125,13 @@ class MisplacedPart(JsonModel):
     index: _Count = 0
 
 
+class Archive(JsonModel):
+    """A packed, encrypted or renamed file that may hold etcd data, which a report cannot read."""
+
+    path: _FoundPath
+    modified_at: _Seconds
+
+
 class ListedMember(JsonModel):
     """An entry in etcd's member list. ``peer_url`` is empty in the reports of 0.5."""
 
@@ -332,6 +339,7 @@ class Report(JsonModel):
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
     other_snapshot: Snapshot | None = None
+    archives: tuple[Archive, ...] = Field(default=(), max_length=_MAX_ITEMS)
     api_server: ApiServer | None = None
     move: Move | None = None
     checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)

@@ -183,6 +183,11 @@ class Site:
         earlier = {address: name for change in self.changes for name, address in change.members.items()}
         return earlier | {host.address: host.name for host in self.cluster.all_hosts}
 
+    @property
+    def snapshot_command(self) -> str:
+        """The command that saves a member's data. Only a site with scheduled backups has the short one."""
+        return f"bash {layout.installed_script_path(self.cluster.name)} snapshot"
+
     @cached_property
     def cluster_generations(self) -> Mapping[str, int]:
         """The number of the last change of each cluster ID in the history. A restore starts a new cluster."""

@@ -164,10 +164,16 @@ def _is_database_ahead(report: Report, best: Report) -> bool:
     database = report.database
     if database is None or best.database is None or database.is_set_aside or best.position == (0, 0):
         return False
-    has_lost_wal = report.data is None or report.data.is_wal_damaged or report.has_outdated_wal
+    has_lost_wal = report.data is None or has_damaged_wal(report) or report.has_outdated_wal
     # A database from before a restore may have a higher index, but not a higher revision.
     is_ahead = database.applied_index > best.position[1] and database.revision > best.database.revision
     return has_lost_wal and is_ahead and _get_cluster_id(report) == _get_cluster_id(best)
+
+
+def has_damaged_wal(report: Report) -> bool:
+    """Return whether it is the WAL, and not the database, that keeps a member's data from being used."""
+    is_named = "wal" in report.etcd.fatal_error.lower() or bool(report.list_failed_runs("snapshot"))
+    return is_named or (report.data is not None and report.data.is_wal_damaged)
 
 
 def has_usable_wal(report: Report) -> bool:

@@ -11,6 +11,7 @@ print_role_facts() {
     printf '"move": null,\n'
   fi
   printf '"otherSnapshot": %s,\n' "$(print_other_snapshot_facts || printf null)"
+  printf '"archives": [\n%s\n],\n' "$(list_archive_facts | join_json_items)"
   has_api_server_manifest || is_api_server_parked || return 0
   for url in $(list_configured_etcd_urls); do
     if [[ ${url} =~ ^https://\[?([0-9.]+|[0-9a-f.]*:[0-9a-f.:]+)\]?:[0-9]+$ ]]; then

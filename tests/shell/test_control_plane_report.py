@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import tarfile
 
 import pytest
 
@@ -44,3 +45,18 @@ def test_hint_for_a_failing_api_server_names_only_the_etcd_flags_that_differ_fro
     """
     *lines, _log_hint = run_with_functions(build_control_plane_script(), script, flag)
     assert [line.partition(".yaml. ")[2] for line in lines] == advice
+
+
+def test_only_archives_that_may_hold_data_are_reported(tmp_path):
+    for name, entry in [("host.tgz", "member/snap/db"), ("etcd.tar", "manifest.json")]:
+        with tarfile.open(tmp_path / name, "w:gz" if name.endswith("gz") else "w") as archive:
+            archive.addfile(tarfile.TarInfo(entry))
+    for name in ("0-0.wal.gz", "0-0.wal", "etcd.log.1.gz", "notes.gz"):
+        (tmp_path / name).write_text("content")
+    script = r"""
+        DIR=$1
+        find_local_files() { find "${DIR}" "$@" -type f -printf '%T@ %s %p\n'; }
+        list_archive_facts
+    """
+    lines = run_with_functions(build_control_plane_script(), script, tmp_path)
+    assert {json.loads(line)["path"] for line in lines} == {f"{tmp_path}/host.tgz", f"{tmp_path}/0-0.wal.gz"}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.report import ApiServer, Check, EtcdProcess, MisplacedPart, Snapshot
+from bundlegen.recovery.report import ApiServer, Archive, Check, EtcdProcess, MisplacedPart, Snapshot
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
 from tests.support.site_choices import FULL_SITE
@@ -246,12 +246,12 @@ def test_snapshot_on_a_control_plane_is_named_and_needs_a_decision_if_it_is_newe
     assert "cp1 has the etcd snapshot /var/backups/etcd.db" in str((recovery.findings, recovery.loss))
 
 
-@pytest.mark.parametrize(("seconds_later", "outcome"), [(60, "needs-input"), (-60, "recoverable")])
-def test_last_member_that_is_older_than_a_snapshot_on_a_control_plane_needs_a_decision(seconds_later, outcome):
+@pytest.mark.parametrize(("seconds_later", "outcome"), [(-60, "needs-input"), (-90_000, "recoverable")])
+def test_last_member_that_may_be_older_than_a_snapshot_on_a_control_plane_needs_a_decision(seconds_later, outcome):
     rehearsal = break_site("member_stopped db1", "data_deleted db2", "data_deleted db3", choices=FULL_SITE)
-    database = find_report(rehearsal, "db1").database.model_copy(update={"modified_at": 1000})
+    database = find_report(rehearsal, "db1").database.model_copy(update={"modified_at": 10**6})
     edit_report(rehearsal, "db1", database=database)
-    edit_report(rehearsal, "cp1", other_snapshot=Snapshot(path="/var/backups/etcd.db", taken_at=1000 + seconds_later))
+    edit_report(rehearsal, "cp1", other_snapshot=Snapshot(path="/var/backups/etcd.db", taken_at=10**6 + seconds_later))
     assert rehearsal.diagnose().outcome == outcome
 
 
@@ -261,3 +261,30 @@ def test_question_names_all_data_that_accepting_the_loss_gives_up():
         edit_report(rehearsal, host, data=find_report(rehearsal, host).data.model_copy(update={"cluster_id": "abc"}))
     question = rehearsal.diagnose().findings[-1].message
     assert all(f"{host} has the data of the cluster that the store expects" in question for host in ("db4", "db5"))
+
+
+def test_compressed_wal_needs_a_decision_before_another_member_is_restored():
+    rehearsal = break_site("member_stopped db1", "data_deleted db2", "data_deleted db3")
+    archive = Archive(path="/var/lib/etcd/member/wal/0-0.wal.gz", modified_at=2 * 10**9)
+    edit_report(rehearsal, "db2", archives=(archive,))
+    recovery = rehearsal.diagnose()
+    assert (recovery.steps, f"{archive.path} on db2" in recovery.findings[-1].message) == ((), True)
+    rehearsal.model.accepts_loss = True
+    assert {item.target.name for item in rehearsal.diagnose().given_up} == {"db1", "db2", "db3"}
+
+
+def test_newer_database_is_restored_if_only_etcd_has_noticed_that_its_wal_is_damaged():
+    rehearsal = break_site("member_stopped db3", "snapshot_taken db1", "all_members_stopped")
+    crash = EtcdProcess(fatal_error="discovery failed: wal: crc mismatch", is_data_damaged=True)
+    for host in ("db1", "db2"):
+        edit_report(rehearsal, host, etcd=crash, snapshots=())
+    step = find_saving_step(rehearsal.diagnose())
+    assert (step.target.name != "db3", "--without-wal" in step.command) == (True, True)
+
+
+def test_snapshot_that_is_ahead_of_its_own_host_needs_a_decision_although_another_member_goes_further():
+    faults = ("wal_damaged db3", "snapshot_taken db1", "member_stopped db1", "data_deleted db2")
+    rehearsal = break_site(*faults)
+    assert rehearsal.diagnose().outcome == "recoverable"
+    edit_report(rehearsal, "db3", snapshots=find_report(rehearsal, "db1").snapshots)
+    assert "on db3 is ahead of the data on that host's disk" in rehearsal.diagnose().findings[-1].message

@@ -125,7 +125,8 @@ def test_loss_counts_every_entry_of_a_damaged_member_and_only_its_intact_databas
     _, damaged, behind = (machine.data for machine in rehearsal.model.machines)
     damaged.commit -= 1
     rehearsal.collect_reports()
-    edit_report(rehearsal, "db2", failed_runs=(FailedRun(verb="snapshot-onto", exit_code=14),))
+    # Without the position of the database, as in a report of 0.5, only the operator can choose it.
+    edit_report(rehearsal, "db2", database=None, failed_runs=(FailedRun(verb="snapshot-onto", exit_code=14),))
     loss = rehearsal.diagnose().loss
     assert f"these {len(damaged.log) - len(behind.log)} entries" in loss.description
     assert ("--lost db3" in str(loss.basis)) == is_offered

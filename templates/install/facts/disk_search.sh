@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # A search of the local disks, limited in time and depth.
 
-readonly SEARCH_TIME_LIMIT=20 SEARCH_DEPTH=9
+readonly SEARCH_TIME_LIMIT=20 SEARCH_DEPTH=9 REPORT_ARCHIVE_COUNT=3
 
 # Prints the modification time, the size and the path of the files that pass a test. It skips what a bundle has moved
 # aside.
@@ -14,4 +14,37 @@ find_local_files() {
   done
   timeout "${SEARCH_TIME_LIMIT}" find / -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
     -o "$@" -type f -printf '%T@ %s %p\n' 2> /dev/null
+}
+
+# Prints one line of JSON for each of the newest files that may hold etcd data in a form that a report cannot read.
+list_archive_facts() {
+  local suffix time file modified_at now deadline count=0
+  local -a names=(-name '*.wal?*' ! -name '*.wal' ! -name '*.broken')
+  for suffix in tar tgz gz bz2 xz zst lz4 zip age gpg enc; do
+    names+=(-o -name "*.${suffix}")
+  done
+  get_uptime_seconds now
+  deadline=$((now + 2 * SEARCH_TIME_LIMIT))
+  while read -r time _ file && ((count < REPORT_ARCHIVE_COUNT && now < deadline)); do
+    if [[ ${file} =~ ^/[A-Za-z0-9._@+/#:=,\ -]{1,1000}$ ]] && parse_number modified_at "${time%.*}" \
+      && may_hold_etcd_data "${file}"; then
+      printf '{"path": "%s", "modifiedAt": %d}\n' "${file}" "${modified_at}"
+      count=$((count + 1))
+    fi
+    get_uptime_seconds now
+  done < <(find_local_files \( "${names[@]}" \) -size +0 | sort -rn)
+}
+
+# Tests whether a tar archive lists a database or a WAL, or whether the path of any other file suggests one.
+# Arguments: the file.
+may_hold_etcd_data() {
+  local file=$1 pattern='(snap/db|\.wal|(etcd|snap|backup).*\.db)$'
+  case ${file} in
+    *.tar) grep -q -E "${pattern}" < <(timeout "${SEARCH_TIME_LIMIT}" tar -tif - < "${file}" 2> /dev/null) ;;
+    *.tar.gz | *.tgz)
+      grep -q -E "${pattern}" < <({ timeout "${SEARCH_TIME_LIMIT}" gzip -dc < "${file}" | tar -tif -; } 2> /dev/null)
+      ;;
+    *.log[.-]* | */usr/share/*) return 1 ;;
+    *) [[ ${file} == *@(etcd|/snap/db|.db.|.wal)* || ${file##*/} == *snapshot* ]] ;;
+  esac
 }

@@ -36,6 +36,9 @@ print_role_facts() {
   mapfile -t databases < <(list_member_databases)
   printf '"misplacedDatabase": %s,\n' "$(print_misplaced_database_facts "${databases[@]}" || printf null)"
   printf '"hiddenData": %s,\n' "$(print_hidden_data_facts || printf null)"
+  if ! is_local_member_serving; then
+    printf '"archives": [\n%s\n],\n' "$(list_archive_facts | join_json_items)"
+  fi
   printf '"isRejoining": %s,\n' "$(print_json_boolean read_rejoin_state)"
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
   printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
