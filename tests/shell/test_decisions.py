@@ -88,3 +88,15 @@ def test_fatal_error_counts_only_until_the_data_of_a_stopped_member_changes(tmp_
         done
     """
     assert run_with_functions(build_install_script(), script, tmp_path) == ["panic: damaged", "none"]
+
+
+def test_count_of_exits_does_not_drop_while_etcd_starts_again():
+    script = """
+        find_etcd_processes() { :; }
+        ETCD_LOG_FILES=(0.log 1.log)
+        count_etcd_exits
+        ETCD_PIDS=(7)
+        count_etcd_exits
+        echo "${ETCD_EXIT_COUNT}"
+    """
+    assert run_with_functions(build_install_script(), script) == ["2"]

@@ -261,7 +261,8 @@ def test_run_after_the_new_member_has_crashed_starts_over(broken):
     def break_etcd(host):
         host.set_stub("etcd-mode", "broken")
 
-    assert broken.run_with_fault(COPY_DIR, "rejoin", at="restart kubelet", strike=break_etcd).returncode == 13
+    result = broken.run_with_fault(COPY_DIR, "rejoin", "--wait", "60", at="restart kubelet", strike=break_etcd)
+    assert result.returncode == 13
     broken.set_stub("etcd-mode", "healthy")
     rejoin(broken)
     assert read_membership_requests(broken) == ["remove", "add", "remove", "add", "promote"]

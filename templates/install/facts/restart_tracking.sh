@@ -110,12 +110,13 @@ reset_etcd_exit_count() {
   OLD_ETCD_LOG_COUNT=0
   count_etcd_exits
   OLD_ETCD_LOG_COUNT=${#ETCD_LOG_FILES[@]}
+  ETCD_EXIT_COUNT=0
 }
 
 # Counts how many times etcd has exited since reset_etcd_exit_count, using the number of container logs.
 # Globals: ETCD_EXIT_COUNT, ETCD_LOG_FILES
 count_etcd_exits() {
-  local log_file
+  local log_file count
   for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
     # An empty log may belong to an etcd that is just starting.
     if [[ -s ${log_file} && " ${ETCD_LOG_FILES[*]} " != *" ${log_file} "* ]]; then
@@ -123,9 +124,10 @@ count_etcd_exits() {
     fi
   done
   find_etcd_processes
-  ETCD_EXIT_COUNT=$((${#ETCD_LOG_FILES[@]} - OLD_ETCD_LOG_COUNT))
-  if ((${#ETCD_PIDS[@]} > 0)); then
-    ETCD_EXIT_COUNT=$((ETCD_EXIT_COUNT - 1))
+  count=$((${#ETCD_LOG_FILES[@]} - OLD_ETCD_LOG_COUNT - (${#ETCD_PIDS[@]} > 0)))
+  # A new process that has not logged anything yet must not take back an exit that was already counted.
+  if ((count > ETCD_EXIT_COUNT)); then
+    ETCD_EXIT_COUNT=$((count))
   fi
 }
 
