@@ -79,7 +79,6 @@ def test_fatal_error_counts_only_until_the_data_of_a_stopped_member_changes(tmp_
     script = r"""
         LOG=$1/0.log CONF[DATA_DIR]=$1 LOCAL_WAL_DIR=$1/member/wal
         find_etcd_logs() { printf -v "$1" %s "${LOG}"; }
-        is_kubelet_active() { return 1; }
         mkdir -p "$1/member/snap"
         echo 'panic: damaged' > "${LOG}"
         for time in yesterday tomorrow; do
@@ -100,3 +99,30 @@ def test_count_of_exits_does_not_drop_while_etcd_starts_again():
         echo "${ETCD_EXIT_COUNT}"
     """
     assert run_with_functions(build_install_script(), script) == ["2"]
+
+
+def test_learner_is_promoted_only_once_it_has_the_data():
+    script = r"""
+        CONF[HOST]=new MEMBERS=(old new) MEMBER_ROLE_BY_ID[7]=learner
+        for name in is_expected_etcd_running probe_local_member fetch_member_statuses; do eval "${name}() { :; }"; done
+        read_member_list_from_any() { printf -v "$1" 10.0.0.7; }
+        find_member_id() { printf -v "$2" 7; }
+        request_member_change() { echo "$2"; }
+        status='{"header":{"cluster_id":"1","revision":"%s"},"raftAppliedIndex":"50"}'
+        for revision in 40 1000000040; do
+          HTTP_BODY_BY_MEMBER=([old]=${status/\%s/1000000040} [new]=${status/\%s/${revision}})
+          try_promote_learner || echo wait
+        done
+    """
+    assert run_with_functions(build_install_script(), script) == ["wait", "promote"]
+
+
+def test_peer_certificate_needs_both_usages(tmp_path):
+    script = r"""
+        for usage in serverAuth clientAuth serverAuth,clientAuth; do
+          openssl req -x509 -newkey ed25519 -nodes -subj /CN=peer -addext "extendedKeyUsage=${usage}" \
+            -keyout "$1/peer.key" -out "$1/peer.crt" 2> /dev/null
+          echo "$(print_json_boolean lacks_required_usage "$1/peer.crt")"
+        done
+    """
+    assert run_with_functions(build_install_script(), script, tmp_path) == ["true", "true", "false"]

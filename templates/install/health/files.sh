@@ -7,7 +7,7 @@ readonly EXPIRY_WARNING_DAYS=30
 # keys. Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits,
 # and fails if the Pod manifest has --force-new-cluster.
 report_installed_files() {
-  local index path mode checksum change hint missing='' exposed='' drifted='' reissued='' modified='' edits
+  local index path mode checksum change hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
   local -a broken_binaries=()
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
@@ -33,6 +33,8 @@ report_installed_files() {
     elif is_saved_host_key "${path}" && ! is_managed_file "${path%.key}.crt"; then
       # A host key is identified by its certificate, so it cannot be checked if that is missing or modified.
       continue
+    elif [[ -L ${path} ]] && is_reissued_key_pair "${path}"; then
+      linked+=" ${path}"
     elif is_reissued_key_pair "${path}"; then
       reissued+=" ${path}"
     else
@@ -79,6 +81,9 @@ report_installed_files() {
   elif [[ -n ${drifted} ]]; then
     record_verdict files "${NEXT_START_VERDICT}" "these files have another mode or owner than the bundle's:${drifted}" \
       "To reset them, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+  elif [[ -n ${linked} ]]; then
+    record_verdict files warning "these files are symbolic links:${linked}" \
+      "A Pod cannot follow a link out of its mounts. Replace each link with the file that it points to."
   elif [[ -n ${reissued} ]]; then
     record_verdict files warning "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
@@ -100,7 +105,16 @@ is_reissued_key_pair() {
   if [[ -f ${key} ]] && ! is_issued_by_cluster_ca "${key}"; then
     return 1
   fi
-  ! is_issued_for_other_host "${path}"
+  ! is_issued_for_other_host "${path}" && ! lacks_required_usage "${path}"
+}
+
+# Tests whether a certificate forbids a role that it has in etcd's connections. For a key, tests its certificate.
+# Arguments: the certificate or the key.
+lacks_required_usage() {
+  local path=$1 purposes
+  purposes=$'\n'$(openssl x509 -noout -purpose -in "${path%.*}.crt" 2> /dev/null) || return 1
+  [[ ${path} == */@(server|peer).* && ${purposes} == *$'\nSSL server : No'* ]] \
+    || [[ ${path} == *@(/peer|-client).* && ${purposes} == *$'\nSSL client : No'* ]]
 }
 
 # Tests whether a server or peer certificate lacks this host's address. For a key, tests its certificate.
