@@ -389,8 +389,8 @@ def list_unread_data(survey: Survey, *, after: int = 0) -> Iterator[str]:
     if archives:
         yield (
             f"These files may hold etcd data, but a report cannot read them: {', '.join(archives)}. To keep that data, "
-            "unpack or rename each file and any others like it in its directory, without overwriting anything, and "
-            "write new reports. Fetch a snapshot from a control plane, and pass it with --snapshot FILE."
+            "unpack each file and any others like it, or give it its original name, without overwriting anything. "
+            "Append .bundlegen-done to the name of each archive that remains, and write new reports."
         )
     for report in survey.reports:
         if (snapshot := report.other_snapshot) and snapshot.taken_at > after:

@@ -150,6 +150,16 @@ def list_side_notes(survey: Survey) -> Iterator[str]:
                 yield _quote(name, check)
 
 
+def list_unconfirmed_hosts(survey: Survey) -> Iterator[str]:
+    """Yield a note for each new member of a restore whose machine no report shows."""
+    for host in survey.site.cluster.hosts:
+        if host.name not in survey.timeline.current.members and not survey.find_report(host.address):
+            yield (
+                f"The steps also restore onto {host.name}, which is new and has not reported. If its machine is not "
+                f"ready, first remove it from {survey.site.spec}, and run diagnose again."
+            )
+
+
 def list_warnings(survey: Survey) -> Iterator[str]:
     """Yield every warning of the hosts' checks."""
     for name, report in survey.assignment.by_host.items():

@@ -78,8 +78,8 @@ def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
     description = (
         f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both directions. "
         f"{evidence} If no firewall is in the way, check the routes (ip rule; ip route get ADDRESS), the neighbors "
-        "(ip neigh), the MTU (ip link), the rate limits (tc qdisc), IPsec (ip xfrm policy), and the source ports "
-        "(sysctl -a --pattern ip_local)."
+        "(ip neigh), the netmask and the MTU (ip address), the rate limits (tc qdisc), IPsec (ip xfrm policy), and the "
+        "source ports (sysctl -a --pattern ip_local)."
     )
     runbook.add_manual_step(machine, description, "The members can connect to each other.")
 
@@ -125,6 +125,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             )
             runbook.add_manual_step(machine, description, "bundlegen-health reaches the local member.")
         elif not report.etcd.members and not blocked:
+            runbook.require_untried(machine, "stop")
             rescue.stop_member(runbook, machine, "Stop the member, because its etcd did not answer the report.")
             start_kubelet(runbook, machine)
         elif blocked:

@@ -23,7 +23,9 @@ def admit_no_plan(diagnosis: Recovery, survey: Survey, reason: str) -> Recovery:
     # A quotation also has the host's remedy, so it replaces the finding that has only the text.
     others = (old for old in diagnosis.findings if not any(new.message.startswith(old.message) for new in quotations))
     admission = Finding("", "no-plan", f"diagnose has no plan. {reason}")
-    return replace(diagnosis, findings=(*others, *quotations, admission), steps=tuple(runbook.steps))
+    # Without a plan, any warning may name the cause.
+    notes = tuple(dict.fromkeys((*diagnosis.notes, *findings.list_warnings(survey))))
+    return replace(diagnosis, findings=(*others, *quotations, admission), notes=notes, steps=tuple(runbook.steps))
 
 
 def _save_data(runbook: Runbook, report: Report) -> None:

@@ -144,6 +144,7 @@ def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
         return replace(diagnosis, outcome="no-data", loss=claims.assess_total_loss(survey))
     _prepare_site(runbook, [host.name for host in survey.site.cluster.all_hosts if host.name in survey.lost])
     restore.restore_cluster(runbook, source)
+    diagnosis = replace(diagnosis, notes=(*diagnosis.notes, *findings.list_unconfirmed_hosts(survey)))
     return _conclude(diagnosis, runbook, "restore", claims.assess_restore(survey, source))
 
 

@@ -182,6 +182,8 @@ class Peer(JsonModel):
     is_reachable: bool = False
     is_healthy: bool = False
     hash: _Hex = ""
+    revision: _Count = 0
+    applied_index: _Count = 0
 
 
 class Snapshot(JsonModel):

@@ -19,6 +19,8 @@ from bundlegen.recovery.site import Change, Site
 from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
 
 _FULL_FRACTION: Final = 0.95
+_STATUS_SKEW_ENTRIES: Final = 1000
+"""etcd keeps applying entries while it collects the fields of a status response."""
 
 
 @dataclass(frozen=True)
@@ -266,6 +268,25 @@ class Survey:
             if database.revision - own.revision > max(0, database.applied_index - own.applied_index)
         ]
 
+    def lacks_applied_writes(self, address: str) -> bool:
+        """Return whether a serving member's revision is lower than another's by more than its lag explains.
+
+        Such members may have no revision in common at which their hashes could be compared. If they have, the hashes
+        decide.
+        """
+        if len(self.data_groups) > 1:
+            return False
+        given_up = {self.timeline.current.members.get(name) for name in self.lost}
+        serving = {item for report in self.serving_reports for item in report.machine.addresses} - given_up
+        return any(
+            other.revision - own.revision > max(0, other.applied_index - own.applied_index) + _STATUS_SKEW_ENTRIES
+            for report in self._observers
+            for own in report.peers
+            if own.address == address and own.is_healthy and own.revision
+            for other in report.peers
+            if other.address in serving
+        )
+
     @cached_property
     def has_refuted_alarm(self) -> bool:
         """Whether the alarm CORRUPT is active although the hashes agree, and the majority can spare none of them."""
@@ -385,6 +406,7 @@ class Survey:
             return Condition.UNKNOWN, "has no report that can be used"
         views = [peer for report in self._observers for peer in report.peers if peer.address == address]
         is_healthy = any(view.is_healthy for view in views) and all(view.is_reachable for view in views)
+        is_healthy &= not self.lacks_applied_writes(address)
         if is_healthy and not any(address in group for group in self.data_groups[1:]):
             return Condition.UNREPORTED, ""
         return Condition.UNKNOWN, "has not reported"
@@ -431,8 +453,9 @@ class Survey:
             return Condition.BAD_DATA, "has a WAL that ends before the entries in its database"
         if report.is_behind_record:
             return Condition.BAD_DATA, "has less data than it has had before, as with an older copy"
-        if len(self.list_fuller_databases(report)) * 2 > len(self.timeline.current.members):
-            return Condition.BAD_DATA, "has a database whose revision is too low for its Raft index, unlike the others"
+        is_outvoted = len(self.list_fuller_databases(report)) * 2 > len(self.timeline.current.members)
+        if is_outvoted or self.lacks_applied_writes(address):
+            return Condition.BAD_DATA, "has a database whose revision is too low for its Raft index, unlike another's"
         if self.has_diverged(address, data):
             has_other_hash = len(self.data_groups) > 1
             reason = "holds different data than the other members" if has_other_hash else "has the alarm CORRUPT"

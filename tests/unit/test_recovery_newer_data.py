@@ -288,3 +288,17 @@ def test_snapshot_that_is_ahead_of_its_own_host_needs_a_decision_although_anothe
     assert rehearsal.diagnose().outcome == "recoverable"
     edit_report(rehearsal, "db3", snapshots=find_report(rehearsal, "db1").snapshots)
     assert "on db3 is ahead of the data on that host's disk" in rehearsal.diagnose().findings[-1].message
+
+
+@pytest.mark.parametrize(("applied_index", "strategy"), [(9000, "replace"), (3000, "none")])
+def test_serving_member_is_recreated_only_if_no_lag_explains_its_low_revision(applied_index, strategy):
+    rehearsal = break_site()
+    positions = [(9000, 9000), (9000, 9000), (3000, applied_index)]
+    peers = [
+        peer.model_copy(update={"hash": "", "revision": revision, "applied_index": index})
+        for peer, (revision, index) in zip(find_report(rehearsal, "db1").peers, positions, strict=True)
+    ]
+    edit_report(rehearsal, "db1", peers=tuple(peers))
+    recovery = rehearsal.diagnose()
+    assert recovery.strategy == strategy
+    assert [item.target.name for item in recovery.given_up] == (["db3"] if strategy == "replace" else [])

@@ -162,7 +162,7 @@ print_listed_member_facts() {
 # Prints one line of JSON for each member: whether this machine reaches it, and the hash of its data.
 list_peer_facts() {
   local member reachable
-  local -A hashes=()
+  local -A hashes=() positions=()
   reachable=$(
     for member in "${MEMBERS[@]}"; do
       if is_peer_port_open "${MEMBER_ADDRESS[${member}]}"; then
@@ -174,23 +174,38 @@ list_peer_facts() {
   if [[ -n ${reachable} ]]; then
     probe_members "${MEMBERS[@]}"
     if [[ ${COMPARE_HASHES} != no ]]; then
+      fetch_member_statuses
+      for member in "${MEMBERS[@]}"; do
+        positions[${member}]=$(print_position_fields "${member}")
+      done
       read_comparable_hashes hashes
     fi
   fi
   for member in "${MEMBERS[@]}"; do
-    printf '{"address": "%s", "isReachable": %s, "isHealthy": %s, "hash": "%s"}\n' "${MEMBER_ADDRESS[${member}]}" \
+    printf '{"address": "%s", "isReachable": %s, "isHealthy": %s, "hash": "%s"%s}\n' "${MEMBER_ADDRESS[${member}]}" \
       "$(print_json_boolean grep -F " ${member} " <<< "${reachable}")" \
-      "$(print_json_boolean test "${MEMBER_STATE[${member}]-}" = healthy)" "${hashes[${member}]-}"
+      "$(print_json_boolean test "${MEMBER_STATE[${member}]-}" = healthy)" "${hashes[${member}]-}" \
+      "${positions[${member}]-}"
   done
 }
 
+# Prints a member's revision and applied index as further JSON fields, if it has answered fetch_member_statuses.
+# Arguments: the member's name.
+print_position_fields() {
+  local member=$1 revision index
+  if parse_member_status "${member}" && parse_number revision "${JSON_FIELDS[header.revision]-}" \
+    && parse_number index "${JSON_FIELDS[raftappliedindex]-}"; then
+    printf ', "revision": %d, "appliedIndex": %d' "${revision}" "${index}"
+  fi
+}
+
 # Reads the members' hashes at one revision. Reads none if they have compacted to different revisions.
+# Call fetch_member_statuses first.
 # Arguments: the associative array that receives each hash in hexadecimal, by member.
 read_comparable_hashes() {
   local -n _hashes=$1
   local member revision
   local -A compact_revisions=()
-  fetch_member_statuses
   get_lowest_revision revision
   [[ -n ${revision} ]] || return 0
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"

@@ -271,8 +271,16 @@ stop_kubelet_and_etcd() {
 
 # Stops kubelet and etcd while the Pod manifest stays in place. Exits with EXIT_FAILED if either keeps running.
 stop_member_processes() {
+  local state_before
+  state_before=$(kubelet_state active)
   if ! stop_kubelet_and_etcd; then
-    fail "etcd is still running after SIGKILL" "Its disk may hang. Check the kernel log: journalctl -k -p err -n 50"
+    # The signal takes effect later, and the member would then stay down without kubelet.
+    if [[ ${state_before} == active ]]; then
+      restart_kubelet
+    fi
+    fail "etcd is still running after SIGKILL" \
+      "Its container may be paused, or its disk may hang. Check the kernel log: journalctl -k -p err -n 50" \
+      "Resume the container, or else reboot this host."
   fi
   if [[ $(kubelet_state active) == @(active|activating|reloading) ]]; then
     fail "kubelet did not stop, so it will start etcd again" "To see why, run: systemctl stop kubelet"

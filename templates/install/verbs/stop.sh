@@ -29,6 +29,7 @@ stop_locally() {
     require_spare_member
   fi
   log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  watch_run stop
   stop_member_and_keep_data
   for member in "${VOTERS[@]}"; do
     if [[ ${member} != "${CONF[HOST]}" && ${MEMBER_STATE[${member}]-} == healthy ]]; then
