@@ -125,7 +125,7 @@ class MisplacedPart(JsonModel):
     index: _Count = 0
 
 
-class Archive(JsonModel):
+class UnreadFile(JsonModel):
     """A packed, encrypted or renamed file that may hold etcd data, which a report cannot read."""
 
     path: _FoundPath
@@ -341,7 +341,7 @@ class Report(JsonModel):
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
     other_snapshot: Snapshot | None = None
-    archives: tuple[Archive, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    archives: tuple[UnreadFile, ...] = Field(default=(), max_length=_MAX_ITEMS)
     api_server: ApiServer | None = None
     move: Move | None = None
     checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)

@@ -256,14 +256,14 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
     given take_restart_lock release_restart_lock_at; spy stop_member_processes
     """
     table = {
-        "": "stop_member_processes",
+        "": "watch_run stop_member_processes",
         "down m2": "refused",
         "down m2 m3": "refused",
         "members m1 m2": "refused",
         "stub take_restart_lock 'down m2'": "refused",
         "stub hand_over_leadership 'down m2'": "refused",
-        "down m2; DOWNTIME=yes": "stop_member_processes",
-        "down m2; without is_local_member_serving": "stop_member_processes",
+        "down m2; DOWNTIME=yes": "watch_run stop_member_processes",
+        "down m2; without is_local_member_serving": "watch_run stop_member_processes",
     }
     assert_decisions("stop_locally", setup, table)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.report import ApiServer, Archive, Check, EtcdProcess, MisplacedPart, Snapshot
+from bundlegen.recovery.report import ApiServer, Check, EtcdProcess, MisplacedPart, Snapshot, UnreadFile
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
 from tests.support.site_choices import FULL_SITE
@@ -265,7 +265,7 @@ def test_question_names_all_data_that_accepting_the_loss_gives_up():
 
 def test_compressed_wal_needs_a_decision_before_another_member_is_restored():
     rehearsal = break_site("member_stopped db1", "data_deleted db2", "data_deleted db3")
-    archive = Archive(path="/var/lib/etcd/member/wal/0-0.wal.gz", modified_at=2 * 10**9)
+    archive = UnreadFile(path="/var/lib/etcd/member/wal/0-0.wal.gz", modified_at=2 * 10**9)
     edit_report(rehearsal, "db2", archives=(archive,))
     recovery = rehearsal.diagnose()
     assert (recovery.steps, f"{archive.path} on db2" in recovery.findings[-1].message) == ((), True)

@@ -22,7 +22,7 @@ readonly FATAL_LOG_PATTERNS=(
 find_fatal_etcd_error() {
   local newest previous
   find_etcd_logs newest previous || return 1
-  if was_data_changed_since "${newest}" && ((${#ETCD_PIDS[@]} == 0)); then
+  if ((${#ETCD_PIDS[@]} == 0)) && was_data_changed_since "${newest}"; then
     # Someone may have repaired the data, and etcd has not tried it yet.
     return 1
   fi
