@@ -86,9 +86,11 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
 def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
     stored = source.other_data or (source.report and source.report.database)
-    if source.snapshot is not None:
+    # Data that exists only in a process must be saved first, and may then replace the source.
+    is_final = not survey.members_running_from_memory
+    if is_final and source.snapshot is not None:
         yield from claims.list_unread_data(survey, after=source.snapshot.taken_at)
-    elif stored and not sources.has_every_write(survey):
+    elif is_final and stored and not sources.has_every_write(survey):
         yield from claims.list_unread_data(survey, after=stored.modified_at - _POSSIBLE_LAG_SECONDS)
         yield from _list_snapshots_of_reverted_members(survey)
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)

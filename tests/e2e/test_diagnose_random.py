@@ -107,6 +107,9 @@ def recover(site: DiagnosedSite) -> list[dict[str, Any]]:
             # "If a result differs, write new reports."
             print(f"a step has failed: {error}")
         lost -= site.machines.keys()
+        # That archive is older than any data on a disk, so the operator rules it out as the question describes.
+        for host in re.findall(r"/root/earlier.tar on (\w+)", diagnosis["findings"][-1]["message"]):
+            site.on(host, "mv earlier.tar earlier.tar.bundlegen-done")
         if choice := re.search("To restore it in place of .*", diagnosis["findings"][-1]["message"]):
             lost |= set(re.findall(r"--lost (\w+)", choice[0]))
     pytest.fail(f"the recovery does not end: {diagnoses[-1]}")

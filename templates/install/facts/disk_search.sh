@@ -40,6 +40,7 @@ list_archive_facts() {
 may_hold_etcd_data() {
   local file=$1 pattern='(snap/db|\.wal|(etcd|snap|backup).*\.db)$'
   case ${file} in
+    */payload.tar.gz | */images.tar.gz) return 1 ;; # These are bundlegen's own, and take long to list.
     *.tar) grep -q -E "${pattern}" < <(timeout "${SEARCH_TIME_LIMIT}" tar -tif - < "${file}" 2> /dev/null) ;;
     *.tar.gz | *.tgz)
       grep -q -E "${pattern}" < <({ timeout "${SEARCH_TIME_LIMIT}" gzip -dc < "${file}" | tar -tif -; } 2> /dev/null)
