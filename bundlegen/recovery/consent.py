@@ -93,6 +93,7 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
     elif is_final and stored and not sources.has_every_write(survey):
         yield from claims.list_unread_data(survey, after=stored.modified_at - _POSSIBLE_LAG_SECONDS)
         yield from _list_snapshots_of_reverted_members(survey)
+        yield from _list_diverged_data(survey)
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
     if source.report is None or not unfinished:
         return
@@ -122,3 +123,13 @@ def _list_snapshots_of_reverted_members(survey: Survey) -> Iterator[str]:
                     "the other members were reverted too, it has writes that they lack. To restore it in place of "
                     "their data, fetch it, and run diagnose again with --snapshot FILE."
                 )
+
+
+def _list_diverged_data(survey: Survey) -> Iterator[str]:
+    """Yield the data that was rejected without a majority against it. Different data need not be older data."""
+    for report in sources.list_diverged_reports(survey):
+        yield (
+            f"The data on {survey.name_machine(report)} has diverged, so it may have writes that the data to restore "
+            f"lacks. etcd cannot merge them. To keep those writes, run {survey.site.snapshot_command} there, restore "
+            "the file into a separate etcd, and copy the keys that you need after the recovery."
+        )

@@ -242,6 +242,13 @@ def has_every_write(survey: Survey) -> bool:
     return len(list_compared_members(survey)) * 2 >= len(survey.voters) and not survey.is_earlier_cluster
 
 
+def list_diverged_reports(survey: Survey) -> list[Report]:
+    """Return the machines whose data is readable and not given up, but differs from that of another machine."""
+    readable = (report for report in survey.reports if survey.has_own_data(report) and has_usable_wal(report))
+    diverged = (report for report in readable if _has_wrong_data(survey, report))
+    return [report for report in diverged if survey.find_target(report).name not in survey.lost]
+
+
 def _may_use(survey: Survey, report: Report) -> bool:
     return survey.find_target(report).name not in survey.lost and not _has_wrong_data(survey, report)
 

@@ -302,3 +302,14 @@ def test_serving_member_is_recreated_only_if_no_lag_explains_its_low_revision(ap
     recovery = rehearsal.diagnose()
     assert recovery.strategy == strategy
     assert [item.target.name for item in recovery.given_up] == (["db3"] if strategy == "replace" else [])
+
+
+def test_diverged_data_is_not_given_up_unasked_for_a_database_without_its_wal():
+    rehearsal = break_site("all_members_stopped")
+    for host in ("db1", "db2"):
+        edit_report(rehearsal, host, data=find_report(rehearsal, host).data.model_copy(update={"index": 3}))
+    lower_revisions(rehearsal, "db3")
+    recovery = rehearsal.diagnose()
+    assert ("The data on db3 has diverged" in recovery.findings[-1].message, recovery.steps) == (True, ())
+    rehearsal.model.accepts_loss = True
+    assert find_saving_step(rehearsal.diagnose()).target.name != "db3"
