@@ -126,3 +126,15 @@ def test_peer_certificate_needs_both_usages(tmp_path):
         done
     """
     assert run_with_functions(build_install_script(), script, tmp_path) == ["true", "true", "false"]
+
+
+def test_stop_that_fails_starts_kubelet_again_only_if_it_was_active():
+    script = r"""
+        stop_kubelet_and_etcd() { return 1; }
+        kubelet_state() { echo "${state}"; }
+        restart_kubelet() { echo restart; }
+        fail() { echo "failed while ${state}" && exit; }
+        for state in active inactive; do (stop_member_processes); done
+    """
+    lines = run_with_functions(build_install_script(), script)
+    assert lines == ["restart", "failed while active", "failed while inactive"]
