@@ -124,7 +124,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
                 "Check that the loopback interface is up (ip address show lo), and that no firewall rule blocks it."
             )
             runbook.add_manual_step(machine, description, "bundlegen-health reaches the local member.")
-        elif not report.etcd.members and not blocked:
+        elif not report.etcd.members and not blocked and (has_other_steps or not report.was_restart_tried):
             runbook.require_untried(machine, "stop")
             rescue.stop_member(runbook, machine, "Stop the member, because its etcd did not answer the report.")
             start_kubelet(runbook, machine)
@@ -145,9 +145,11 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             _open_ports(runbook, machine, "Another member cannot connect to it.")
     if waiting and not has_other_steps and len(runbook.steps) == step_count:
         names = ", ".join(truncate_list([member.name for member, _ in waiting]))
+        restarted = ", ".join(truncate_list([member.name for member, report in waiting if report.was_restart_tried]))
         raise NoPlanError(
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
             "a minute. Otherwise, look for a stalled disk, a wrong clock, or a network that loses large packets."
+            + (f" A restart of {restarted} has already been tried." if restarted else "")
         )
 
 

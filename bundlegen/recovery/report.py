@@ -297,6 +297,7 @@ class Report(JsonModel):
         interrupted_change: The change whose run has not finished, if any.
         uninstalled_change: The change that was installed last, if the machine has been uninstalled since.
         is_rejoining: Whether ``rejoin`` has begun and not finished. It keeps the Pod manifest elsewhere meanwhile.
+        was_restart_tried: Whether a recent step stopped an etcd that did not serve, and none was seen serving since.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         has_payload: Whether the machine has the binaries and the images that it needs.
         data_mount: The mount point of the file system that holds the data directory now, if that exists.
@@ -322,6 +323,7 @@ class Report(JsonModel):
     interrupted_change: _Name = ""
     uninstalled_change: _Name = ""
     is_rejoining: bool = False
+    was_restart_tried: bool = False
     key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
     has_payload: bool = False
     is_kubelet_active: bool = False

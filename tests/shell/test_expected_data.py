@@ -111,10 +111,16 @@ def test_local_stop_changes_no_file_and_keeps_the_quorum(member):
     member.wait_until(lambda: is_running(member))
 
 
-def test_local_stop_kills_an_etcd_that_ignores_sigterm(member):
+def test_local_stop_kills_an_etcd_that_ignores_sigterm_and_notes_that_until_it_serves(member):
     member.execute("/bin/sh", "-c", "kill -STOP $(cat /var/stub/etcd-pid)")
     assert "SIGKILL" in member.expect_exit(0, CREATE, "stop", "--local")
     assert not is_running(member)
+    assert member.install(CREATE, "report", env={"USER_PWD": "/root"}).returncode == 0
+    (report,) = member.path("/root").glob("*.report.txt")
+    assert '"wasRestartTried": true' in report.read_text()
+    member.execute("/usr/local/sbin/systemctl", "start", "kubelet.service")
+    member.expect_exit(0, CREATE, "health", "--wait", "60")
+    assert not list(member.path("/run").glob("*.restart"))
 
 
 @pytest.mark.long("only affects cloned machines")

@@ -267,3 +267,23 @@ def test_refuted_alarm_is_cleared_before_a_member_starts():
         edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
     first, second, _ = list_commands(rehearsal.diagnose())
     assert (first.endswith("alarm disarm"), second.endswith("kubelet")) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("attempt", "reason"),
+    [
+        ({"was_restart_tried": True}, "A restart of db2 has already been tried."),
+        ({"failed_runs": (FailedRun(verb="stop", exit_code=13, error="still running"),)}, '"still running"'),
+    ],
+)
+def test_restart_that_has_failed_or_not_helped_is_not_advised_again(attempt, reason):
+    rehearsal = break_site("member_cut_off db2")
+    edit_reports(rehearsal, peers=())
+    edit_report(rehearsal, "db1", checks=(Check(name="disk-latency", verdict="warning", text="slow flushes"),))
+    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), checks=())
+    assert " stop --local" in list_commands(rehearsal.diagnose())[0]
+    edit_report(rehearsal, "db2", **attempt)
+    recovery = rehearsal.diagnose()
+    assert reason in recovery.findings[-1].message
+    assert not any(" stop " in command for command in list_commands(recovery))
+    assert any("slow flushes" in note for note in recovery.notes)

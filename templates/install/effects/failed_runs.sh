@@ -51,3 +51,17 @@ describe_failed_run() {
     printf '\t%s' "${SANITIZED_LINE}"
   done <<< "${FIRST_HINT}"
 }
+
+# Notes that an etcd that ran without serving was stopped.
+note_restart() {
+  true 2> /dev/null > "$(print_restart_note_path)" || true
+}
+
+# Discards the note about a restart, because the member has served since.
+forget_restart() {
+  local file
+  file=$(print_restart_note_path)
+  if [[ -f ${file} ]]; then
+    rm -f -- "${file}" || true
+  fi
+}

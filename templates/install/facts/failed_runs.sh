@@ -12,6 +12,18 @@ print_failed_runs_path() {
   printf '/run/bundlegen-failed-runs.%s' "${CONF[CLUSTER]}"
 }
 
+# Prints the path of the file that exists once `stop --local` has ended an etcd that was not serving. A health check
+# that finds the member serving deletes it.
+print_restart_note_path() {
+  printf '%s.restart' "$(print_failed_runs_path)"
+}
+
+# Tests whether a restart was tried in the last hour, and no health check has found the member serving since.
+# The note expires because the health checks of earlier releases do not delete it.
+was_restart_tried() {
+  [[ -n $(find "$(print_restart_note_path)" -mmin -60 2> /dev/null) ]]
+}
+
 # Prints the runs that have failed since the last successful one, oldest first, in the format of that file.
 list_failed_runs() {
   local file line noted=''

@@ -40,6 +40,7 @@ print_role_facts() {
     printf '"archives": [\n%s\n],\n' "$(list_archive_facts | join_json_items)"
   fi
   printf '"isRejoining": %s,\n' "$(print_json_boolean read_rejoin_state)"
+  printf '"wasRestartTried": %s,\n' "$(print_json_boolean was_restart_tried)"
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
   printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
   printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts "${databases[@]}" | join_json_items)"

@@ -13,6 +13,7 @@ update_member_record() {
   if [[ ${HEALTH_LEVEL} == @(member|cluster) ]] && fetch_local_status; then
     revision=${STATUS_REVISION}
     raft_index=${STATUS_INDEX}
+    forget_restart
   fi
   read_member_record "${file}" || true
   # Never overwrite the record of another member. That mismatch is exactly what the guard must detect.

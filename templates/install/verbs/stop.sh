@@ -12,7 +12,7 @@ do_stop() {
 
 # Stops kubelet and etcd without changing any file. Exits if the other members cannot spare a serving member.
 stop_locally() {
-  local member
+  local member is_stuck=no
   # kubelet may run other Pods on a machine that is not a member.
   if ! is_same_host_installed && ! is_own_manifest && [[ -z $(list_etcd_pids) ]]; then
     if grep -q -s -x etcd /proc/[0-9]*/comm; then
@@ -27,10 +27,15 @@ stop_locally() {
     confirm_end_of_service
     lock_and_check_quorum || true
     require_spare_member
+  elif [[ -n $(list_etcd_pids) ]]; then
+    is_stuck=yes
   fi
   log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
   watch_run stop
   stop_member_and_keep_data
+  if [[ ${is_stuck} == yes ]]; then
+    note_restart
+  fi
   for member in "${VOTERS[@]}"; do
     if [[ ${member} != "${CONF[HOST]}" && ${MEMBER_STATE[${member}]-} == healthy ]]; then
       release_restart_lock_at "${MEMBER_ADDRESS[${member}]}"
