@@ -192,13 +192,13 @@ has_passed_health_checks() {
 
 # Prints the names of the failed checks, separated by commas.
 list_failed_checks() {
-  local index names=''
+  local index failed_names=''
   for index in "${!CHECK_NAME[@]}"; do
-    if [[ ${CHECK_VERDICT[index]} == failed && ${names}, != *", ${CHECK_NAME[index]},"* ]]; then
-      names+=", ${CHECK_NAME[index]}"
+    if [[ ${CHECK_VERDICT[index]} == failed && ${failed_names}, != *", ${CHECK_NAME[index]},"* ]]; then
+      failed_names+=", ${CHECK_NAME[index]}"
     fi
   done
-  printf '%s' "${names#, }"
+  printf '%s' "${failed_names#, }"
 }
 
 # Prints the last line of the health report, which calls nothing healthy unless the exit status is 0.
