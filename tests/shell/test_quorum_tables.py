@@ -263,7 +263,8 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
         "stub take_restart_lock 'down m2'": "refused",
         "stub hand_over_leadership 'down m2'": "refused",
         "down m2; DOWNTIME=yes": "watch_run stop_member_processes",
-        "down m2; without is_local_member_serving": "watch_run stop_member_processes",
+        "down m2; without is_local_member_serving": "watch_run stop_member_processes note_restart",
+        "without is_local_member_serving; given list_etcd_pids": "watch_run stop_member_processes",
     }
     assert_decisions("stop_locally", setup, table)
 
