@@ -63,7 +63,7 @@ def test_expired_client_certificate_is_reported_and_renewed_without_a_restart(ru
     before, cp0 = running.api_server_pids(), running.hosts["cp0"]
     assert "apiserver-etcd-client.crt expires at " in cp0.exec([HEALTH]).stdout
     deadline = time.monotonic() + REMAINING_VALIDITY.total_seconds()
-    while "expired" not in (health := cp0.exec([HEALTH], check=False)).stdout:
+    while "apiserver-etcd-client.crt expired" not in (health := cp0.exec([HEALTH], check=False)).stdout:
         assert time.monotonic() < deadline, health.stdout
         time.sleep(5)
     assert health.returncode == 14
