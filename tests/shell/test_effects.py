@@ -64,6 +64,9 @@ def find_unmarked_changes(trace):
             call.startswith("open") and not re.search("O_WRONLY|O_RDWR|O_CREAT", call)
         ):
             continue
+        elif call.startswith("kill(") and programs.get(process) == "/usr/bin/timeout":
+            # On a busy machine, timeout ends its own child, which changes nothing on the host.
+            continue
         elif not re.search(r'"/(dev|proc)/|^f?truncate\(1,', call):
             ancestor = process
             while ancestor not in programs and ancestor in parents:
