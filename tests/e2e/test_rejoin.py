@@ -60,7 +60,9 @@ def test_damaged_member_rejoins_with_report_run_despite_power_cuts(running: Runn
     script = copy_bundle_to_host(host, cluster.change_dir.parent / "report/report.run")
     with running.background_writer() as writer:
         host.exec(["sh", script, "--", "stop", "--local"])
-        host.exec(["sh", "-c", f"echo damaged | dd of={DATA}/member/snap/db conv=notrunc bs=8k count=1 seek=1"])
+        # Without its two meta pages, etcd cannot open the database and write to it after a power cut.
+        host.exec(["dd", "if=/dev/zero", f"of={DATA}/member/snap/db", "conv=notrunc", "bs=8k", "count=1"])
+        damaged = host.path(f"{DATA}/member/snap/db").read_bytes()
         argv = ["sh", script, "--", "rejoin", "--expect-data", read_data_state(host, script)]
         for call, fault in FAULTS:
             result = fault_injection.run_with_fault(host, argv, call, fault)
@@ -69,7 +71,7 @@ def test_damaged_member_rejoins_with_report_run_despite_power_cuts(running: Runn
     assert writer.report.lost == [], writer.report
     assert list_member_ids(running)[name] != old_id
     assert_healthy(running)
-    assert sum(b"damaged" in file.read_bytes() for file in host.path(DATA).glob("member.bundlegen-*/snap/db")) == 1
+    assert sum(file.read_bytes() == damaged for file in host.path(DATA).glob("member.bundlegen-*/snap/db")) == 1
 
 
 def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(running: RunningCluster) -> None:
