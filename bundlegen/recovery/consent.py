@@ -126,7 +126,7 @@ def _list_snapshots_of_reverted_members(survey: Survey) -> Iterator[str]:
 
 
 def _list_diverged_data(survey: Survey) -> Iterator[str]:
-    """Yield the data that was rejected without a majority against it. Different data need not be older data."""
+    """Yield how to save the data of each diverged member, which may have writes that no other member has."""
     for report in sources.list_diverged_reports(survey):
         yield (
             f"The data on {survey.name_machine(report)} has diverged, so it may have writes that the data to restore "

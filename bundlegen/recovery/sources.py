@@ -243,7 +243,7 @@ def has_every_write(survey: Survey) -> bool:
 
 
 def list_diverged_reports(survey: Survey) -> list[Report]:
-    """Return the machines whose data is readable and not given up, but differs from that of another machine."""
+    """Return the reports that show readable but diverged data, except those of hosts named with --lost."""
     readable = (report for report in survey.reports if survey.has_own_data(report) and has_usable_wal(report))
     diverged = (report for report in readable if _has_wrong_data(survey, report))
     return [report for report in diverged if survey.find_target(report).name not in survey.lost]

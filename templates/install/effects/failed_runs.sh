@@ -52,7 +52,7 @@ describe_failed_run() {
   done <<< "${FIRST_HINT}"
 }
 
-# Notes that an etcd that ran without serving was stopped.
+# Records a restart attempt, so that `bundlegen diagnose` does not advise it again.
 note_restart() {
   true 2> /dev/null > "$(print_restart_note_path)" || true
 }

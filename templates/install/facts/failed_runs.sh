@@ -12,8 +12,8 @@ print_failed_runs_path() {
   printf '/run/bundlegen-failed-runs.%s' "${CONF[CLUSTER]}"
 }
 
-# Prints the path of the file that exists once `stop --local` has ended an etcd that was not serving. A health check
-# that finds the member serving deletes it.
+# Prints the path of the restart note. `stop --local` creates this file if etcd was running but not serving.
+# A health check deletes it once the member serves again.
 print_restart_note_path() {
   printf '%s.restart' "$(print_failed_runs_path)"
 }
