@@ -77,9 +77,9 @@ def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
     ports = runbook.site.cluster.ports
     description = (
         f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both directions. "
-        f"{evidence} If no firewall is in the way, check the routes (ip rule; ip route get ADDRESS), the neighbors "
-        "(ip neigh), the netmask and the MTU (ip address), the rate limits (tc qdisc), IPsec (ip xfrm policy), and the "
-        "source ports (sysctl -a --pattern ip_local)."
+        f"{evidence} If no firewall is in the way, compare these with a working host: the routes (ip rule; "
+        "ip route show table all), the neighbors (ip neigh), the netmask and the MTU (ip address), the rate limits "
+        "(tc qdisc), IPsec (ip xfrm policy), and the source ports (sysctl -a --pattern ip_local)."
     )
     runbook.add_manual_step(machine, description, "The members can connect to each other.")
 
@@ -145,11 +145,12 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             _open_ports(runbook, machine, "Another member cannot connect to it.")
     if waiting and not has_other_steps and len(runbook.steps) == step_count:
         names = ", ".join(truncate_list([member.name for member, _ in waiting]))
-        restarted = ", ".join(truncate_list([member.name for member, report in waiting if report.was_restart_tried]))
+        stopped = ", ".join(truncate_list([member.name for member, report in waiting if report.was_restart_tried]))
+        attempt = f" etcd on {stopped} was already stopped within the last hour, so no step restarts it again."
         raise NoPlanError(
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
             "a minute. Otherwise, look for a stalled disk, a wrong clock, or a network that loses large packets."
-            + (f" A restart of {restarted} has already been tried." if restarted else "")
+            + (attempt if stopped else "")
         )
 
 

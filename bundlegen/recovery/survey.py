@@ -391,7 +391,7 @@ class Survey:
                 return Condition.NO_DATA, "shows no data in the directory that its edited Pod manifest names"
             if report.database is None or report.database.is_set_aside:
                 record = "" if report.installed else ", and no record of a bundle"
-                return Condition.NO_DATA, f"has no database at member/snap/db in its data directory{record}"
+                return Condition.NO_DATA, f"has a missing or empty member/snap/db in its data directory{record}"
             database = "a database" if report.database.revision else "an empty or unreadable database"
             return Condition.NO_DATA, f"has {database}, and no readable WAL, in its data directory"
         if problem := self._judge_data(name, address, report, report.data):

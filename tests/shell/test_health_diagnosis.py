@@ -130,6 +130,13 @@ def test_stalled_start_link_and_cut_off_state_file_are_named(host):
     assert "cpu_manager_state is damaged" in messages["kubelet-host"]
 
 
+def test_queued_start_of_kubelet_is_named(host):
+    host.ensure_installed(Payload())
+    host.set_stub("active", "inactive\n")
+    host.set_stub("Job", "73\n")
+    assert "systemctl list-jobs" in read_health_report(host).messages["kubelet-host"]
+
+
 @pytest.mark.parametrize(("later_lines", "is_damaged"), [([], "yes"), (['msg="starting containerd"'], "no")])
 def test_containerd_that_has_booted_without_its_database_is_damaged_until_its_next_start(later_lines, is_damaged):
     failure = 'msg="failed to load plugin io.containerd.metadata.v1.bolt" error="invalid database"'

@@ -272,7 +272,7 @@ def test_refuted_alarm_is_cleared_before_a_member_starts():
 @pytest.mark.parametrize(
     ("attempt", "reason"),
     [
-        ({"was_restart_tried": True}, "A restart of db2 has already been tried."),
+        ({"was_restart_tried": True}, "etcd on db2 was already stopped within the last hour"),
         ({"failed_runs": (FailedRun(verb="stop", exit_code=13, error="still running"),)}, '"still running"'),
     ],
 )

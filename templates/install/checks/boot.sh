@@ -32,7 +32,20 @@ check_kubelet_host() {
   fi
   report_manager_policy_change cpu
   report_manager_policy_change memory
+  if [[ ${VERB} == health ]]; then
+    report_queued_kubelet_job
+  fi
   pass_check_by_default kubelet-host "no problems found with kernel parameters, /dev/kmsg or kubelet's state files"
+}
+
+# Fails the current check if kubelet's start waits for other units. Another `systemctl start` would wait as well.
+report_queued_kubelet_job() {
+  local job
+  get_kubelet_property Job job
+  if [[ ${job} == [1-9]* && $(kubelet_state active) == inactive ]]; then
+    fail_check "systemd has queued a job for kubelet, which waits for other units" \
+      "If it stays queued, repair or stop the unit whose job is shown as running: systemctl list-jobs --before"
+  fi
 }
 
 # Succeeds if a sysctl configuration file sets a kernel parameter to the given value at boot.

@@ -142,7 +142,7 @@ print_crash_remedy() {
       printf 'Raise the limit, and restart the container runtime if it was one of its own.\n%s' "${restart}"
       ;;
     conflict)
-      printf 'Find and stop any other process that uses an etcd port or the data directory: ss -ltnp\n%s' \
+      printf 'Find and stop any other process that uses an etcd port or locks the data: ss -ltnp; lslocks\n%s' \
         "${restart}"
       ;;
     address)
