@@ -23,8 +23,8 @@ from bundlegen.recovery.survey import Survey
 from bundlegen.system.text import format_timestamp, truncate_list
 
 NO_REVERT: Final = (
-    "This assumes that no disk has silently lost or changed data, for example because it was reverted to a snapshot, "
-    "and that no member was started with --force-new-cluster. A report cannot rule that out."
+    "This assumes that no disk has silently lost or changed data, for example because it was reverted or restored "
+    "again, and that no member was started with --force-new-cluster. A report cannot rule that out."
 )
 
 
@@ -150,7 +150,7 @@ def assess_repair(survey: Survey) -> Loss:
             f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
         )
     evidence = f"The data of {_describe_share(survey, voters)} is kept, and has every acknowledged write."
-    return _doubt_other_clusters(survey) or NoLoss((evidence, NO_REVERT))
+    return _doubt_other_clusters(survey) or _doubt_diverged_data(survey) or NoLoss((evidence, NO_REVERT))
 
 
 def describe_other_etcd(survey: Survey) -> str:
@@ -182,6 +182,18 @@ def _doubt_other_clusters(survey: Survey) -> UnknownLoss | None:
     return UnknownLoss(
         f"The steps keep the data of the cluster {survey.cluster_id}. The data on {_join(holders)} has another cluster "
         "ID, as after a restore or an exchange of disks. Any writes that only it has are given up."
+    )
+
+
+def _doubt_diverged_data(survey: Survey) -> UnknownLoss | None:
+    """Return the claim for members whose data differs. Raft rules that out, so a majority proves nothing here."""
+    # Giving data up with --lost does not change what it may hold.
+    diverged = sources.list_diverged_reports(replace(survey, lost=()))
+    if not diverged:
+        return None
+    return UnknownLoss(
+        f"The data on {_join(sorted(map(survey.name_machine, diverged)))} has diverged from that of other members, so "
+        "either side may have acknowledged writes that the other lacks. The steps do not merge them."
     )
 
 
@@ -258,7 +270,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     assumptions = [NO_REVERT]
     if moved := [member.name for member in survey.members if member.condition is Condition.MOVED]:
         assumptions.append(f"It also assumes that the machines taken for {_join(moved)} are the originals, not copies.")
-    return _doubt_other_clusters(survey) or NoLoss((evidence, *assumptions))
+    return _doubt_other_clusters(survey) or _doubt_diverged_data(survey) or NoLoss((evidence, *assumptions))
 
 
 def find_unfinished_restore(survey: Survey, report: Report) -> tuple[Change, list[str]] | None:
@@ -389,7 +401,8 @@ def list_unread_data(survey: Survey, *, after: int = 0) -> Iterator[str]:
     if archives:
         yield (
             f"These files may hold etcd data, but a report cannot read them: {', '.join(archives)}. To keep that data, "
-            "unpack each file and any others like it, or give it its original name, without overwriting anything. "
+            "unpack each file and any others like it, or give it its original name. If that name is taken, first stop "
+            "the member, and move the existing file out of the data directory. "
             "Append .bundlegen-done to the name of each archive that remains, and write new reports."
         )
     for report in survey.reports:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.recovery import claims, sources
+from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Finding
 from bundlegen.recovery.sources import Source, SourceKind
 from bundlegen.recovery.survey import Survey
@@ -73,6 +74,7 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
                 f"those that you need to another member. After that, decide about the data of {member.name}. {remedy}"
             )
 
+    yield from _list_diverged_data(survey, kept)
     source = sources.choose_alternative(survey)
     if source is None or source.report is None or survey.find_target(source.report).name in survey.lost:
         return
@@ -93,7 +95,8 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
     elif is_final and stored and not sources.has_every_write(survey):
         yield from claims.list_unread_data(survey, after=stored.modified_at - _POSSIBLE_LAG_SECONDS)
         yield from _list_snapshots_of_reverted_members(survey)
-        yield from _list_diverged_data(survey)
+    if is_final and source.report is not None:
+        yield from _list_diverged_data(survey, [source.report])
     unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
     if source.report is None or not unfinished:
         return
@@ -125,11 +128,13 @@ def _list_snapshots_of_reverted_members(survey: Survey) -> Iterator[str]:
                 )
 
 
-def _list_diverged_data(survey: Survey) -> Iterator[str]:
-    """Yield how to save the data of each diverged member, which may have writes that no other member has."""
+def _list_diverged_data(survey: Survey, kept: Sequence[Report]) -> Iterator[str]:
+    """Yield how to save the data of each diverged member, which may have writes that the ``kept`` machines lack."""
     for report in sources.list_diverged_reports(survey):
-        yield (
-            f"The data on {survey.name_machine(report)} has diverged, so it may have writes that the data to restore "
-            f"lacks. etcd cannot merge them. To keep those writes, run {survey.site.snapshot_command} there, restore "
-            "the file into a separate etcd, and copy the keys that you need after the recovery."
-        )
+        if report not in kept:
+            yield (
+                f"The data on {survey.name_machine(report)} has diverged. The reports cannot tell whether it is "
+                "damaged, or has acknowledged writes that the other members have lost. etcd cannot merge the two. To "
+                f"keep any such writes, run {survey.site.snapshot_command} there before you give the data up. After "
+                "the recovery, restore that file into a separate etcd, and copy the keys that the cluster lacks."
+            )

@@ -243,10 +243,18 @@ def has_every_write(survey: Survey) -> bool:
 
 
 def list_diverged_reports(survey: Survey) -> list[Report]:
-    """Return the reports that show readable but diverged data, except those of hosts named with --lost."""
-    readable = (report for report in survey.reports if survey.has_own_data(report) and has_usable_wal(report))
-    diverged = (report for report in readable if _has_wrong_data(survey, report))
-    return [report for report in diverged if survey.find_target(report).name not in survey.lost]
+    """Return the reports that show readable but diverged data, except those of hosts named with --lost.
+
+    A damaged database looks the same as a forked history, in which each side has acknowledged writes of its own.
+    """
+    agreeing = survey.data_groups[0] if survey.data_groups and len(survey.data_groups[0]) >= survey.quorum else ()
+    return [
+        report
+        for report in survey.reports
+        if survey.has_own_data(report) and has_usable_wal(report)
+        if (target := survey.find_target(report)).name not in survey.lost and target.address not in agreeing
+        if _has_wrong_data(survey, report) or report.disagrees_with_peer or survey.lacks_applied_writes(target.address)
+    ]
 
 
 def _may_use(survey: Survey, report: Report) -> bool:

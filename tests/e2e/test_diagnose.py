@@ -133,7 +133,7 @@ def test_all_members_stopped_and_unable_to_start(site):
 
 @long
 def test_diverged_data(site):
-    with site.recovering("replace"):
+    with site.recovering("replace", "--accept-loss"):
         site.on("db3", f"{ETCDCTL} put order the-correct-value && sleep 1; {STOP_ETCD}")
         site.on("db3", "sed -i s/the-correct-value/a-different-value/g /var/lib/etcd/member/snap/db")
         site.on("db3", "chown etcd: /var/lib/etcd/member/snap/db; systemctl start kubelet")

@@ -167,6 +167,33 @@ def test_no_write_is_lost_after_a_backup_was_unpacked_over_running_members(survi
     site.has_recovered = True
 
 
+def test_writes_of_a_member_that_a_reverted_majority_has_overtaken_can_be_saved(site):
+    def write(host, key):
+        site.on(host, f"timeout 90 sh -c 'until {ETCDCTL} put {key} value; do sleep 1; done'")
+
+    site.on_members(KILL_ETCD)
+    site.on_members(f"tar -S -cPf earlier.tar {MEMBER_DIR} {STATE_DIR}/member; systemctl start kubelet")
+    write("db1", "only-on-db1")
+    time.sleep(1)
+    site.on_members(KILL_ETCD)
+    for host in ("db2", "db3"):
+        site.on(host, f"rm -r {MEMBER_DIR}; tar -xPf earlier.tar; systemctl start kubelet")
+    for number in range(10):
+        write("db2", f"later-{number}")
+    site.on("db1", "systemctl start kubelet; sleep 15")
+
+    question = site.diagnose()
+    assert (question["outcome"], question["steps"]) == ("needs-input", []), question
+    (command,) = re.findall("such writes, run (.*?) there", question["findings"][-1]["message"])
+    (snapshot,) = re.findall(r"Snapshot: (\S+)", site.on("db1", command))
+    diagnosis = site.diagnose("--accept-loss")
+    assert diagnosis["claim"]["loss"] == "unknown"
+    site.follow(diagnosis)
+    assert site.on("db1", f"{ETCDCTL} get only-on-db1") == ""
+    site.on("db1", f"grep -q only-on-db1 {snapshot}")
+    site.has_recovered = True
+
+
 def test_member_whose_certificate_directory_was_replaced_is_restarted(site):
     site.on("db1", "cd /etc/kubernetes/pki && cp -a etcd new && rm -r etcd && mv new etcd")
     remedy = site.diagnose("")["steps"][0]["description"]

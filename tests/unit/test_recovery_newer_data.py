@@ -155,6 +155,7 @@ def lower_revisions(rehearsal, *hosts):
 def test_member_whose_database_was_rebuilt_without_the_restored_keys_rejoins():
     rehearsal = break_site("all_members_stopped")
     lower_revisions(rehearsal, "db3")
+    rehearsal.model.accepts_loss = True
     assert [step.target.name for step in rehearsal.diagnose().steps if " rejoin " in step.command] == ["db3"]
 
 
@@ -313,3 +314,16 @@ def test_diverged_data_is_not_given_up_unasked_for_a_database_without_its_wal():
     assert ("The data on db3 has diverged" in recovery.findings[-1].message, recovery.steps) == (True, ())
     rehearsal.model.accepts_loss = True
     assert find_saving_step(rehearsal.diagnose()).target.name != "db3"
+
+
+@pytest.mark.parametrize("answer", ["--accept-loss", "--lost"])
+def test_majority_does_not_outvote_diverged_data_unasked_or_prove_that_nothing_is_lost(answer):
+    rehearsal = break_site("data_diverged db3")
+    recovery = rehearsal.diagnose()
+    assert ("The data on db3 has diverged" in recovery.findings[-1].message, recovery.steps) == (True, ())
+    if answer == "--lost":
+        rehearsal.model.lost.add("db3")
+    else:
+        rehearsal.model.accepts_loss = True
+    recovery = rehearsal.diagnose()
+    assert (recovery.strategy, type(recovery.loss)) == ("replace", UnknownLoss)

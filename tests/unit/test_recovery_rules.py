@@ -179,7 +179,9 @@ def test_healthy_is_as_of_the_oldest_report():
     ["wal_damaged", "wal_deleted", "data_deleted", "data_diverged", "unknown_crash_in_the_data", "rejoin_interrupted"],
 )
 def test_broken_member_rejoins_with_one_command_and_no_file(fault):
-    rejoin, check = break_site(f"{fault} db2", choices=FULL_SITE).diagnose().steps
+    rehearsal = break_site(f"{fault} db2", choices=FULL_SITE)
+    rehearsal.model.accepts_loss = fault == "data_diverged"
+    rejoin, check = rehearsal.diagnose().steps
     assert (rejoin.target.name, rejoin.copy) == ("db2", ())
     assert rejoin.command.startswith(f"{INSTALLED_COPY}rejoin --expect-data ")
     assert "bundlegen-health" in check.command
@@ -494,6 +496,8 @@ def test_database_that_was_overwritten_with_an_old_one_is_not_restored_although_
     for report in list(rehearsal.reports):
         revision = 5000 if report.host == "db1" else 50
         edit_report(rehearsal, report.host, database=report.database.model_copy(update={"revision": revision}))
+    assert "has diverged" in rehearsal.diagnose().findings[-1].message
+    rehearsal.model.accepts_loss = True
     recovery = rehearsal.diagnose()
     assert (find_saving_step(recovery).target.name, type(recovery.loss)) == ("db1", KnownLoss)
 

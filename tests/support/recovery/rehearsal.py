@@ -178,6 +178,8 @@ class Rehearsal:
         earlier_records = {machine.record for machine in (*model.machines, *model.absent)}
         had_quorum = bool(model.list_serving())
         assert recovery.strategy != "restore" or not had_quorum or is_excused
+        if not is_excused and len({machine.data.is_diverged for machine in model.list_serving()}) > 1:
+            assert model.has_authentication or not isinstance(recovery.loss, NoLoss), "either side may have writes"
         earlier_writes, model.moved_aside = set(model.acknowledged), set()
         available = self._list_available_writes()
         surprise_at = self.random.randrange(len(recovery.steps))
