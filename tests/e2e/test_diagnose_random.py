@@ -215,6 +215,12 @@ def test_majority_that_serves_with_an_earlier_ca_gets_the_current_one(site):
         site.on("db2", f"timeout 90 sh -c 'until {ETCDCTL} put x y; do sleep 1; done'")
 
 
+def test_members_that_keep_their_leader_with_unusable_certificates_are_repaired_in_turn(site):
+    with site.recovering("repair"):
+        site.on_members("cd /etc/kubernetes/pki/etcd; cat ca.crt > peer.crt; cat ca.crt > server.crt")
+        edit_data("true")(site, "db1")
+
+
 @pytest.mark.parametrize("seed", range(8))
 def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, tmp_path):
     site.on("db1", f"{ETCDCTL} put the-marker {seed} && sleep 1")

@@ -125,6 +125,10 @@ describe_available_voters() {
 
 # Succeeds if this run can be one of several that bring valid certificates to members that cannot talk to each other.
 may_peers_have_outdated_certificates() {
+  if [[ ${VERB} == install && ${TASK} == create && ${PUBLISHED_MEMBER_IDS} != ' ' ]]; then
+    # The cluster has served before, so this run of the first bundle may be a repair.
+    return 0
+  fi
   has_task_property no-restart || [[ ${CONF[CA_ROUND]} == @(now|renewal) ]] \
     || [[ ${IS_REVIVING} == yes || ${IS_RETURNING_MEMBER} == yes ]]
 }
