@@ -359,6 +359,9 @@ class Survey:
         report = member.report
         if member.condition is not Condition.DOWN or report is None or not report.etcd.fatal_error:
             return False
+        if not report.has_failed("diagnosis"):
+            # etcd has crashed after the checks ran, so the host has not looked for the cause.
+            return False
         return self.has_current_installation(member) and not remedies.list_obstacles(report, self.site.now)
 
     def _find_machine_address(self, name: str, address: str, report: Report | None) -> str:

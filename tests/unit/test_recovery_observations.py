@@ -287,3 +287,10 @@ def test_restart_that_has_failed_or_not_helped_is_not_advised_again(attempt, rea
     assert reason in recovery.findings[-1].message
     assert not any(" stop " in command for command in list_commands(recovery))
     assert any("slow flushes" in note for note in recovery.notes)
+
+
+def test_crash_that_the_checks_have_missed_is_not_blamed_on_the_data():
+    rehearsal = break_site("unknown_crash_in_the_data db2")
+    assert rehearsal.diagnose().strategy == "replace"
+    edit_report(rehearsal, "db2", checks=())
+    assert rehearsal.diagnose().strategy == "repair"

@@ -300,7 +300,11 @@ def test_member_keeps_its_data_unless_it_is_damaged_or_foreign(edits, condition)
 
 
 def test_crashing_member_is_recreated_only_if_the_others_have_a_quorum():
-    crashing = {"etcd": {"fatal_error": "panic"}, "is_kubelet_active": True}
+    crashing = {
+        "etcd": {"fatal_error": "panic"},
+        "is_kubelet_active": True,
+        "checks": [{"name": "diagnosis", "verdict": "failed"}],
+    }
     assert list_conditions(make_survey(db3=crashing))[2] is Condition.SUSPECT
     for second in (crashing, NO_DATA):
         assert list_conditions(make_survey(db2=second, db3=crashing))[2] is Condition.DOWN
