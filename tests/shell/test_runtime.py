@@ -79,7 +79,7 @@ def test_cgroup_driver_check_reads_config_file_of_the_running_containerd(host, a
 @pytest.mark.parametrize(
     ("field", "expected"),
     [
-        pytest.param("maxPods: 10", "/etc/resolv.conf (resolvConf)", marks=LONG),
+        pytest.param("maxPods: 10", "/etc/resolv.conf (resolvConf, a dangling link", marks=LONG),
         ("resolvConf: /run/x/resolv.conf", "/run/x/resolv.conf (resolvConf)"),
         pytest.param(
             "authentication:\n  x509:\n    clientCAFile: '/etc/ca.pem'", "/etc/ca.pem (clientCAFile)", marks=LONG
