@@ -169,6 +169,11 @@ def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quo
     assert search_kubelet_log("find_pod_start_error", lines) == quote
 
 
+def test_denied_admission_is_quoted():
+    line = 'I1230 "Pod admission denied" pod="kube-system/etcd-infra0" reason="OutOfcpu" message="not enough cpu"'
+    assert search_kubelet_log("find_pod_start_error", [line]) == ["the Pod was not admitted: not enough cpu"]
+
+
 def test_long_pod_start_error_is_shortened_by_whole_clauses():
     line = SYNC_ERROR.format(f"{'context ' * 40}pause:3.6: failed to pull pause:3.6: refused")
     assert search_kubelet_log("find_pod_start_error", [line]) == ["failed to pull pause:3.6: refused"]

@@ -88,6 +88,8 @@ find_pod_start_error() {
       error=''
     elif [[ ${line} == *'"Error syncing pod'*kube-system/etcd-* && ${line} != *CrashLoopBackOff* ]]; then
       error=${line%\" pod=*}
+    elif [[ ${line} == *@('Failed to admit pod'|'Pod admission denied')*kube-system/etcd-* ]]; then
+      error="the Pod was not admitted: ${line##*=\"}"
     fi
   done < <(kubelet_log 40)
   [[ -n ${error} ]] || return 1

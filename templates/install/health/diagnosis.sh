@@ -78,6 +78,9 @@ print_pod_start_remedy() {
     printf 'The container runtime needs the sandbox image %s. Import it: %s\n' "${image}" "$(import_command)"
     printf 'Or name a pause image that it has in its configuration (sandbox_image, sandbox or pause_image), and '
     printf 'restart it.\nThen run: systemctl restart kubelet'
+  elif [[ ${error} == *'not admitted'* ]]; then
+    printf 'Free that resource, for example by moving other Pods out of %s.\n' "${POD_MANIFEST%/*}"
+    printf 'Then run: systemctl restart kubelet'
   else
     printf 'Fix that error, then run: systemctl restart kubelet\n'
     print_drop_in_hint "$(print_runtime_unit)"
@@ -138,8 +141,9 @@ print_crash_remedy() {
       ;;
     limit)
       printf 'Check the free memory (free -m), and the resource limits of the container '
-      printf 'runtime and the Pods (systemctl cat %s kubepods.slice).\n' "$(print_runtime_unit)"
-      printf 'Raise the limit, and restart the container runtime if it was one of its own.\n%s' "${restart}"
+      printf 'runtime and the Pods (systemctl show %s kubepods.slice | grep -E "^Limit|Max=").\n' "$(print_runtime_unit)"
+      printf 'Raise the limit in that unit or in /etc/systemd/system.conf*. For a limit of the runtime, reboot the '
+      printf 'host, because its running shims keep the old value.\n%s' "${restart}"
       ;;
     conflict)
       printf 'Find and stop any other process that uses an etcd port or locks the data: ss -ltnp; lslocks\n%s' \
