@@ -470,7 +470,9 @@ class Survey:
     def _describe_wrong_member_id(self, name: str, entry: ListedMember | None, report: Report, data: MemberData) -> str:
         """Return how the member ID in a WAL differs from the host's record or from etcd's list, if it does."""
         owner, record = self.find_owner(data), report.recorded_data
-        wal = f"has the WAL of {owner if owner not in ('', name) else f'member {data.member_id}'}"
+        wal = f"has the WAL of member {data.member_id}"
+        if owner not in ("", name):
+            wal = f"has a WAL that belongs to {owner} (as after swapped or copied disks)"
         if record is not None and record.cluster_id == data.cluster_id and record.member_id != data.member_id:
             return f"{wal}, but its host has recorded member {record.member_id}"
         if not (self.serving_reports and self.listed):

@@ -294,3 +294,8 @@ def test_crash_that_the_checks_have_missed_is_not_blamed_on_the_data():
     assert rehearsal.diagnose().strategy == "replace"
     edit_report(rehearsal, "db2", checks=())
     assert rehearsal.diagnose().strategy == "repair"
+
+
+def test_swapped_disks_are_named():
+    messages = [finding.message for finding in break_site("disks_swapped db2").diagnose().findings]
+    assert any("belongs to db2 (as after swapped or copied disks)" in message for message in messages)
