@@ -153,6 +153,17 @@ def test_newest_data_is_found_beneath_a_mount_and_in_parts_elsewhere(site, sessi
     site.has_recovered = True
 
 
+@pytest.mark.parametrize("is_restored", [False, True], ids=["created", "restored"])
+def test_members_that_keep_their_leader_with_unusable_certificates_are_repaired_in_turn(is_restored, site):
+    if is_restored:
+        for host in ("db2", "db3"):
+            FAULTS["data_deleted"](site, host)
+        assert "restore" in [diagnosis["strategy"] for diagnosis in recover(site)]
+    with site.recovering("repair"):
+        site.on_members("cd /etc/kubernetes/pki/etcd; cat ca.crt > peer.crt; cat ca.crt > server.crt")
+        edit_data("true")(site, "db1")
+
+
 @pytest.mark.parametrize("survivors", [["db1", "db2"], ["db1"]], ids=["with-leader", "without-leader"])
 def test_no_write_is_lost_after_a_backup_was_unpacked_over_running_members(survivors, site, session, tmp_path):
     site.on_members("pkill -STOP -x etcd; tar -S -C / -cf earlier.tar var/lib/etcd; pkill -CONT -x etcd")
@@ -213,12 +224,6 @@ def test_majority_that_serves_with_an_earlier_ca_gets_the_current_one(site):
         for host in ("db2", "db3"):
             edit_data('for file in /etc/kubernetes/pki/etcd/*; do cat "earlier/${file##*.}" > $file; done')(site, host)
         site.on("db2", f"timeout 90 sh -c 'until {ETCDCTL} put x y; do sleep 1; done'")
-
-
-def test_members_that_keep_their_leader_with_unusable_certificates_are_repaired_in_turn(site):
-    with site.recovering("repair"):
-        site.on_members("cd /etc/kubernetes/pki/etcd; cat ca.crt > peer.crt; cat ca.crt > server.crt")
-        edit_data("true")(site, "db1")
 
 
 @pytest.mark.parametrize("seed", range(8))
