@@ -236,7 +236,7 @@ def test_member_stays_down_until_its_missing_data_disk_is_mounted(member: Member
     # Give up on the disk now, as systemd does after 90 seconds.
     machine.run("systemctl stop var-lib-etcd.mount")
     member.mount_drive("EXFAT")
-    assert "Mount the data disk" in machine.run(f"{UPGRADE} -- preflight", expect=EXIT_PREFLIGHT)
+    assert "If the data disk is not mounted, mount it" in machine.run(f"{UPGRADE} -- preflight", expect=EXIT_PREFLIGHT)
     assert machine.run(f"ls -A {DATA_DIR}; ! pgrep -x 'etcd|kubelet'") == ""
 
     machine.plug(member.data_disk, "virtio-blk-pci")
