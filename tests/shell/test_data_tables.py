@@ -180,7 +180,7 @@ def test_expected_data_is_compared_unless_the_run_is_resumed():
     stub read_data_position 'DATA_POSITION=([cluster_id]=a [member_id]=b [term]=2 [index]=50)'
     given take_lock
     without is_local_member_serving is_data_dir_vacated find_pending_rollback is_stopped_for_restore read_rejoin_state
-    without has_restored_data is_replacement_complete is_copy_of_running_member
+    without has_restored_data is_change_complete is_copy_of_running_member
     outdated() { EXPECTED_DATA=a:b:2:49 VERB=$1; }
     """
     table = {
@@ -213,8 +213,8 @@ def test_expected_data_is_compared_unless_the_run_is_resumed():
         "outdated install; CONF[OPERATION]=restore": "refused",
         "outdated install; CONF[OPERATION]=restore; given has_restored_data": "ok",
         "outdated install; CONF[REPLACED]=m1": "refused",
-        "outdated install; CONF[REPLACED]=m1; given is_replacement_complete": "ok",
-        "outdated install; CONF[REPLACED]=m2; given is_replacement_complete": "refused",
+        "outdated install; CONF[REPLACED]=m1; given is_change_complete": "ok",
+        "outdated install; CONF[REPLACED]=m2; given is_change_complete": "refused",
     }
     assert_decisions("require_expected_data", setup, table)
 
@@ -289,7 +289,7 @@ def test_member_is_revived_only_with_its_own_data_while_it_does_not_serve():
     setup = """
     TASK=configure
     given is_same_host_installed is_same_member_installed is_own_wal is_restored_cluster
-    without has_missed_change is_replacement_complete
+    without has_missed_change is_change_complete
     stub probe_local_member 'return 3'
     """
     table = {

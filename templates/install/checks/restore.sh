@@ -34,7 +34,7 @@ list_running_old_members() {
     fi
     probed_addresses+="${address} "
     cluster_id=$(wait_for_cluster_id_at "${address}")
-    if [[ ${cluster_id} == unknown ]] && has_restored_data && is_replacement_complete; then
+    if [[ ${cluster_id} == unknown ]] && has_restored_data && is_change_complete; then
       # This run only repairs a restored member, and the other one may need the same repair before it can answer.
       continue
     fi

@@ -101,3 +101,15 @@ has_restored_member_started() {
 is_stopped_for_restore() {
   has_journal_entry "${HOST_STATE_DIR}/transaction" stopped
 }
+
+# Succeeds if this change is the last one that completed on this host and the member's data is still intact.
+is_change_complete() {
+  local generations newest_generation
+  generations=$(list_generations)
+  newest_generation=${generations%%$'\n'*}
+  [[ $(read_journal_entry "${newest_generation}" begin || true) == *" ${CONF[CHANGE]}" ]] || return 1
+  if has_journal_entry "${HOST_STATE_DIR}/transaction" joins; then
+    return 1
+  fi
+  [[ -z $(describe_data_loss || true) ]]
+}

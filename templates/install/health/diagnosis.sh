@@ -141,7 +141,8 @@ print_crash_remedy() {
       ;;
     limit)
       printf 'Check the free memory (free -m), and the resource limits of the container '
-      printf 'runtime and the Pods (systemctl show %s kubepods.slice | grep -E "^Limit|Max=").\n' "$(print_runtime_unit)"
+      printf 'runtime and the Pods (systemctl show %s kubepods.slice | grep -E "^Limit|Max=").\n' \
+        "$(print_runtime_unit)"
       printf 'Raise the limit in that unit or in /etc/systemd/system.conf*. For a limit of the runtime, reboot the '
       printf 'host, because its running shims keep the old value.\n%s' "${restart}"
       ;;

@@ -10,18 +10,6 @@ can_move_member() {
   has_bundle_keys && can_add_member && [[ -z ${ALARM} ]] && has_member_moved
 }
 
-# Succeeds if this change is the last one that completed on this host and the new member's data is still intact.
-is_replacement_complete() {
-  local generations newest_generation
-  generations=$(list_generations)
-  newest_generation=${generations%%$'\n'*}
-  [[ $(read_journal_entry "${newest_generation}" begin || true) == *" ${CONF[CHANGE]}" ]] || return 1
-  if has_journal_entry "${HOST_STATE_DIR}/transaction" joins; then
-    return 1
-  fi
-  [[ -z $(describe_data_loss || true) ]]
-}
-
 # Stops the member that is being replaced and moves its remaining data aside.
 # Does nothing if an interrupted run has already changed the membership, because the data may be the new member's.
 retire_replaced_member_data() {

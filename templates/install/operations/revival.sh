@@ -21,7 +21,7 @@ needs_revival() {
         return 0
       fi
       ;;
-    join | adopt) is_replacement_complete || return 1 ;;
+    join | adopt) is_change_complete || return 1 ;;
     *) return 1 ;;
   esac
   probe_local_member || status=$?

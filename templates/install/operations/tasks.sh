@@ -88,7 +88,7 @@ select_task() {
   if can_reinstate_member; then
     IS_RETURNING_MEMBER=yes
     TASK=create
-  elif [[ ${TASK} == join ]] && has_managed_binaries && is_live_system && has_wal && is_replacement_complete; then
+  elif [[ ${TASK} == join ]] && has_managed_binaries && is_live_system && has_wal && is_change_complete; then
     # Repairing a binary restarts etcd, and `join` has neither that step nor the quorum check.
     TASK=configure
   elif [[ ${TASK} == renew ]] && has_runtime_to_restore; then
@@ -110,7 +110,7 @@ select_task() {
       TASK=upgrade
     fi
   elif [[ ${TASK} == replace ]] && is_live_system && has_wal; then
-    if is_replacement_complete; then
+    if is_change_complete; then
       # Running the bundle again only reinstalls missing files.
       TASK=configure
     elif can_move_member; then

@@ -58,7 +58,7 @@ is_resumed_run() {
       elif [[ ${CONF[OPERATION]} == restore ]]; then
         has_restored_data
       else
-        [[ ${CONF[REPLACED]} == "${CONF[HOST]}" ]] && is_replacement_complete
+        [[ ${CONF[REPLACED]} == "${CONF[HOST]}" ]] && is_change_complete
       fi
       ;;
     rejoin) read_rejoin_state && [[ ${REJOIN_STATE[expected_data]} == "${EXPECTED_DATA}" ]] ;;
