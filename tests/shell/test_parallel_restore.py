@@ -8,6 +8,8 @@ LIST_OLD_MEMBERS = """
 exec 3< <(printf '%s\\n' "$@")
 get_cluster_id_at() { local id; read -r id <&3 || id=unknown; printf '%s' "${id}"; }
 initial_cluster_id() { printf a1; }
+has_restored_data() { true; }
+is_change_complete() { "${IS_COMPLETE-false}"; }
 list_etcd_pids() { :; }
 sleep() { :; }
 PREVIOUS_MEMBERS=() MEMBERS=(peer) MEMBER_ADDRESS[peer]=10.0.0.7 MEMBER_NAME[peer]=peer
@@ -22,6 +24,12 @@ def test_starting_peer_counts_as_old_only_if_it_never_reports_the_restored_clust
     assert list_old_members("unknown", "unknown", "a1") == []
     assert list_old_members("unknown", "b2") == [" peer (10.0.0.7)"]
     assert list_old_members("unknown") == [" peer (10.0.0.7)"]
+
+
+def test_completed_restore_is_blocked_only_by_a_peer_that_reports_another_cluster():
+    script = f"IS_COMPLETE=true{LIST_OLD_MEMBERS}"
+    assert run_with_functions(build_install_script(), script, "unknown") == []
+    assert run_with_functions(build_install_script(), script, "b2") == [" peer (10.0.0.7)"]
 
 
 # Each attempt takes one second, and prints the address that it asks.
