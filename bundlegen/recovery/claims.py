@@ -186,8 +186,8 @@ def _doubt_other_clusters(survey: Survey) -> UnknownLoss | None:
 
 
 def _doubt_diverged_data(survey: Survey) -> UnknownLoss | None:
-    """Return the claim for members whose data differs. Raft rules that out, so a majority proves nothing here."""
-    # Giving data up with --lost does not change what it may hold.
+    """Return an unknown loss if any member has diverged, because even a majority may then lack writes."""
+    # Include the members named with --lost, because their writes count toward the loss.
     diverged = sources.list_diverged_reports(replace(survey, lost=()))
     if not diverged:
         return None

@@ -35,7 +35,7 @@ list_running_old_members() {
     probed_addresses+="${address} "
     cluster_id=$(wait_for_cluster_id_at "${address}")
     if [[ ${cluster_id} == unknown ]] && has_restored_data && is_change_complete; then
-      # This run only repairs a restored member, and the other one may need the same repair before it can answer.
+      # The restore is complete on this host. A peer that cannot report its ID must not block a later repair.
       continue
     fi
     if [[ -n ${cluster_id} && ${cluster_id} != "${restored_cluster_id}" ]]; then
