@@ -54,6 +54,16 @@ def test_install_recreates_lost_state_directory_without_restarting_etcd(host):
     assert host.path(f"{CLUSTER_STATE_DIR}/member").exists()
 
 
+@pytest.mark.long("a regression would only cause a needless refusal")
+def test_renewal_reinstalls_member_whose_copy_of_the_bundle_was_deleted(host):
+    host.ensure_installed(Payload())
+    host.write(DATA_MARKER, "x")
+    host.execute("/bin/rm", "-r", f"{CLUSTER_STATE_DIR}/bundle")
+    host.ensure_installed(renew_payload())
+    assert host.path(DATA_MARKER).exists()
+    assert host.path(f"{CLUSTER_STATE_DIR}/bundle/install.sh").exists()
+
+
 @pytest.mark.long("rare: the system disk is lost, but the data disk survives")
 @pytest.mark.parametrize("newest", [upgrade_payload, renew_payload], ids=["upgrade", "renew"])
 def test_newest_bundle_reuses_data_after_system_disk_is_replaced(host, newest):

@@ -55,7 +55,11 @@ is_local_member_wal() {
 # Globals: may set LAST_UNINSTALLED_CHANGE and SET_ASIDE_DIRS.
 can_reinstate_member() {
   local uninstalled_number
-  [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave && -z $(list_generations) ]] || return 1
+  [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave ]] || return 1
+  # The journals alone do not show which change is installed.
+  if [[ -n $(list_generations) && -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    return 1
+  fi
   # A manually installed member that still has its manifest is adopted instead.
   if [[ ${TASK} == adopt && -e ${ROOT}${POD_MANIFEST} ]]; then
     return 1
