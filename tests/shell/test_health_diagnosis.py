@@ -382,3 +382,17 @@ def test_error_of_the_previous_container_is_not_quoted_once_etcd_has_served(tmp_
 def test_checksum_is_correct_if_openssl_is_broken():
     script = "openssl() { false; }; printf a | print_stream_checksum"
     assert run_with_functions(build_install_script(), script) == [hashlib.sha256(b"a").hexdigest()]
+
+
+@pytest.mark.parametrize("check", ["report_alarms", "report_member_health"])
+def test_running_member_whose_requests_fail_gets_advice_on_the_network(check):
+    script = r"""
+        CONF[ADDRESS]=10.0.0.6 CONF[CLIENT_PORT]=2379 MEMBERS=() HEALTHY_MEMBER_COUNT=0 HEALTH_LEVEL=down
+        HEALTH_REASON='etcd is running, but a TLS request to 10.0.0.6:2379 failed: Connection refused'
+        for name in has_no_alarm has_alarm_request_timed_out print_diagnose_hint; do eval "${name}() { :; }"; done
+        record_verdict() { [[ $2 != failed ]] || echo "$4"; }
+        "$1"
+    """
+    advice = " ".join(run_with_functions(build_install_script(), script, check))
+    assert "redirects" in advice
+    assert "MTU" in advice

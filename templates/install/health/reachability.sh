@@ -8,12 +8,11 @@ report_reachability() {
   local -a fds=()
   if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
     record_verdict network failed "this member has no leader, but a majority of the members is serving" \
-      "$(print_packet_size_hint)"
+      "$(print_network_hint)"
     return 0
   fi
   if [[ ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]] && ((${#OTHER_MEMBERS[@]} > 0)); then
-    record_verdict network failed "this member is running, but its reads time out" \
-      "$(print_packet_size_hint)"$'\n'"If the network is intact, look for a stalled disk: journalctl -k -n 50"
+    record_verdict network failed "this member is running, but its reads time out" "$(print_timeout_hint)"
     return 0
   fi
   if [[ ${HEALTH_LEVEL} != @(member|outage) ]]; then
@@ -40,15 +39,24 @@ report_reachability() {
   fi
   if [[ -n ${findings} ]]; then
     hint+="If etcd is running there, check that TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} are open "
-    hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"
+    hint+="between all members, in both directions."$'\n'"$(print_network_hint)"
     record_verdict network warning "${findings%; }" "${hint}"
   fi
 }
 
-# Prints how to find a wrong MTU, which lets connections and heartbeats through but stops the replication of data.
-print_packet_size_hint() {
-  printf 'If no firewall is in the way, the network may be losing large packets. Check that all hosts, and the '
-  printf 'switches and tunnels between them, allow the MTU that this command shows: ip link show'
+# Prints how to find the network faults that leave a port open. A wrong MTU, for example, lets connections and
+# heartbeats through, but stops the replication of data.
+print_network_hint() {
+  printf 'Look for a firewall rule that drops or redirects the connections: nft list ruleset; iptables-save\n'
+  printf 'Check that no two hosts have the same address, and that all hosts, and the switches and tunnels between '
+  printf 'them, allow the MTU that this command shows: ip address'
+}
+
+# Prints where to look if a running member does not complete its requests in time.
+print_timeout_hint() {
+  printf '%s\n' "$(print_network_hint)"
+  printf 'If the network is intact, look on every member for a stalled disk or a lack of CPU time: '
+  printf 'journalctl -k -n 50; vmstat 1 5'
 }
 
 # Prints the hexadecimal IDs of the members that send Raft messages to a healthy member, separated by spaces.

@@ -55,6 +55,10 @@ report_member_health() {
     member | cluster) record_verdict member ok "this member is serving at https://${endpoint}" ;;
     waiting) record_verdict member warning "${HEALTH_REASON}" "${NEXT_STEP_HINT}" ;;
     *)
+      # etcd serves on the loopback address, so the fault may be on the way to the member's own address.
+      if [[ ${HEALTH_REASON} == 'etcd is running, but a TLS request'* ]]; then
+        NEXT_STEP_HINT+=$'\n'$(print_network_hint)
+      fi
       record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
       NEXT_STEP_HINT=''
       ;;
@@ -113,7 +117,7 @@ report_alarms() {
   fi
   if has_alarm_request_timed_out; then
     record_verdict alarms failed "two requests for the alarms got no answer in time, so writes may time out too" \
-      "$(print_diagnose_hint 'If the problem remains')"
+      "$(print_timeout_hint)"$'\n'"$(print_diagnose_hint 'If the problem remains')"
     return 0
   elif was_alarm_request_rejected; then
     record_verdict alarms failed "etcd rejects the request for the alarms, so writes may fail too$(describe_refusal)" \
