@@ -279,7 +279,7 @@ def wait_for_quorum(runbook: Runbook, machine: Machine) -> None:
     # Unlike the health check, a linearizable read succeeds while an alarm is active or a file is missing.
     read = f"{layout.ETCDCTL_COMMAND} get health > /dev/null"
     command = f"timeout {_WAIT_SECONDS} sh -c 'until {read}; do sleep 2; done'"
-    runbook.add_host_step(machine, "Wait until the cluster has a quorum again.", command, "Exit status 0.")
+    runbook.add_host_step(machine, "Wait until the cluster has a quorum.", command, "Exit status 0.")
 
 
 def wait_for_all_members(runbook: Runbook, machine: Machine) -> None:

@@ -6,7 +6,7 @@ import shlex
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from bundlegen.recovery import findings
+from bundlegen.recovery import findings, rescue
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Finding, Recovery
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
@@ -32,16 +32,16 @@ def _save_data(runbook: Runbook, report: Report) -> None:
     """Add a step that copies a machine's data. Unless etcd serves, it needs neither etcd nor the runtime."""
     site = runbook.site
     name = f"{HOST_DIR}/{site.cluster.name}-{site.now:%Y%m%dT%H%M%SZ}"
-    if report.etcd.has_leader:
-        file = f"{name}.db"
-        command = f"{site.snapshot_command} --output {file}"
-    else:
-        file, directories = f"{name}.tar", [f"{site.cluster.etcd.data_dir}/member"]
-        if report.data is not None:
-            wal_dir = "" if report.data.is_set_aside else site.cluster.etcd.extra_args.get("wal-dir", "")
-            directories = [report.data.path or directories[0], *filter(None, [wal_dir])]
-        elif report.database is not None and report.database.path.endswith("/snap/db"):
-            directories = [str(PurePosixPath(report.database.path).parents[1])]
-        command = f"(umask 077 && tar -cPf {file} {shlex.join(directories)})"
+    machine = runbook.get_reporting_machine(report)
     description = "Save this machine's data, and copy the file to another machine. It contains all Kubernetes Secrets."
-    runbook.add_host_step(runbook.get_reporting_machine(report), description, command, f"{file} exists.")
+    if report.etcd.has_leader:
+        rescue.run_verb(runbook, machine, ["snapshot", "--output", f"{name}.db"], description, f"{name}.db exists.")
+        return
+    directories = [f"{site.cluster.etcd.data_dir}/member"]
+    if report.data is not None:
+        wal_dir = "" if report.data.is_set_aside else site.cluster.etcd.extra_args.get("wal-dir", "")
+        directories = [report.data.path or directories[0], *filter(None, [wal_dir])]
+    elif report.database is not None and report.database.path.endswith("/snap/db"):
+        directories = [str(PurePosixPath(report.database.path).parents[1])]
+    command = f"(umask 077 && tar -cPf {name}.tar {shlex.join(directories)})"
+    runbook.add_host_step(machine, description, command, f"{name}.tar exists.")

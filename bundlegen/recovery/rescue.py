@@ -24,7 +24,7 @@ def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts
         description = "Stop the member. This may take down the separate cluster that it serves."
         accepts_downtime = True
     words = ["stop", "--local", *(["--accept-downtime"] if accepts_downtime else []), *machine.guard]
-    _run(runbook, machine, words, description, "kubelet and etcd are stopped until the next boot.")
+    run_verb(runbook, machine, words, description, "kubelet and etcd are stopped until the next boot.")
     machine.was_stopped = True
 
 
@@ -35,7 +35,7 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
         stop_member(runbook, machine, "Stop the member, if the others can do without it.")
     runbook.move_foreign_certificates_aside(machine)
     words = ["uninstall", "--local", *machine.guard]
-    _run(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
+    run_verb(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
     machine.change_number, machine.open_change = 0, ""
     machine.has_payload = machine.has_verifier = machine.has_rescue_commands = machine.has_edited_files = False
@@ -54,16 +54,16 @@ def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = 
     words = ["rejoin", *(["--accept-loss"] if has_newer_data else []), *machine.guard]
     if must_wait:
         description = "Remove the member from the cluster. etcd admits it again only when no other member is missing."
-        _run(runbook, machine, words, description, "Exit status 14.", exit_codes=(EXIT_UNHEALTHY,))
+        run_verb(runbook, machine, words, description, "Exit status 14.", exit_codes=(EXIT_UNHEALTHY,))
     else:
-        _run(runbook, machine, words, "Re-create the member with the data of the others.", "Exit status 0.")
+        run_verb(runbook, machine, words, "Re-create the member with the data of the others.", "Exit status 0.")
     runbook.give_up_data(machine)
 
 
 def save_running_member(runbook: Runbook, machine: Machine) -> None:
     """Take a snapshot from a serving etcd. It stays on the machine, where the next report finds it."""
     description = "Save a snapshot first, because this member may lose its data when it stops. Do not restart it."
-    _run(runbook, machine, ["snapshot"], description, "It prints the path of the snapshot.")
+    run_verb(runbook, machine, ["snapshot"], description, "It prints the path of the snapshot.")
 
 
 def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, *, without_wal: bool) -> None:
@@ -92,11 +92,13 @@ def _take_snapshot(
     path = f"{HOST_DIR}/{file.name}"
     words = ["snapshot", *options, "--output", path]
     payload = runbook.list_payload_files(machine, runbook.changes[-1])
-    _run(runbook, machine, words, description, f"Snapshot: {path}", copy=[*copy, *payload], fetch=[Fetch(path, file)])
+    run_verb(
+        runbook, machine, words, description, f"Snapshot: {path}", copy=[*copy, *payload], fetch=[Fetch(path, file)]
+    )
     machine.files[file.name] = file
 
 
-def _run(
+def run_verb(
     runbook: Runbook,
     machine: Machine,
     words: Sequence[str],
@@ -107,6 +109,7 @@ def _run(
     fetch: Sequence[Fetch] = (),
     exit_codes: tuple[int, ...] = (0,),
 ) -> None:
+    """Add a step that runs the installed copy of the installer if that can do the job, and otherwise report.run."""
     if machine.has_rescue_commands and machine.has_payload:
         command = shlex.join(["bash", layout.installed_script_path(runbook.site.cluster.name), *words])
         runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch, exit_codes=exit_codes)

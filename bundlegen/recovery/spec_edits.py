@@ -23,7 +23,7 @@ class SpecEditor:
         """Yield the steps after which ``hosts`` lists exactly these members, with these addresses."""
         for name in [name for name in self._listed if name not in members]:
             del self._listed[name]
-            yield self._edit((name, ""), "s/^/#/", f"Comment out {name} under hosts")
+            yield self._edit((name, ""), "s/^/#/", f"Leave {name} out of the next change: comment it out under hosts")
         for name, address in members.items():
             if name not in self._listed:
                 self._listed[name] = None

@@ -243,6 +243,16 @@ def test_step_that_has_failed_is_not_printed_again_and_the_data_is_saved():
     assert all(" snapshot " in command for command in list_commands(last))
 
 
+def test_data_is_saved_with_the_report_script_on_a_member_without_an_installer():
+    rehearsal = break_site()
+    edit_reports(rehearsal, checks=(Check(name="past", verdict="failed", text="an older copy"),))
+    edit_report(rehearsal, "db2", installed=None)
+    recovery = rehearsal.diagnose()
+    assert list_kinds(recovery)[-1] == "no-plan"
+    (step,) = (step for step in recovery.steps if step.target and step.target.name == "db2")
+    assert step.command.startswith("sh report.run -- snapshot --output ")
+
+
 def test_refused_step_follows_the_remedy_of_its_host_once():
     rehearsal = break_site("wal_damaged db2")
     refusal = FailedRun(verb="rejoin", exit_code=11, error="the disk is full", hint="Free up space.")
