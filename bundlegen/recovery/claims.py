@@ -242,10 +242,10 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     gap = find_gap(survey, [report])
     if source.kind is SourceKind.DATABASE:
         text = (
-            f"The reports show no usable WAL that goes as far as the database file (member/snap/db) of {name}, so the "
-            "steps restore that as a last resort. It lacks the writes that were only in the WAL or on other members, "
-            "which are usually those of the last moment before that member stopped. The step that saves it checks it, "
-            "and prints its revision."
+            f"The reports show no usable WAL that goes further than the database file (member/snap/db) of {name}, so "
+            "the steps restore that as a last resort. It lacks any writes that were only in the WAL or on other "
+            "members, which are usually those of the last moment before that member stopped. The step that saves it "
+            "checks it, and prints its revision."
         )
         return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
     if gap is not None:

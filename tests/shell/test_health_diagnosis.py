@@ -271,6 +271,12 @@ def test_failed_system_call_is_not_blamed_on_the_data(cause, expected):
     assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == [expected]
 
 
+@pytest.mark.parametrize("cause", ["directory not empty", "is a directory", "too many levels of symbolic links"])
+def test_obstructed_path_in_the_data_directory_is_not_blamed_on_the_data(cause):
+    error = f"failed to remove orphaned .snap.db file: remove /var/lib/etcd/member/snap/db.tmp: {cause}"
+    assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == ["path"]
+
+
 def test_certificate_with_another_mode_is_not_called_modified_or_reissued(host):
     host.ensure_installed(Payload())
     host.path(f"{PKI}/etcd/server.crt").chmod(0o600)

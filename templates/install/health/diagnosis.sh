@@ -97,7 +97,7 @@ print_stalled_start_remedy() {
   fi
 }
 
-# Prints the cause of a fatal etcd error: full-disk, disk, access, limit, conflict, address, flag, data or other.
+# Prints the cause of a fatal etcd error: full-disk, disk, access, path, limit, conflict, address, flag, data or other.
 # Causes outside the data come first, because their messages also name the WAL or the database.
 # Arguments: the error message.
 classify_etcd_error() {
@@ -106,6 +106,8 @@ classify_etcd_error() {
     *'read-only file system'* | *'input/output error'*) printf disk ;;
     *'no such device'* | *'no locks available'* | *'stale '*'file handle'* | *'needs cleaning'*) printf disk ;;
     *'permission denied'* | *'operation not permitted'*) printf access ;;
+    *'directory not empty'* | *': is a directory'* | *': not a directory'*) printf path ;;
+    *'levels of symbolic links'* | *': file exists'* | *'resource busy'*) printf path ;;
     *'file descriptor limit'* | *'too many open files'* | *'file too large'*) printf limit ;;
     *'out of memory'* | *'cannot allocate memory'* | *newosproc* | *pthread_create*) printf limit ;;
     *'address already in use'* | *'file already locked'*) printf conflict ;;
@@ -138,6 +140,10 @@ print_crash_remedy() {
     access)
       printf 'If the error names a file, check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
       printf '%s\n%s' "$(print_drop_in_hint "$(print_runtime_unit)")" "${restart}"
+      ;;
+    path)
+      printf 'Look at the path in the error (namei -l PATH). If it is a directory, a link or a mount that someone has '
+      printf 'added, move it out of the way, and put back any file that it has replaced. Delete nothing.\n%s' "${restart}"
       ;;
     limit)
       printf 'Check the free memory (free -m), and the resource limits of the container '
