@@ -9,7 +9,7 @@ from bundlegen.procedure.control_planes import SET_ENDPOINTS_COMMAND, UPLOAD_COM
 from bundlegen.procedure.restore import START_API_SERVER_COMMAND
 from bundlegen.procedure.unlisted_control_planes import PARKED_MANIFEST
 from bundlegen.record import procedure
-from bundlegen.recovery import certificates, hosts
+from bundlegen.recovery import certificates, hosts, remedies
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.result import Fetch, RecoveryStep
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
@@ -93,6 +93,7 @@ def complete_control_planes(runbook: Runbook) -> None:
     initialized = [machine for machine in runbook.control_planes if machine.api_server]
     for machine in initialized:
         install_files(runbook, machine)
+        _remove_obstacles(runbook, machine)
         _apply_files(runbook, machine)
         if machine.report is not None and not machine.report.is_kubelet_active:
             description = "Check that kubelet stays active. If not, fix the error in: journalctl -u kubelet -n 50"
@@ -117,6 +118,16 @@ def _describe_health(runbook: Runbook) -> str:
 def _install(runbook: Runbook, machine: Machine) -> None:
     change = runbook.get_newest_change(machine)
     runbook.install(machine, change, "Install the control plane's certificates and configuration.")
+
+
+def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
+    """Add a step for each remedy that a control plane knows for its files, unless a bundle has replaced them."""
+    if machine.report is None or machine.api_server is None or machine.has_new_install:
+        return
+    for check in remedies.list_api_server_obstacles(machine.report):
+        description = f"Fix what the check files reports: {check.quotation} Then run: systemctl restart kubelet"
+        runbook.add_manual_step(machine, description, "bundlegen-health no longer warns about these files.")
+        machine.api_server.is_unverified = True
 
 
 def _apply_files(runbook: Runbook, machine: Machine) -> None:

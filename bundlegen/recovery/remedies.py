@@ -144,6 +144,14 @@ def needs_api_server_restart(report: Report) -> bool:
     return report.api_server is not None and report.api_server.has_outdated_ca and report.has_failed("api-server")
 
 
+def list_api_server_obstacles(report: Report) -> list[Check]:
+    """Return the warnings about the files of a failing API server, apart from edits, which may be intended."""
+    if not report.has_failed("api-server"):
+        return []
+    warnings = (check for check in report.checks if check.name == "files" and check.verdict == "warning")
+    return [check for check in warnings if not check.edited_files and not check.remedy.startswith("No action")]
+
+
 def find_broken_tools(report: Report) -> Check | None:
     """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
     if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):

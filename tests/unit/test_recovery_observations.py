@@ -202,6 +202,16 @@ def test_api_server_that_fails_is_checked_after_the_repair(stopped):
     assert rehearsal.diagnose().steps[-1].description == "Wait for the API server."
 
 
+@pytest.mark.parametrize("stopped", [[], ["db2", "db3"]])
+def test_remedy_for_the_files_of_a_failing_api_server_precedes_the_wait_for_it(stopped):
+    rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
+    link = Check(name="files", verdict="warning", text="these files are symbolic links: /a", hint="Replace each link.")
+    edit_report(rehearsal, "cp1", checks=(link, Check(name="api-server", verdict="failed")))
+    remedy, wait = (step for step in rehearsal.diagnose().steps if step.target.name == "cp1")
+    assert "Replace each link." in remedy.description
+    assert wait.description == "Wait for the API server."
+
+
 def test_member_that_came_up_during_its_report_leads_to_new_reports():
     rehearsal = break_site()
     edit_report(rehearsal, "db2", checks=(Check(name="container", verdict="failed"),))
