@@ -89,7 +89,7 @@ class Change:
 
     def describe_proof_of_start(self) -> str:
         """Return what a report must show for the change to count as started. A restore's ``stop`` is not enough."""
-        return "a member that it has restored" if self.operation == "restore" else "that a host has run it"
+        return "a member that it has restored" if self.operation == "restore" else "that a host has completed it"
 
 
 class SourceText(NamedTuple):

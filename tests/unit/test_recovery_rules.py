@@ -243,6 +243,15 @@ def test_step_that_has_failed_is_not_printed_again_and_the_data_is_saved():
     assert all(" snapshot " in command for command in list_commands(last))
 
 
+def test_change_that_no_member_has_completed_is_rolled_back_and_reaches_no_other_member():
+    faults = ("bad_change_interrupted_on_the_first_host db2", "host_replaced_by_blank_machine db3")
+    rehearsal = break_site(*faults)
+    assert rehearsal.recover() == "healthy"
+    steps = [step for step in rehearsal.diagnoses[0].steps if step.target]
+    assert (steps[0].target.name, steps[0].command.split()[-1]) == ("db2", "rollback")
+    assert not any(step.target.name == "db1" and " stop " in step.command for step in steps)
+
+
 def test_data_is_saved_with_the_report_script_on_a_member_without_an_installer():
     rehearsal = break_site()
     edit_reports(rehearsal, checks=(Check(name="past", verdict="failed", text="an older copy"),))

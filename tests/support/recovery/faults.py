@@ -432,6 +432,17 @@ def change_interrupted(model, host):
         machine.open_change = model.history[-1].name
 
 
+@fault
+def bad_change_interrupted_on_the_first_host(model, host):
+    """etcd does not start with the new settings, and the host loses power before the bundle can roll them back."""
+    if can_build(model) and len(model.spec) > 1:
+        machine = find(model, host)
+        earlier = machine.installed
+        model.settings = model.bad_settings = model.settings + 1
+        model.mark_installed(machine, host, model.build(Request()))
+        machine.open_change, machine.rollback_target = machine.installed.name, earlier
+
+
 def build_restore(model: Model) -> Built:
     snapshot = Snapshot(replace(model.list_serving()[0].data), model.now)
     return model.build(Request(operation="restore", snapshot="0" * 64, new=True), snapshot=snapshot)

@@ -91,6 +91,7 @@ class Machine:
     """A machine.
 
     Attributes:
+        rollback_target: The change that a rollback of the interrupted run returns to, if that run has replaced it.
         record: The cluster and member ID that bundlegen-guard expects.
         other_data: Data that someone has moved or copied out of the data directory.
         hidden_data: Data that a mount on the data directory hides.
@@ -120,6 +121,7 @@ class Machine:
     has_payload: bool = False
     has_signers: bool = False
     open_change: str = ""
+    rollback_target: Built | None = None
     uninstalled_change: str = ""
     snapshots: dict[str, Snapshot] = field(default_factory=dict)
     failed_runs: list[dict[str, object]] = field(default_factory=list)
@@ -135,6 +137,7 @@ class Model:
 
     Attributes:
         absent: The machines that are switched off, and that the operator cannot reach.
+        bad_settings: The settings with which etcd does not start, if a change has introduced any.
         moved_aside: The addresses of the machines whose data a step has moved aside.
         has_reverted_disk: Whether the assumption of every claim that nothing is lost has been broken.
     """
@@ -145,6 +148,7 @@ class Model:
         self.spec = {f"db{number}": f"10.0.0.{number}" for number in range(1, choices.members + 1)}
         self.commented_out: set[str] = set()
         self.settings = 0
+        self.bad_settings: int | None = None
         self.control_planes = {f"cp{number}": f"10.0.1.{number}" for number in range(1, choices.control_planes + 1)}
         self.machines = [Machine(address) for address in {**self.spec, **self.control_planes}.values()]
         self.absent: list[Machine] = []
@@ -245,6 +249,7 @@ class Model:
 
     def mark_installed(self, machine: Machine, host: str, built: Built, *, is_complete: bool = True) -> None:
         machine.host, machine.installed, machine.open_change, machine.failed_runs = host, built, "", []
+        machine.rollback_target = None
         if is_complete:
             machine.settings, machine.is_started = built.settings, True
             machine.is_damaged, machine.has_payload, machine.is_rejoining = False, True, False
@@ -266,6 +271,8 @@ class Model:
 
     def tries_to_run(self, machine: Machine) -> bool:
         if not (machine.installed and machine.data and machine.is_started) or machine.is_damaged:
+            return False
+        if machine.settings == self.bad_settings:
             return False
         return not machine.data.is_set_aside and not self.is_blocked(machine)
 

@@ -305,6 +305,8 @@ def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
     if words[0] == "rollback":
         require(machine.open_change, "there is nothing to roll back")
         machine.open_change, machine.is_started = "", True
+        if earlier := machine.rollback_target:
+            machine.installed, machine.settings, machine.rollback_target = earlier, earlier.settings, None
     elif words[:2] == ["stop", "--local"]:
         can_be_spared = machine not in serving or len(serving) > model.quorum
         require(can_be_spared or "--accept-downtime" in words, "the others cannot spare it")
@@ -410,6 +412,8 @@ def _run_file(model: Model, machine: Machine, name: str, words: list[str]) -> No
 def _install(model: Model, machine: Machine, name: str, built: Built, words: list[str]) -> None:
     change, is_complete, serving = built.change, True, model.list_serving()
     require(not machine.has_foreign_key, "found files from another installation")
+    if built.settings == model.bad_settings and name not in model.control_planes:
+        fail(machine, "install", built.name)
     if name in model.control_planes:
         require(serving and serving[0].installed.ca == built.ca, "etcd rejects the new certificate")
     elif change.operation == "restore" and not (machine.data and machine.data.cluster_id == change.cluster_id):
