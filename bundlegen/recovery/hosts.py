@@ -18,6 +18,7 @@ from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Runbook
 from bundlegen.system.text import truncate_list
 
 _WAIT_SECONDS: Final = 180
+_STARVATION: Final = "a stalled disk (journalctl -k) or a lack of CPU time (top; systemctl show kubepods.slice)"
 
 
 def remove_obstacles(runbook: Runbook, member: Member) -> bool:
@@ -107,6 +108,8 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         if member.condition is Condition.WAITING and member.report
         if not has_other_steps or member.target not in visited or _is_cut_off(runbook, member.report, running)
     ]
+    # The errors that the others log about a member that hangs say nothing about the network.
+    hanging = [member for member, report in waiting if report.etcd.is_silent and not _is_seen_healthy(runbook, report)]
     for member, report in waiting:
         machine, others = runbook.get_member_machine(member), running - {member.address}
         blocked = [peer.address for peer in report.peers if peer.address in others and not peer.is_reachable]
@@ -126,11 +129,12 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
             runbook.add_manual_step(machine, description, "bundlegen-health reaches the local member.")
         elif not report.etcd.members and not blocked and (has_other_steps or not report.was_restart_tried):
             runbook.require_untried(machine, "stop")
-            rescue.stop_member(runbook, machine, "Stop the member, because its etcd did not answer the report.")
+            description = f"Stop the member, because its etcd did not answer the report. First look for {_STARVATION}."
+            rescue.stop_member(runbook, machine, description)
             start_kubelet(runbook, machine)
         elif blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
-        elif (error := remedies.find_peer_error(report)) and not has_other_steps:
+        elif (error := remedies.find_peer_error(report)) and not has_other_steps and hanging in ([], [member]):
             description = (
                 f"Remove the cause of this error, which may be on another member or in the network: {error.quotation} "
                 "For a TLS error, check the certificates, the clocks and any address translation. For a timeout, "
@@ -149,7 +153,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         attempt = f" etcd on {stopped} was already stopped within the last hour, so no step restarts it again."
         raise NoPlanError(
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
-            "a minute. Otherwise, look for a stalled disk, a wrong clock, or a network that loses large packets."
+            f"a minute. Otherwise, look for a wrong clock, a network that loses large packets, {_STARVATION}."
             + (attempt if stopped else "")
         )
 

@@ -167,6 +167,18 @@ def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_t
     assert [error.text in step.description for step in remedies] == [True] * 3
 
 
+def test_network_is_not_blamed_for_the_errors_about_a_member_that_hangs():
+    members = break_site().reports[0].etcd.members
+    rehearsal = break_site("all_members_stopped", "data_deleted db3")
+    error = Check(name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout")
+    edit_report(rehearsal, "db1", etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=())
+    edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), peers=(), was_restart_tried=True)
+    edit_report(rehearsal, "db3", peers=())
+    admission = rehearsal.diagnose().findings[-1]
+    assert admission.kind == "no-plan"
+    assert "CPU time" in admission.message
+
+
 @pytest.mark.parametrize("is_serving", [False, True])
 def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_with_it(is_serving):
     rehearsal = break_site("all_members_stopped")
