@@ -38,9 +38,11 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
         runbook.mark_attended(machine)
     obstacles = remedies.list_obstacles(report, runbook.site.now)
+    unstarted = (change.name for change in runbook.survey.timeline.unstarted if change.operation != "restore")
+    # etcd's last error does not matter for a member that gets new data or returns to its previous settings.
+    is_error_relevant = member.has_intact_data and report.interrupted_change not in unstarted
     for check in obstacles:
-        # etcd's last error does not matter for a member that gets new data.
-        if member.has_intact_data or check.name != "diagnosis":
+        if is_error_relevant or check.name != "diagnosis":
             description = f"Fix what the check {check.name} reports: {check.quotation}"
             expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
             if check.name == "diagnosis":

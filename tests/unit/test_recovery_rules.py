@@ -246,6 +246,7 @@ def test_step_that_has_failed_is_not_printed_again_and_the_data_is_saved():
 def test_change_that_no_member_has_completed_is_rolled_back_and_reaches_no_other_member():
     faults = ("bad_change_interrupted_on_the_first_host db2", "host_replaced_by_blank_machine db3")
     rehearsal = break_site(*faults)
+    edit_report(rehearsal, "db2", checks=(Check(name="diagnosis", verdict="failed", hint="Correct the flag."),))
     assert rehearsal.recover() == "healthy"
     steps = [step for step in rehearsal.diagnoses[0].steps if step.target]
     assert (steps[0].target.name, steps[0].command.split()[-1]) == ("db2", "rollback")
