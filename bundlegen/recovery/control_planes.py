@@ -45,6 +45,8 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
         missed = runbook.list_missed_changes(machine)
         api_server.has_outdated_ca |= any(change.ca_round in ("2", "now", "renewal") for change in missed)
         api_server.has_outdated_ca |= layout.pki_path("etcd/ca.crt") in machine.foreign_certificates
+        # A new store cannot tell whether the CA certificate has been renewed since the API server started.
+        api_server.has_outdated_ca |= machine.has_foreign_history and certificates.has_expired(runbook, machine)
         api_server.wanted_endpoints = frozenset(runbook.get_newest_change(machine).members.values())
         api_server.is_unverified = True
         _install(runbook, machine)

@@ -321,3 +321,9 @@ def test_crash_that_the_checks_have_missed_is_not_blamed_on_the_data():
 def test_swapped_disks_are_named():
     messages = [finding.message for finding in break_site("disks_swapped db2").diagnose().findings]
     assert any("belongs to db2 (as after swapped or copied disks)" in message for message in messages)
+
+
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_new_store_restarts_an_api_server_only_if_its_certificate_has_expired(has_expired):
+    rehearsal = break_site(*(["certificates_expired"] if has_expired else []), "store_lost", choices=FULL_SITE)
+    assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == has_expired
