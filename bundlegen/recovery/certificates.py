@@ -13,7 +13,7 @@ from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import CaState
-from bundlegen.recovery.timeline import has_expired_certificates
+from bundlegen.recovery.timeline import has_expired_certificates, is_unproven
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import quote_path
 
@@ -30,6 +30,7 @@ def rebuild_store(runbook: Runbook) -> None:
     keeps_ca = _provide_current_ca(runbook, machines, Path(f"{site.store}.{suffix}"))
     if not keeps_ca:
         _unpin_ca(runbook)
+    _undo_unproven_edits(runbook)
     runbook.require_downloads()
     runbook.prepare_spec(change.members)
     runbook.enroll(machines)
@@ -47,6 +48,18 @@ def rebuild_store(runbook: Runbook) -> None:
         # The new store already has an external CA as its active one.
         rotation = Request(operation="rotate-ca", now=True, new=site.cluster.pki.ca_files is not None)
         runbook.build_change("Replace the hosts' CA in one round.", rotation)
+
+
+def _undo_unproven_edits(runbook: Runbook) -> None:
+    """Keep a change that no member has completed out of a new store, whose bundles would install it everywhere."""
+    reports = runbook.survey.reports
+    for change in sorted({report.interrupted_change for report in reports}):
+        if is_unproven(change, reports):
+            description = (
+                f"In {runbook.site.spec}, undo the edits of {change}, if it has them. No report shows a member that "
+                "runs with them. After the recovery, repeat those that you still want."
+            )
+            runbook.add_workstation_step(description, None, "The file has the settings that the other members use.")
 
 
 def _set_outdated_files_aside(runbook: Runbook, suffix: str) -> None:

@@ -204,7 +204,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
         text = f"Everything that was written after {survey.site.snapshot} was taken is lost."
         return KnownLoss(text, tuple(_list_alternatives(survey, source)))
     name = survey.name_machine(report)
-    if source.snapshot is None and (unfinished := find_unfinished_restore(survey, report)):
+    if source.snapshot is None and (unfinished := find_unfinished_restore(survey, source)):
         restore, holders = unfinished
         return KnownLoss(
             f"The steps restore the data of {name}, which has run {restore.name}. The data on {_join(holders)} is from "
@@ -273,9 +273,10 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     return _doubt_other_clusters(survey) or _doubt_diverged_data(survey) or NoLoss((evidence, *assumptions))
 
 
-def find_unfinished_restore(survey: Survey, report: Report) -> tuple[Change, list[str]] | None:
-    """Return the restore that created the data in ``report`` and the members that have earlier data, if any do."""
-    generations, cluster_id = survey.site.cluster_generations, report.data.cluster_id if report.data else ""
+def find_unfinished_restore(survey: Survey, source: Source) -> tuple[Change, list[str]] | None:
+    """Return the restore that created the data in ``source`` and the members that have earlier data, if any do."""
+    data = source.other_data or (source.report and (source.report.data or source.report.recorded_data))
+    generations, cluster_id = survey.site.cluster_generations, data.cluster_id if data else ""
     restore = next((change for change in survey.site.changes if change.cluster_id == cluster_id), None)
     holders = [
         member.name

@@ -97,7 +97,7 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
         yield from _list_snapshots_of_reverted_members(survey)
     if is_final and source.report is not None:
         yield from _list_diverged_data(survey, [source.report])
-    unfinished = source.report and claims.find_unfinished_restore(survey, source.report)
+    unfinished = claims.find_unfinished_restore(survey, source)
     if source.report is None or not unfinished:
         return
     restore, holders = unfinished

@@ -139,6 +139,9 @@ def _is_ahead(survey: Survey, data: MemberData, in_place: Source | None) -> bool
             return data.index > report.database.applied_index
         return report.database is not None and data.modified_at > report.database.modified_at
     # A later term proves nothing, because any start raises it, even that of an older copy. A committed entry does.
+    # The log of a former leader can be the longest, and still end with entries that were never committed.
+    if report.data is not None and data.term > report.data.term and 0 < report.data.commit < data.commit:
+        return True
     return (data.index if data.term >= report.position[0] else data.commit) > report.position[1]
 
 

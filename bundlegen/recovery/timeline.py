@@ -103,7 +103,7 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
         # Stopping a member for a restore changes no data, so it does not count.
         known = (data for report in reports for data in (report.data, report.recorded_data) if data is not None)
         return any(data.cluster_id == change.cluster_id for data in known)
-    if _is_unproven(change, reports):
+    if is_unproven(change.name, reports):
         return False
     for report in reports:
         installed = report.installed.change if report.installed else report.uninstalled_change
@@ -121,14 +121,14 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
     return bool(listed) and bool((after - before) & listed or (before - after) - listed)
 
 
-def _is_unproven(change: Change, reports: Sequence[Report]) -> bool:
+def is_unproven(change: str, reports: Sequence[Report]) -> bool:
     """Return whether new settings or a new version have reached only members that are down in an unfinished run.
 
     The change itself may be the cause, so it must not spread to the others. As long as one of those has the earlier
     version, etcd has not raised the cluster's version, and the run can be rolled back.
     """
-    interrupted = [report for report in reports if report.interrupted_change == change.name]
-    if change.operation not in ("configure", "upgrade") or not interrupted:
+    interrupted = [report for report in reports if report.interrupted_change == change]
+    if not change.endswith(("-configure", "-upgrade")) or not interrupted:
         return False
     numbers = [
         layout.parse_change_number(report.installed.change) or 0
@@ -136,7 +136,7 @@ def _is_unproven(change: Change, reports: Sequence[Report]) -> bool:
         if report.installed and report.data and report not in interrupted
     ]
     is_down = not any(report.etcd.is_running and not report.etcd.fatal_error for report in interrupted)
-    return is_down and bool(numbers) and max(numbers) < change.number
+    return is_down and bool(numbers) and max(numbers) < (layout.parse_change_number(change) or 0)
 
 
 def _has_history(report: Report) -> bool:

@@ -5,6 +5,7 @@ from collections import Counter
 
 import pytest
 
+from tests.support.recovery.broken_sites import break_site
 from tests.support.recovery.faults import FAULTS
 from tests.support.recovery.model import Model
 from tests.support.recovery.rehearsal import SURPRISES, Rehearsal
@@ -66,3 +67,16 @@ def test_each_fault_alone_is_recovered(fault, sites):
 def test_random_faults_end_without_harm_or_false_claims(seeds):
     ends = Counter(map(rehearse, seeds))
     assert ends["healthy"] >= 0.8 * len(seeds), ends
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [
+        ("leader_stopped_with_unacknowledged_writes db1", "majority_moved_its_data_elsewhere"),
+        ("old_snapshot_restored_on_one_host db2", "data_moved_elsewhere db2"),
+        ("bad_change_interrupted_on_the_first_host db2", "store_lost"),
+    ],
+    ids=lambda faults: faults[0].split()[0],
+)
+def test_combination_that_few_seeds_reach_is_recovered(faults):
+    assert break_site(*faults, choices=FULL_SITE).recover() == "healthy"

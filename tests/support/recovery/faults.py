@@ -428,8 +428,9 @@ def ca_rotation_ran_on_some_hosts(model, host):
 
 @fault
 def change_interrupted(model, host):
+    earlier = (machine := find(model, host)) and machine.installed
     if machine := run_on_first_hosts(model, Request(), host):
-        machine.open_change = model.history[-1].name
+        machine.open_change, machine.rollback_target = model.history[-1].name, earlier
 
 
 @fault

@@ -56,6 +56,8 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
     if not command:
         if "export its key again" in step.description:
             model.has_passphrase = True
+        elif "undo the edits of" in step.description:
+            model.settings = next((m.rollback_target.settings for m in model.machines if m.rollback_target), 0)
         elif "undo the edits" in step.description:
             model.settings = model.history[-1].settings
         else:

@@ -140,7 +140,7 @@ class Rehearsal:
         if "--accept-loss" in recovery.findings[-1].message and (not options or self.random.random() < 0.5):
             model.accepts_loss = True
             return
-        diverged = [machine.host for machine in model.machines if machine.data and machine.data.is_diverged]
+        diverged = [m.host for m in (*model.machines, *model.absent) if m.data and m.data.is_diverged]
         if "different clusters" in recovery.findings[-1].message:
             diverged = [m.host for m in model.machines if m.data and m.data.cluster_id != model.cluster_id]
         names = set(re.findall(r"db\d", self.random.choice(options)) if options else diverged) - model.lost
@@ -215,7 +215,7 @@ class Rehearsal:
         """Return the acknowledged writes in each intact copy of the data that the operator has not given up."""
         model, copies = self.model, []
         for machine in model.machines:
-            if machine.host not in model.lost:
+            if machine.host not in model.lost and machine.address not in map(model.spec.get, model.lost):
                 copies += [machine.data, machine.other_data, machine.hidden_data]
                 copies += [snapshot.data for snapshot in machine.snapshots.values() if snapshot.is_intact]
         return [data.writes & model.acknowledged for data in copies if data and not (data.damage or data.is_diverged)]
