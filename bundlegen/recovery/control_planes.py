@@ -123,12 +123,12 @@ def _install(runbook: Runbook, machine: Machine) -> None:
 
 
 def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
-    """Add a step for each remedy that a control plane knows for its files, unless a bundle has replaced them."""
+    """Add a step for each remedy that a control plane knows, unless a bundle has run there since."""
     if machine.report is None or machine.api_server is None or machine.has_new_install:
         return
     for check in remedies.list_api_server_obstacles(machine.report):
-        description = f"Fix what the check files reports: {check.quotation} Then run: systemctl restart kubelet"
-        runbook.add_manual_step(machine, description, "bundlegen-health no longer warns about these files.")
+        description = f"Fix what the check {check.name} reports: {check.quotation} Then run: systemctl restart kubelet"
+        runbook.add_manual_step(machine, description, f"bundlegen-health no longer warns in the check {check.name}.")
         machine.api_server.is_unverified = True
 
 

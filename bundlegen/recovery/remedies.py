@@ -145,10 +145,10 @@ def needs_api_server_restart(report: Report) -> bool:
 
 
 def list_api_server_obstacles(report: Report) -> list[Check]:
-    """Return the warnings about the files of a failing API server, apart from edits, which may be intended."""
+    """Return the warnings about the files and the runtime of a failing API server. Edits may be intended."""
     if not report.has_failed("api-server"):
         return []
-    warnings = (check for check in report.checks if check.name == "files" and check.verdict == "warning")
+    warnings = (check for check in report.checks if check.name in ("files", "runtime") and check.verdict == "warning")
     return [check for check in warnings if not check.edited_files and not check.remedy.startswith("No action")]
 
 

@@ -32,6 +32,7 @@ do_health() {
     fi
     report_etcd_connectivity
     report_api_server_readiness
+    report_runtime_failure
     run_checks static-pods kubernetes-certs
     exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
     get_uptime_seconds now
@@ -175,4 +176,17 @@ print_health_json() {
   printf '"exitCode": %d, "checks": ' "${exit_code}"
   verdicts_json
   printf '}\n'
+}
+
+# Records the "runtime" verdict, which appears if the API server fails and the container runtime may be the cause.
+report_runtime_failure() {
+  local error socket=${CONF[RUNTIME_ENDPOINT]#unix://}
+  has_check_problem api-server || return 0
+  if error=$(find_runtime_start_error); then
+    record_verdict runtime warning "the container runtime has logged: ${error}" \
+      "Remove the cause of that error, and run: systemctl restart $(print_runtime_unit)"
+  elif [[ ! -S ${socket} ]]; then
+    record_verdict runtime warning "there is no container runtime socket at ${socket}" \
+      "Start the runtime: systemctl restart $(print_runtime_unit)"
+  fi
 }

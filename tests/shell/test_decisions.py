@@ -89,6 +89,18 @@ def test_fatal_error_counts_only_until_the_data_of_a_stopped_member_changes(tmp_
     assert run_with_functions(build_install_script(), script, tmp_path) == ["panic: damaged", "none"]
 
 
+def test_control_plane_quotes_the_runtime_only_while_the_api_server_fails():
+    script = """
+        CONF[RUNTIME_ENDPOINT]=unix:///run/containerd/containerd.sock
+        journalctl() { echo 'containerd: failed to get listener'; }
+        record_verdict() { echo "$3"; }
+        has_check_problem() { "${IS_FAILING}"; }
+        for IS_FAILING in false true; do report_runtime_failure; done
+    """
+    output = run_with_functions(build_control_plane_script(), script)
+    assert " ".join(output) == "the container runtime has logged: containerd: failed to get listener"
+
+
 def test_count_of_exits_does_not_drop_while_etcd_starts_again():
     script = """
         find_etcd_processes() { :; }

@@ -215,12 +215,13 @@ def test_api_server_that_fails_is_checked_after_the_repair(stopped):
 
 
 @pytest.mark.parametrize("stopped", [[], ["db2", "db3"]])
-def test_remedy_for_the_files_of_a_failing_api_server_precedes_the_wait_for_it(stopped):
+@pytest.mark.parametrize("check", ["files", "runtime"])
+def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped, check):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    link = Check(name="files", verdict="warning", text="these files are symbolic links: /a", hint="Replace each link.")
-    edit_report(rehearsal, "cp1", checks=(link, Check(name="api-server", verdict="failed")))
+    warning = Check(name=check, verdict="warning", text="something is in the way", hint="Move it.")
+    edit_report(rehearsal, "cp1", checks=(warning, Check(name="api-server", verdict="failed")))
     remedy, wait = (step for step in rehearsal.diagnose().steps if step.target.name == "cp1")
-    assert "Replace each link." in remedy.description
+    assert "Move it." in remedy.description
     assert wait.description == "Wait for the API server."
 
 

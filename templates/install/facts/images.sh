@@ -197,6 +197,28 @@ print_runtime_unit() {
   fi
 }
 
+# Prints the last error with which the container runtime has exited, or has started without its CRI plugin.
+# Returns: 1 if it has logged none since it last started successfully.
+find_runtime_start_error() {
+  local line error='' has_exited=no
+  while IFS= read -r line; do
+    if [[ ${line} =~ ^(containerd|panic):\ |level=fatal|Failed\ at\ step|^Dependency\ failed ]]; then
+      error=${line} has_exited=yes
+    elif [[ ${line} == *'failed to load plugin'*.cri[.\"\ ]* ]]; then
+      error=${line} has_exited=no
+    elif [[ ${line} == *'msg="starting containerd"'* && ${has_exited} == no ]]; then
+      error=''
+    elif [[ ${line} == *'containerd successfully booted'* && ${has_exited} == yes ]]; then
+      # In a crash loop, the error stays valid during the next start.
+      error='' has_exited=no
+    fi
+  done < <(journalctl --unit "$(print_runtime_unit)" --boot --lines 500 --no-pager --output cat 2> /dev/null || true)
+  [[ -n ${error} ]] || return 1
+  error=${error#time=* }
+  error=${error//[\\\"]/}
+  printf '%s' "${error:0:300}" | tr -c '[:print:]' '?'
+}
+
 # Prints the name of the tool that imports and runs images: podman for CRI-O, otherwise ctr.
 get_image_tool() {
   if is_runtime crio; then
