@@ -101,6 +101,19 @@ def test_control_plane_quotes_the_runtime_only_while_the_api_server_fails():
     assert " ".join(output) == "the container runtime has logged: containerd: failed to get listener"
 
 
+def test_new_settings_fail_only_if_etcd_rejects_a_request_for_its_size():
+    script = """
+        CONF[ADDRESS]=10.0.0.6
+        has_no_alarm() { false; }
+        fail() { echo failed; }
+        for HTTP_BODY in 'etcdserver: leader changed' 'etcdserver: request is too large'; do
+          require_accepted_requests
+          echo next
+        done
+    """
+    assert run_with_functions(build_install_script(), script) == ["next", "failed", "next"]
+
+
 def test_count_of_exits_does_not_drop_while_etcd_starts_again():
     script = """
         find_etcd_processes() { :; }

@@ -195,6 +195,9 @@ wait_for_task_health() {
     wait_for_etcd_health "${minimum_level}" || fail_unhealthy
   fi
 
+  if [[ ${TASK} == configure && ${IS_REVIVING} == no ]]; then
+    require_accepted_requests
+  fi
   # Members that ran their bundles at the same time have not seen each other during preflight.
   if is_moving_in; then
     require_old_cluster_stopped
@@ -205,5 +208,13 @@ wait_for_task_health() {
   # A reinstalled member may have been uninstalled while it was still a learner.
   if [[ ${IS_RETURNING_MEMBER} == yes && ${HEALTH_LEVEL} == @(member|cluster) ]]; then
     promote_to_voter
+  fi
+}
+
+# Exits if the new settings make etcd reject even the smallest Raft request. Its health endpoint tests only a read.
+require_accepted_requests() {
+  if ! has_no_alarm "${CONF[ADDRESS]}" && [[ ${HTTP_BODY} == *'request is too large'* ]]; then
+    fail "with the new settings, etcd rejects every write: request is too large" \
+      "Raise max-request-bytes in etcd.extraArgs. Its unit is bytes."
   fi
 }
