@@ -54,6 +54,18 @@ def test_install_recreates_lost_state_directory_without_restarting_etcd(host):
     assert host.path(f"{CLUSTER_STATE_DIR}/member").exists()
 
 
+def test_data_that_contains_a_mount_is_never_moved_aside(host):
+    host.ensure_installed(Payload())
+    host.write(DATA_MARKER, "x")
+    assert host.execute("/bin/mount", "--bind", "/var/lib/etcd/member", "/var/lib/etcd/member").returncode == 0
+    pid = host.read_stub("etcd-pid")
+    for options in ((), ("--local",)):
+        result = host.install(Payload(), "uninstall", *options)
+        assert (result.returncode, "is a mount point" in result.stderr) == (11, True)
+    assert host.read_stub("etcd-pid") == pid
+    assert host.path(DATA_MARKER).exists()
+
+
 @pytest.mark.long("a regression would only cause a needless refusal")
 def test_renewal_reinstalls_member_whose_copy_of_the_bundle_was_deleted(host):
     host.ensure_installed(Payload())

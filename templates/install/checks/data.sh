@@ -8,7 +8,7 @@ readonly UNSAFE_FILESYSTEM_PATTERN='(tmpfs|ramfs|nfs|cifs|smb3|9p|ceph|glusterfs
 # Warns if other users can access the directory, or if its file system is volatile or remote.
 # Globals: sets SET_ASIDE_DIRS, which later checks and steps use.
 check_data_dir() {
-  local data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} data_loss hint
+  local data_dir=${CONF[DATA_DIR]} data_loss hint mount_point
   has_set_aside_data || true
   if [[ ! -d ${ROOT}${data_dir} && (-e ${ROOT}${data_dir} || -L ${ROOT}${data_dir}) ]]; then
     fail_check "${data_dir} is not a directory, or is a broken symbolic link" \
@@ -18,11 +18,8 @@ check_data_dir() {
   elif is_live_system && has_missing_mount "${data_dir}"; then
     fail_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
       "Remove it from /etc/fstab, or mount it: mount ${MISSING_MOUNT}"
-  elif has_immovable_wal_dir; then
-    hint="Remove it from /etc/fstab, then move the WAL to the disk that holds ${data_dir}:"
-    hint+=" systemctl stop kubelet; pkill -x etcd; cp -a ${wal_dir} ${wal_dir}.new;"
-    hint+=" umount ${wal_dir}; rmdir ${wal_dir}; mv ${wal_dir}.new ${wal_dir}"
-    fail_check "the WAL directory ${wal_dir} is a mount point, so it cannot be moved aside" "${hint}"
+  elif { has_task_property moves-data || ! has_wal; } && mount_point=$(find_mount_in_data "${CONF[WAL_DIR]}"); then
+    fail_check "${mount_point} is a mount point, so it cannot be moved aside" "$(print_unmount_hint "${mount_point}")"
   elif has_foreign_data && is_enrolling; then
     # Only the bundle knows the cluster token, which tells this member's data from another's.
     warn_check "${data_dir} holds etcd data, which the bundle refuses unless it is this member's own" \
@@ -77,12 +74,37 @@ is_replacing_member_data() {
   esac
 }
 
-# Succeeds if this run has to move a separate WAL directory aside, but cannot because the directory is a mount point.
-has_immovable_wal_dir() {
-  [[ -n ${CONF[WAL_DIR]} ]] || return 1
-  is_mounted "${ROOT}${CONF[WAL_DIR]}" || return 1
-  if has_wal; then
-    has_task_property moves-data
+# Prints a mount point in the member's data. Moving the data aside would fail, or take that file system along.
+# Arguments: a separate WAL directory to include, or an empty string.
+# Returns: 1 if there is none.
+find_mount_in_data() {
+  local wal_dir=$1 dir
+  for dir in "${CONF[DATA_DIR]}"/member{/wal,/snap,} ${wal_dir:+"${wal_dir}"}; do
+    if is_mounted "${ROOT}${dir}"; then
+      printf '%s' "${dir}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints how to replace a mount point in the member's data with a copy of its files.
+# Arguments: the mount point.
+print_unmount_hint() {
+  local dir=$1 commands
+  commands="cp -a ${dir} ${dir}.new && umount ${dir} && rmdir ${dir} && mv ${dir}.new ${dir}"
+  if is_same_host_installed || [[ -n $(list_etcd_pids) ]]; then
+    commands="$(print_verb_command stop --local) && ${commands} && systemctl start kubelet"
+  fi
+  printf 'Remove it from /etc/fstab, then move its files to the disk that holds %s: %s' \
+    "${CONF[DATA_DIR]}" "${commands}"
+}
+
+# Exits if the member's data cannot be moved aside because it contains a mount point.
+require_movable_data() {
+  local mount_point
+  if mount_point=$(find_mount_in_data ''); then
+    refuse "${mount_point} is a mount point, so it cannot be moved aside" "$(print_unmount_hint "${mount_point}")"
   fi
 }
 

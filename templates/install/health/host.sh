@@ -102,7 +102,12 @@ Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a
       "Stop kubelet, and replace the link with the files that it points to: $(readlink -m -- "${link}")"
     return 0
   fi
-  warn_about_unsafe_data_dir || true
+  if directory=$(find_mount_in_data ''); then
+    warn_check "${directory} is a mount point, so a restore or a rejoin cannot move the data aside" \
+      "$(print_unmount_hint "${directory}")"
+  else
+    warn_about_unsafe_data_dir || true
+  fi
   pass_check_by_default data-dir "no problems found with ${CONF[DATA_DIR]}"
 }
 

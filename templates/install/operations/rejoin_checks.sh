@@ -43,7 +43,7 @@ require_rejoinable_host() {
     refuse "${CONF[DATA_DIR]} is not writable" \
       "Check its attributes (lsattr -d), and the kernel log for a failed disk: journalctl -k -p err -n 50"
   fi
-  for dir in "${CONF[DATA_DIR]}/member" "${LOCAL_WAL_DIR}"; do
+  for dir in "${CONF[DATA_DIR]}"/member{,/snap} "${LOCAL_WAL_DIR}"; do
     if is_mounted "${dir}"; then
       refuse "${dir} is a mount point, so it cannot be moved aside" \
         "Stop this member: $(print_verb_command stop --local)" "Then unmount ${dir}, and remove it from /etc/fstab."

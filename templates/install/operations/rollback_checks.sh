@@ -109,6 +109,10 @@ require_safe_uninstall() {
   (($# > 0)) || return 0
   oldest_journal=${!#}
   require_intact_journals "$@"
+  # The data of an adopted member stays in place.
+  if has_journal_entry "${oldest_journal}" data || has_journal_entry "${oldest_journal}" emptydata; then
+    require_movable_data
+  fi
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]]; then
     if [[ ${NO_ETCD} == yes ]]; then
       warn_if_quorum_will_be_lost "$@"

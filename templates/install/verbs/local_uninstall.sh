@@ -16,6 +16,7 @@ uninstall_locally() {
     refuse "${POD_MANIFEST} belongs to an etcd that is not ${CONF[HOST]} of ${CONF[CLUSTER]}" \
       "Check that this is the right machine."
   fi
+  require_movable_data
   if has_member_address; then
     warn_if_quorum_will_be_lost
     confirm_end_of_service
