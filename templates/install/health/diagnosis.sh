@@ -143,7 +143,8 @@ print_crash_remedy() {
       ;;
     path)
       printf 'Look at the path in the error (namei -l PATH). If it is a directory, a link or a mount that someone has '
-      printf 'added, move it out of the way, and put back any file that it has replaced. Delete nothing.\n%s' "${restart}"
+      printf 'added, move it out of the way, and put back any file that it has replaced. Delete nothing.\n%s' \
+        "${restart}"
       ;;
     limit)
       printf 'Check the free memory (free -m), and the resource limits of the container '
