@@ -12,6 +12,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from bundlegen import layout
 from bundlegen.recovery import sources
 from bundlegen.recovery.evidence import find_view, is_from_earlier_round
 from bundlegen.recovery.members import Condition
@@ -402,9 +403,9 @@ def list_unread_data(survey: Survey, *, after: int = 0) -> Iterator[str]:
     if archives:
         yield (
             f"These files may hold etcd data, but a report cannot read them: {', '.join(archives)}. To keep that data, "
-            "unpack each file and any others like it, or give it its original name. If that name is taken, first stop "
-            "the member, and move the existing file out of the data directory. "
-            "Append .bundlegen-done to the name of each archive that remains, and write new reports."
+            f"{_describe_stop(survey)} Then unpack each file and any others like it, or give it its original name. If "
+            "that name is taken, move the existing file out of the data directory. Append .bundlegen-done to the name "
+            "of each archive that remains, and write new reports."
         )
     for report in survey.reports:
         if (snapshot := report.other_snapshot) and snapshot.taken_at > after:
@@ -433,14 +434,25 @@ def _list_misplaced_data(survey: Survey) -> Iterator[str]:
         if report.data_mount not in ("", "/"):
             yield (
                 f"{name} used to have data, and a file system is mounted at {report.data_mount}. If that is the wrong "
-                "disk, correct the mount, and write a new report before you continue."
+                f"disk, {_describe_stop(survey)} Then correct the mount, and write a new report before you continue."
             )
     if without_data:
         yield (
             f"The data of {_join([name for name, _ in without_data])} is missing or incomplete. A report cannot read "
-            "data in archives, compressed files, network shares or unmounted disks. If the data may be there, put it "
-            "back, and write new reports before you continue. If a job has deleted it, disable that job."
+            "data in archives, compressed files, network shares or unmounted disks. If the data may be there, "
+            f"{_describe_stop(survey)} Then put the data back, and write new reports before you continue. If a job "
+            "has deleted it, disable that job."
         )
+
+
+def _describe_stop(survey: Survey) -> str:
+    """Return the clause that must precede any advice to put data back.
+
+    kubelet starts etcd as soon as a WAL appears. If that WAL ends before the entries in the database, etcd skips new
+    writes up to the database's index, although it acknowledges them.
+    """
+    command = f"bash {layout.installed_script_path(survey.site.cluster.name)} stop --local"
+    return f"first stop the member ({command}), because etcd can lose writes if it starts on outdated files."
 
 
 def _describe_share(survey: Survey, names: Sequence[str]) -> str:

@@ -270,6 +270,7 @@ def test_compressed_wal_needs_a_decision_before_another_member_is_restored():
     edit_report(rehearsal, "db2", archives=(archive,))
     recovery = rehearsal.diagnose()
     assert (recovery.steps, f"{archive.path} on db2" in recovery.findings[-1].message) == ((), True)
+    assert "install.sh stop --local" in recovery.findings[-1].message.partition("unpack")[0]
     rehearsal.model.accepts_loss = True
     assert {item.target.name for item in rehearsal.diagnose().given_up} == {"db1", "db2", "db3"}
 
