@@ -105,6 +105,7 @@ SHARED_PARTS: Final = (
     "facts/network.sh",
     "facts/open_files.sh",
     "facts/path_safety.sh",
+    "facts/pod_logs.sh",
     "facts/receipts.sh",
     "facts/rollback_state.sh",
     "facts/snapshot_format.sh",

@@ -85,7 +85,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     if remedies.has_foreign_certificates(report) or (report.data and is_failing):
         damage += [check for check in report.checks if check not in damage and check.edited_files]
     damage += filter(None, [remedies.find_peer_error(report)])
-    damage += remedies.list_api_server_obstacles(report)
+    damage += [check for check in remedies.list_api_server_obstacles(report) if check not in damage]
     for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
         # The member's own finding quotes the error with which etcd has exited.
         if check.name != "diagnosis" or not report.etcd.fatal_error:

@@ -36,6 +36,7 @@ _START_CONDITIONS: Final = frozenset(
 )
 """The checks whose warnings do not affect a running etcd, but can block its next start or the next bundle."""
 _CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
+_API_SERVER_CAUSES: Final = frozenset({"files", "runtime", "diagnosis"})
 _STORAGE_CHECKS: Final = frozenset({"data-dir", "disk"})
 
 
@@ -94,7 +95,7 @@ def list_obstacles(report: Report, now: datetime) -> list[Check]:
             return check.verdict != "ok" and not report.etcd.has_leader
         if check.name == "containers" and check.verdict == "warning":
             # If the runtime is the host's own, a failed trial container counts only while etcd does not start either.
-            return not report.etcd.is_running and not report.etcd.fatal_error and not needs_bundle(report)
+            return not report.etcd.is_running and not report.etcd.fatal_error and not report.has_failed("files")
         if check.name == "runtime" and "; it has logged: " in check.text:
             # A bundle repairs the runtime's files and its database. Any other cause would make the bundle fail too.
             return not report.etcd.has_leader and problems.isdisjoint({"files", "containers"})
@@ -145,10 +146,10 @@ def needs_api_server_restart(report: Report) -> bool:
 
 
 def list_api_server_obstacles(report: Report) -> list[Check]:
-    """Return the warnings about the files and the runtime of a failing API server. Edits may be intended."""
+    """Return the warnings that may explain why an API server fails. Edits may be intended."""
     if not report.has_failed("api-server"):
         return []
-    warnings = (check for check in report.checks if check.name in ("files", "runtime") and check.verdict == "warning")
+    warnings = (check for check in report.checks if check.name in _API_SERVER_CAUSES and check.verdict == "warning")
     return [check for check in warnings if not check.edited_files and not check.remedy.startswith("No action")]
 
 

@@ -33,6 +33,7 @@ do_health() {
     report_etcd_connectivity
     report_api_server_readiness
     report_runtime_failure
+    report_api_server_error
     run_checks static-pods kubernetes-certs
     exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
     get_uptime_seconds now
@@ -189,4 +190,32 @@ report_runtime_failure() {
     record_verdict runtime warning "there is no container runtime socket at ${socket}" \
       "Start the runtime: systemctl restart $(print_runtime_unit)"
   fi
+}
+
+# Records the "diagnosis" verdict, which appears if no API server runs and a log shows why.
+report_api_server_error() {
+  local error
+  if ! has_check_problem api-server || has_check_problem runtime || ! has_api_server_ended; then
+    return 0
+  fi
+  if error=$(find_api_server_exit_cause); then
+    record_verdict diagnosis warning "the API server has exited with: ${error}" \
+      "Remove the cause of that error. The API server's settings are in ${API_SERVER_MANIFEST}."
+  elif error=$(find_pod_start_error kube-apiserver 400); then
+    record_verdict diagnosis warning "kubelet has failed to start the API server's Pod: ${error}" \
+      "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
+  fi
+}
+
+# Prints the error with which the API server has recently exited.
+# Returns: 1 if there is none, or if it is a timeout, which an outage of etcd causes.
+find_api_server_exit_cause() {
+  local newest previous line
+  find_container_logs kube-apiserver newest previous || return 1
+  was_modified_within "${newest}" "${MAX_BACK_OFF_SECONDS}" || return 1
+  line=$(tail -n 5 -- "${newest}" | grep -a -E -e ' F Error: |"command failed"' | tail -n 1) || return 1
+  [[ ${line} != *@('deadline exceeded'|'timed out'|etcdserver:)* ]] || return 1
+  line=${line#* std* [FP] }
+  line=${line#*'"command failed" err='}
+  print_log_line_message "${line//[\\\"]/}"
 }

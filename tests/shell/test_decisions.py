@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.functions import run_with_functions
 
@@ -78,7 +80,7 @@ def test_move_in_refuses_members_of_different_clusters():
 def test_fatal_error_counts_only_until_the_data_of_a_stopped_member_changes(tmp_path):
     script = r"""
         LOG=$1/0.log CONF[DATA_DIR]=$1 LOCAL_WAL_DIR=$1/member/wal
-        find_etcd_logs() { printf -v "$1" %s "${LOG}"; }
+        find_container_logs() { printf -v "$2" %s "${LOG}"; }
         mkdir -p "$1/member/snap"
         echo 'panic: damaged' > "${LOG}"
         for time in yesterday tomorrow; do
@@ -99,6 +101,32 @@ def test_control_plane_quotes_the_runtime_only_while_the_api_server_fails():
     """
     output = run_with_functions(build_control_plane_script(), script)
     assert " ".join(output) == "the container runtime has logged: containerd: failed to get listener"
+
+
+@pytest.mark.parametrize(
+    ("last_line", "quote"),
+    [
+        ("Error: unknown flag: --x", "the API server has exited with: Error: unknown flag: --x"),
+        ('E1231 run.go:72] "command failed" err="no \\"sa.pub\\""', "the API server has exited with: no sa.pub"),
+        (
+            'E1231 "command failed" err="context deadline exceeded"',
+            "kubelet has failed to start the API server's Pod: no",
+        ),
+    ],
+)
+def test_control_plane_quotes_why_no_api_server_runs(tmp_path, last_line, quote):
+    log = tmp_path / "0.log"
+    log.write_text(f"2026-12-31T00:00:00Z stderr F {last_line}\n")
+    script = """
+        LOG=$1
+        find_container_logs() { printf -v "$2" %s "${LOG}"; }
+        kubelet_log() { echo '"Error syncing pod" err="no" pod="kube-system/kube-apiserver-cp1"'; }
+        record_verdict() { echo "$3"; }
+        has_check_problem() { [[ $1 == api-server ]]; }
+        has_api_server_ended() { "${HAS_ENDED}"; }
+        for HAS_ENDED in false true; do report_api_server_error; done
+    """
+    assert run_with_functions(build_control_plane_script(), script, log) == [quote]
 
 
 def test_new_settings_fail_only_if_etcd_rejects_a_request_for_its_size():

@@ -166,17 +166,17 @@ BACK_OFF = SYNC_ERROR.format("CrashLoopBackOff: back-off 10s")
     [([NO_SANDBOX, BACK_OFF], ["no runc"]), ([BACK_OFF], []), ([NO_SANDBOX, 'I1228 "Started kubelet"'], [])],
 )
 def test_only_the_cause_that_the_running_kubelet_has_logged_is_quoted(lines, quote):
-    assert search_kubelet_log("find_pod_start_error", lines) == quote
+    assert search_kubelet_log("find_pod_start_error etcd 40", lines) == quote
 
 
 def test_denied_admission_is_quoted():
     line = 'I1230 "Pod admission denied" pod="kube-system/etcd-infra0" reason="OutOfcpu" message="not enough cpu"'
-    assert search_kubelet_log("find_pod_start_error", [line]) == ["the Pod was not admitted: not enough cpu"]
+    assert search_kubelet_log("find_pod_start_error etcd 40", [line]) == ["the Pod was not admitted: not enough cpu"]
 
 
 def test_long_pod_start_error_is_shortened_by_whole_clauses():
     line = SYNC_ERROR.format(f"{'context ' * 40}pause:3.6: failed to pull pause:3.6: refused")
-    assert search_kubelet_log("find_pod_start_error", [line]) == ["failed to pull pause:3.6: refused"]
+    assert search_kubelet_log("find_pod_start_error etcd 40", [line]) == ["failed to pull pause:3.6: refused"]
 
 
 @pytest.mark.parametrize(("error", "is_about_image"), [("failed to pull pause:3.6", True), ("no runc", False)])
@@ -193,7 +193,7 @@ def test_remedy_for_a_pod_start_error_names_a_missing_sandbox_image(error, is_ab
 def test_last_message_is_quoted_after_repeated_exits_without_an_error(tmp_path, delay, later_line, quote):
     log = tmp_path / "1.log"
     log.write_text("first\nlast\n")
-    function = f"find_etcd_logs() {{ newest={log}; }}; find_message_before_repeated_exits"
+    function = f"find_container_logs() {{ newest={log}; }}; find_message_before_repeated_exits"
     line = SYNC_ERROR.format(f"CrashLoopBackOff: back-off {delay} restarting failed container=etcd pod=etcd-infra0")
     assert search_kubelet_log(function, [line, later_line]) == quote
 
@@ -379,7 +379,7 @@ def test_error_of_the_previous_container_is_not_quoted_once_etcd_has_served(tmp_
     (tmp_path / "1.log").write_text(f"{line}\n")
     script = """
         DIR=$1 ETCD_PIDS=(7)
-        find_etcd_logs() { newest=${DIR}/1.log previous=${DIR}/0.log; }
+        find_container_logs() { newest=${DIR}/1.log previous=${DIR}/0.log; }
         find_fatal_etcd_error || true
     """
     assert run_with_functions(build_install_script(), script, tmp_path) == expected

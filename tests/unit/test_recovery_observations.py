@@ -215,7 +215,7 @@ def test_api_server_that_fails_is_checked_after_the_repair(stopped):
 
 
 @pytest.mark.parametrize("stopped", [[], ["db2", "db3"]])
-@pytest.mark.parametrize("check", ["files", "runtime"])
+@pytest.mark.parametrize("check", ["files", "runtime", "diagnosis"])
 def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped, check):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
     warning = Check(name=check, verdict="warning", text="something is in the way", hint="Move it.")

@@ -1,8 +1,6 @@
 # shellcheck shell=bash
 # The local etcd process, which kubelet starts, and its log.
 
-readonly POD_LOGS=/var/log/pods
-
 ETCD_PIDS=() # the process IDs of this member's etcd
 
 # "POD/CONTAINER" for each of those processes, taken from its cgroup, or "/PID" for a process outside a Pod. A changed
@@ -66,16 +64,4 @@ last_etcd_error() {
   done
   [[ -n ${message} ]] || return 1
   print_log_line_message "${message}"
-}
-
-# Prints the message and the error in a line of etcd's log, as at most 400 printable characters.
-# Arguments: the line, in JSON or plain text.
-print_log_line_message() {
-  local message=$1
-  if parse_json "${message}"; then
-    message=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
-    message=${message//\\\"/\"}
-  fi
-  message=${message//[^[:print:]]/?}
-  printf '%s' "${message:0:400}"
 }

@@ -76,17 +76,6 @@ is_kubelet_using_bundle_config() {
   [[ ${exec_start} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
 }
 
-# Prints the last lines of kubelet's log, or nothing if journalctl is not available.
-# Arguments: number of lines.
-kubelet_log() {
-  local line_count=$1
-  if has_command journalctl; then
-    # The Kubernetes guide keeps kubelet.conf among the drop-ins, so systemd complains about each line at every reload.
-    journalctl --unit kubelet.service --lines 400 --no-pager --output cat 2> /dev/null \
-      | grep -a -v -E -e '/kubelet\.conf:[0-9]+: ' | tail -n "${line_count}" || true
-  fi
-}
-
 # Tests whether kubelet is down after systemd has restarted it at least five times since KUBELET_RESTART_BASELINE.
 is_kubelet_crash_looping() {
   local restarts

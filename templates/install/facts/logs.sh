@@ -2,7 +2,6 @@
 # The errors in the logs of etcd and kubelet that explain why the local member does not serve.
 
 readonly STALLED_START_SECONDS=30
-readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within five minutes.
 
 # Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
@@ -21,7 +20,7 @@ readonly FATAL_LOG_PATTERNS=(
 # Returns: 1 if etcd logged no fatal error.
 find_fatal_etcd_error() {
   local newest previous
-  find_etcd_logs newest previous || return 1
+  find_container_logs etcd newest previous || return 1
   if ((${#ETCD_PIDS[@]} == 0)) && was_data_changed_since "${newest}"; then
     # Someone may have repaired the data, and etcd has not tried it yet.
     return 1
@@ -45,30 +44,11 @@ was_data_changed_since() {
   [[ ${CONF[DATA_DIR]}/member/snap -nt ${log_file} || ${LOCAL_WAL_DIR} -nt ${log_file} ]]
 }
 
-# Finds the logs of etcd's last two containers.
-# Arguments: the variables that receive the newest log, and the previous one or an empty string.
-# Returns: 1 if there is no log.
-find_etcd_logs() {
-  local -n _newest=$1 _previous=$2
-  local log_file
-  _newest='' _previous=''
-  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
-    [[ -s ${log_file} ]] || continue
-    if [[ -z ${_newest} || ! ${log_file} -ot ${_newest} ]]; then
-      _previous=${_newest}
-      _newest=${log_file}
-    elif [[ -z ${_previous} || ${log_file} -nt ${_previous} ]]; then
-      _previous=${log_file}
-    fi
-  done
-  [[ -n ${_newest} ]]
-}
-
 # Prints the last message of a running etcd that has stalled before it could serve. Call find_etcd_processes first.
 # Returns: 1 if etcd is not running, has finished its start, or is still making progress.
 find_stalled_start() {
   local newest previous line
-  ((${#ETCD_PIDS[@]} > 0)) && find_etcd_logs newest previous || return 1
+  ((${#ETCD_PIDS[@]} > 0)) && find_container_logs etcd newest previous || return 1
   if ! grep -q -a -F 'starting an etcd server' -- "${newest}" || grep -q -a -F 'serving metrics' -- "${newest}"; then
     return 1
   fi
@@ -79,30 +59,6 @@ find_stalled_start() {
   print_log_line_message "${line#* std* [FP] }"
 }
 
-# Prints the last error with which the running kubelet has failed to start the etcd Pod.
-# Returns: 1 if kubelet has logged no such error since it started.
-find_pod_start_error() {
-  local line error=''
-  while IFS= read -r line; do
-    if [[ ${line} == *'"Started kubelet"'* ]]; then
-      error=''
-    elif [[ ${line} == *'"Error syncing pod'*kube-system/etcd-* && ${line} != *CrashLoopBackOff* ]]; then
-      error=${line%\" pod=*}
-    elif [[ ${line} == *@('Failed to admit pod'|'Pod admission denied')*kube-system/etcd-* ]]; then
-      error="the Pod was not admitted: ${line##*=\"}"
-    fi
-  done < <(kubelet_log 40)
-  [[ -n ${error} ]] || return 1
-  # kubelet, gRPC and containerd each prepend their own context, so the root cause is at the end of the message.
-  error=${error#*err=\"}
-  error=${error##*desc = }
-  error=${error//[\\\"]/}
-  while ((${#error} > 300)) && [[ ${error} == *': '* ]]; do
-    error=${error#*: }
-  done
-  print_log_line_message "${error}"
-}
-
 # Prints etcd's last log message if its container is in CrashLoopBackOff after at least three exits.
 # Returns: 1 if kubelet has logged no such back-off since it started.
 find_message_before_repeated_exits() {
@@ -111,7 +67,7 @@ find_message_before_repeated_exits() {
   log=${log##*\"Started kubelet\"}
   # The delay starts at ten seconds, and doubles with each exit.
   [[ ${log} == *'back-off '@([24]0s|?m*([0-9])s)' restarting failed container=etcd '* ]] || return 1
-  find_etcd_logs newest previous || return 1
+  find_container_logs etcd newest previous || return 1
   line=$(tail -n 1 -- "${newest}")
   print_log_line_message "${line#* std* [FP] }"
 }
@@ -151,7 +107,7 @@ find_kubelet_exit_cause() {
 # Returns: 1 if there is none.
 find_peer_connection_error() {
   local newest previous line
-  find_etcd_logs newest previous || return 1
+  find_container_logs etcd newest previous || return 1
   line=$(tail -n 100 -- "${newest}" | grep -a -E -e "${PEER_ERROR_PATTERN}" \
     | grep -a -v -E -e '"error":"[^"]*(EOF|connection refused|connection reset by peer)"' | tail -n 1) || return 1
   print_log_line_message "${line#* std* [FP] }"
@@ -167,16 +123,6 @@ was_container_oom_killed() {
     fi
   done
   return 1
-}
-
-# Tests whether a file was modified recently.
-# Arguments: the file; the number of seconds.
-was_modified_within() {
-  local file=$1 seconds modified_at now
-  parse_number seconds "$2" || return 1
-  parse_number modified_at "$(stat -c %Y -- "${file}" 2> /dev/null || true)" || return 1
-  get_epoch_seconds now
-  ((now - modified_at <= seconds))
 }
 
 # Prints the first fatal message near the end of a container log. Later ones are usually consequences of it.

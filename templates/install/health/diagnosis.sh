@@ -58,7 +58,7 @@ report_silent_failure() {
   if was_container_oom_killed; then
     record_verdict diagnosis failed "a container was killed because it ran out of memory" \
       "$(print_crash_remedy 'out of memory')"
-  elif error=$(find_pod_start_error); then
+  elif error=$(find_pod_start_error etcd 40); then
     record_verdict diagnosis failed "kubelet cannot start the etcd Pod: ${error}" \
       "$(print_pod_start_remedy "${error}")"
   elif error=$(find_message_before_repeated_exits); then
