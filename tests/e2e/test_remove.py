@@ -117,7 +117,7 @@ def test_another_member_removes_a_host_only_once_it_is_unreachable(run_three: Ca
         assert "infra2 is no longer a member" in result.stdout
         assert member_names(running) == ["infra0", "infra1"]
         health = running.hosts["infra1"].exec([HEALTH], check=False)
-        assert "missing from the etcd member list: infra2" in health.stdout
+        assert "etcd does not list the peer URL of: infra2" in health.stdout
         run_bundle(running.hosts["infra1"], change.bundle("infra1"))
         running.hosts["infra2"].boot()
         running.hosts["infra2"].exec([HEALTH, "--wait", "3"], check=False)

@@ -323,7 +323,7 @@ check_image() {
       "Add it to \`images\` and rebuild, import it with \`$(import_command)\`, or pull it: $(pull_command "${image}")"
   elif ! has_check_problem runtime; then
     warn_check "cannot determine whether the container runtime has ${image}, which ${purpose}" \
-      "Install crictl or $(get_image_tool), or check manually that the image is present."
+      "This check needs crictl or $(get_image_tool), and a working runtime. Check manually that the image is present."
   else
     pass_check_by_default "${CURRENT_CHECK}" "skipped: the container runtime does not respond"
   fi

@@ -85,7 +85,7 @@ describe_member() {
 }
 
 EXTRA_MEMBERS=()        # the IDs of members that etcd lists but the bundle does not expect
-MISSING_MEMBERS=()      # the names of expected members that etcd does not list
+MISSING_MEMBERS=()      # the names of expected members whose peer URL etcd does not list
 LEARNERS=''             # descriptions of the learners on other hosts, each preceded by a space
 MEMBER_LIST_MISMATCH='' # a message about the first unexpected member, or else about the learners
 

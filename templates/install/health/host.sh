@@ -61,7 +61,8 @@ report_duplicate_manifests() {
 
 # Prints the remedy for a data disk that is read-only or reports I/O errors.
 print_failed_disk_hint() {
-  printf 'Check the mount options (findmnt -T %s) and the attributes (lsattr -d).\n' "${CONF[DATA_DIR]}"
+  printf 'Check the mount options (findmnt -T %s) and the attributes of all files (lsattr -aR %s).\n' \
+    "${CONF[DATA_DIR]}" "${CONF[DATA_DIR]}"
   printf 'An I/O error can make a file system read-only. To look for one: journalctl -k -p err -n 50\n'
   printf 'After such an error, stop kubelet, and repair the file system. If the disk has failed, copy'
   printf ' %s to a new disk with cp -a, as far as it can be read, and mount that disk in its place.' "${CONF[DATA_DIR]}"

@@ -103,8 +103,8 @@ describe_member_reachability() {
   is_peer_port_open "${address}" || port_status=$?
   case ${port_status} in
     0)
-      printf '%s accepts connections on its peer port, but requests from this host fail: %s\n' "${name}" \
-        "$(describe_connection_failure "${address}")"
+      printf '%s accepts connections on its peer port, but requests from this host to its client port fail: %s\n' \
+        "${name}" "$(describe_connection_failure "${address}")"
       ;;
     1) printf '%s refuses connections, as when etcd is down or a firewall rejects them\n' "${name}" ;;
     *) printf '%s cannot be reached from this host, as when it is down or the network is broken\n' "${name}" ;;

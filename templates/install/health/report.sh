@@ -99,8 +99,9 @@ report_member_list() {
     hint+=$'\n'$(print_diagnose_hint "Otherwise, run this host's newest bundle. If the problem remains")
     record_verdict member-list "${severity}" "${MEMBER_LIST_MISMATCH}" "${hint}"
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
-    record_verdict member-list warning "missing from the etcd member list: ${MISSING_MEMBERS[*]}" \
-      "If a missing member is new, run its bundle. If it was removed, run the newest bundle on this host."
+    record_verdict member-list warning "etcd does not list the peer URL of: ${MISSING_MEMBERS[*]}" \
+      "If a member is new, run its bundle. If it was removed, run the newest bundle on this host.
+Otherwise, run bundlegen-health on its host."
   fi
   pass_check_by_default member-list "etcd lists the expected members"
 }
