@@ -68,7 +68,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         return admit_no_plan(diagnosis, survey, _describe_missing_remedy(survey))
     startable = [member for member in survey.members if member.is_startable]
     try:
-        if survey.has_quorum(startable) and not survey.is_earlier_cluster:
+        if survey.has_quorum(startable) and not (survey.is_earlier_cluster or survey.is_split_by_peer_urls):
             return _plan_repair(diagnosis, runbook)
         if repair.can_rejoin_in_turn(survey):
             repair.rejoin_in_turn(runbook)

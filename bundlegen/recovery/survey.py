@@ -124,8 +124,11 @@ class Survey:
     @cached_property
     def wrong_peer_urls(self) -> Sequence[tuple[Member, ListedMember]]:
         """The members that keep their data and that etcd lists with another peer URL, with their entries."""
-        # If no entry has the specified port, it is the specification that is wrong.
-        if not any(entry.peer_url.endswith(f":{self.site.cluster.ports.peer}") for entry in self.listed.values()):
+        is_port_listed = any(
+            item.peer_url.endswith(f":{self.site.cluster.ports.peer}") for item in self.listed.values()
+        )
+        if not is_port_listed and not any(peer.is_reachable for report in self.reports for peer in report.peers):
+            # It is the specification that has the wrong port.
             return []
         entries = ((member, self.listed.get(member.address)) for member in self.members if member.is_startable)
         return [
@@ -133,6 +136,19 @@ class Survey:
             for member, entry in entries
             if entry is not None and entry.peer_url not in ("", self.format_peer_url(member))
         ]
+
+    @property
+    def is_split_by_peer_urls(self) -> bool:
+        """Whether all startable members run and could connect, but etcd lists each with a wrong peer URL.
+
+        etcd changes a peer URL only with a quorum, so only a restore can correct them.
+        """
+        startable = [member for member in self.members if member.is_startable]
+        addresses = {member.address for member in startable}
+        reports = [member.report for member in startable if member.report and member.condition is Condition.WAITING]
+        can_connect = all(peer.is_reachable for report in reports for peer in report.peers if peer.address in addresses)
+        has_leader = any(report.etcd.has_leader for report in reports)
+        return 1 < len(startable) == len(reports) == len(self.wrong_peer_urls) and can_connect and not has_leader
 
     def format_peer_url(self, member: Member) -> str:
         """Return the peer URL that a member should have."""

@@ -511,6 +511,21 @@ def test_wrong_peer_url_is_corrected_before_a_removed_member_rejoins(address, po
     assert "db3 is no longer in etcd's member list." in [finding.message for finding in recovery.findings]
 
 
+@pytest.mark.parametrize(("ports", "strategy"), [((2379, 2379, 2379), "restore"), ((2380, 2379, 2379), "repair")])
+def test_members_without_a_leader_are_restored_only_if_every_peer_url_is_wrong(ports, strategy):
+    rehearsal = break_site("all_members_stopped")
+    members = tuple(
+        ListedMember(id=member_id, address=address, peer_url=f"https://{address}:{port}")
+        for (address, member_id), port in zip(rehearsal.model.listed.items(), ports, strict=True)
+    )
+    error = Check(name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout")
+    peers = tuple(peer.model_copy(update={"is_reachable": True}) for peer in rehearsal.reports[0].peers)
+    edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
+    recovery = rehearsal.diagnose()
+    assert (recovery.strategy, type(recovery.loss)) == (strategy, NoLoss)
+    assert any("etcd lists db3 at https://10.0.0.3:2379" in finding.message for finding in recovery.findings)
+
+
 def test_database_that_was_overwritten_with_an_old_one_is_not_restored_although_its_log_is_longer():
     rehearsal = break_site("member_stopped db1", "all_hosts_at_new_addresses")
     for report in list(rehearsal.reports):
@@ -645,6 +660,13 @@ def test_runtime_that_cannot_start_a_container_is_repaired_before_the_member_sta
     remedy, start, _ = rehearsal.diagnose().steps
     assert "Install runc." in remedy.description
     assert start.command.endswith("systemctl restart kubelet")
+
+
+def test_runtime_that_cannot_list_its_images_is_repaired_before_the_bundle_runs():
+    rehearsal = break_site("member_stopped db2")
+    damage = Check(name="containers", verdict="warning", text="invalid database", hint="Move it aside.")
+    edit_report(rehearsal, "db2", is_kubelet_active=True, has_payload=False, checks=(damage,))
+    assert "Move it aside." in rehearsal.diagnose().steps[0].description
 
 
 @pytest.mark.parametrize("error", ["the container runtime did not respond", "etcd is not responding"])
