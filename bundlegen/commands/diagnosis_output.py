@@ -164,7 +164,7 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     yield from _format_section("Where the old data is kept:", [item.description for item in recovery.given_up])
     yield from _format_section("Notes:", recovery.notes)
     if recovery.missing_reports:
-        yield from ("", _wrap(f"The diagnosis needs a report from {', '.join(recovery.missing_reports)}."))
+        yield from ("", _wrap(f"The diagnosis needs a new report from {', '.join(recovery.missing_reports)}."))
     if recovery.steps:
         yield from ("", "Steps. Copy files with scp or on a USB drive. If a result differs, write new reports.")
     for number, step in enumerate(recovery.steps, start=1):

@@ -41,6 +41,7 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
     api_server = machine.api_server
     if api_server is None:
         return
+    _remove_obstacles(runbook, machine)
     if hosts.needs_bundle(runbook, machine):
         missed = runbook.list_missed_changes(machine)
         api_server.has_outdated_ca |= any(change.ca_round in ("2", "now", "renewal") for change in missed)
@@ -95,7 +96,6 @@ def complete_control_planes(runbook: Runbook) -> None:
     initialized = [machine for machine in runbook.control_planes if machine.api_server]
     for machine in initialized:
         install_files(runbook, machine)
-        _remove_obstacles(runbook, machine)
         _apply_files(runbook, machine)
         if machine.report is not None and not machine.report.is_kubelet_active:
             description = "Check that kubelet stays active. If not, fix the error in: journalctl -u kubelet -n 50"
@@ -123,13 +123,18 @@ def _install(runbook: Runbook, machine: Machine) -> None:
 
 
 def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
-    """Add a step for each remedy that a control plane knows, unless a bundle has run there since."""
-    if machine.report is None or machine.api_server is None or machine.has_new_install:
+    """Add a step for each remedy that a control plane knows, except those that its bundle may make unnecessary."""
+    report, api_server = machine.report, machine.api_server
+    if report is None or api_server is None or api_server.were_remedies_applied:
         return
-    for check in remedies.list_api_server_obstacles(machine.report):
+    api_server.were_remedies_applied = True
+    obstacles = remedies.list_obstacles(report, runbook.site.now)
+    if not hosts.needs_bundle(runbook, machine) and not machine.has_new_install:
+        obstacles += remedies.list_api_server_obstacles(report)
+    for check in obstacles:
         description = f"Fix what the check {check.name} reports: {check.quotation} Then run: systemctl restart kubelet"
         runbook.add_manual_step(machine, description, f"bundlegen-health no longer warns in the check {check.name}.")
-        machine.api_server.is_unverified = True
+        api_server.is_unverified = True
 
 
 def _apply_files(runbook: Runbook, machine: Machine) -> None:

@@ -61,7 +61,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     name, report = machine.target.name, machine.report
     if report is None:
         return
-    if report.unmounted and not report.etcd.has_leader:
+    if remedies.needs_mount(report):
         # Whatever else the report shows may be the effect of that.
         yield from (Finding(name, "unmounted", f"{path} is not mounted on {name}.") for path in report.unmounted)
         return
@@ -260,7 +260,8 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
         yield f"The mount at {hidden.mount_point} on {name} hides the member's data up to Raft index {hidden.index:,}."
     if evidence.has_misread_position(site, report):
         yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
-    if report.etcd.has_leader and report.unmounted:
-        yield f"{name} is serving, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
+    if report.unmounted and not remedies.needs_mount(report):
+        state = "is serving" if report.etcd.has_leader else "has its files"
+        yield f"{name} {state}, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
     if remedies.find_authentication_warning(report) and report is next(iter(survey.serving_reports), None):
         yield "etcd authentication is enabled, so the reports could neither read the alarms nor compare the data."

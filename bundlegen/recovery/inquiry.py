@@ -115,7 +115,7 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
     """Add the steps that mount what a host lacks. Its report shows nothing of what is on these disks."""
     for machine in runbook.machines:
         name, report = machine.target.name, machine.report
-        if report is None or not report.unmounted or report.etcd.has_leader or name in runbook.survey.lost:
+        if report is None or not remedies.needs_mount(report) or name in runbook.survey.lost:
             continue
         runbook.add_host_step(
             machine,

@@ -24,6 +24,7 @@ class ApiServerState:
         has_outdated_ca: Whether it has to restart to read the CA certificate that a step has installed.
         has_new_endpoints: Whether a step has changed its endpoints, and none has stored them in the cluster yet.
         is_unverified: Whether it has failed or a step has changed it, and no step has waited for it since.
+        were_remedies_applied: Whether the steps have the remedies of its host's checks.
     """
 
     endpoints: frozenset[str]
@@ -32,6 +33,7 @@ class ApiServerState:
     has_outdated_ca: bool = False
     has_new_endpoints: bool = False
     is_unverified: bool = False
+    were_remedies_applied: bool = False
 
 
 @dataclass(eq=False)

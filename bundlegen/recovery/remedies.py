@@ -153,6 +153,16 @@ def list_api_server_obstacles(report: Report) -> list[Check]:
     return [check for check in warnings if not check.edited_files and not check.remedy.startswith("No action")]
 
 
+def needs_mount(report: Report) -> bool:
+    """Return whether a machine lacks a mount, and shows no sign of working without it.
+
+    On a machine that works, the mount would hide the files that it uses.
+    """
+    is_intact = report.is_kubelet_active and not needs_bundle(report) and not list_api_server_obstacles(report)
+    has_workload = report.api_server is not None or (report.etcd.is_running and not report.missing_mount)
+    return bool(report.unmounted) and not report.etcd.has_leader and not (is_intact and has_workload)
+
+
 def find_broken_tools(report: Report) -> Check | None:
     """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
     if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):

@@ -225,6 +225,22 @@ def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped,
     assert wait.description == "Wait for the API server."
 
 
+def test_remedy_that_no_bundle_replaces_precedes_the_bundle_of_a_control_plane():
+    rehearsal = break_site(choices=FULL_SITE)
+    noexec = Check(name="containers", verdict="warning", text="/opt is mounted with noexec", hint="Remount it.")
+    edit_report(rehearsal, "cp1", has_payload=False, checks=(noexec, Check(name="api-server", verdict="failed")))
+    remedy, bundle, *_ = (step for step in rehearsal.diagnose().steps if step.target and step.target.name == "cp1")
+    assert ("Remount it." in remedy.description, "cp1.run" in bundle.command) == (True, True)
+
+
+@pytest.mark.parametrize("host", ["db1", "cp1"])
+@pytest.mark.parametrize("has_payload", [True, False])
+def test_running_machine_gets_a_mount_only_if_it_lacks_files(host, has_payload):
+    rehearsal = break_site("member_stopped db2", "member_stopped db3", choices=FULL_SITE)
+    edit_report(rehearsal, host, has_payload=has_payload, missing_mounts=("/opt",))
+    assert ("mount /opt" in list_commands(rehearsal.diagnose())) != has_payload
+
+
 def test_member_that_came_up_during_its_report_leads_to_new_reports():
     rehearsal = break_site()
     edit_report(rehearsal, "db2", checks=(Check(name="container", verdict="failed"),))
