@@ -138,7 +138,7 @@ def list_failed_runs(survey: Survey) -> Iterator[Finding]:
         # A member that has a leader has recovered since its last failure.
         if report.failed_runs and not report.etcd.has_leader:
             run = report.failed_runs[-1]
-            message = f"The last run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
+            message = f"An earlier run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
             yield Finding(survey.find_target(report).name, "failed-run", message)
 
 

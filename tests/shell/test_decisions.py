@@ -129,6 +129,13 @@ def test_control_plane_quotes_why_no_api_server_runs(tmp_path, last_line, quote)
     assert run_with_functions(build_control_plane_script(), script, log) == [quote]
 
 
+def test_receipt_of_a_failed_run_does_not_stand_for_the_installation(tmp_path):
+    for name, exit_code in (("1", 0), ("2", 0), ("3", 13)):
+        (tmp_path / name).write_text(f'"exitCode": {exit_code},')
+    script = 'cd "$1"; list_receipts() { ls; }; newest_successful_receipt'
+    assert run_with_functions(build_install_script(), script, tmp_path) == ["2"]
+
+
 def test_new_settings_fail_only_if_etcd_rejects_a_request_for_its_size():
     script = """
         CONF[ADDRESS]=10.0.0.6

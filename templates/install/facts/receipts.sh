@@ -43,3 +43,14 @@ newest_receipt() {
     printf '%s' "${files[-1]}"
   fi
 }
+
+# Prints the path of the newest receipt of a successful run, or nothing if there is none.
+newest_successful_receipt() {
+  local receipt newest=''
+  while IFS= read -r receipt; do
+    if grep -q -F '"exitCode": 0,' -- "${receipt}"; then
+      newest=${receipt}
+    fi
+  done < <(list_receipts)
+  printf '%s' "${newest}"
+}

@@ -131,7 +131,7 @@ report_existing_install() {
     run_checks boot
     print_check_problems
   fi
-  log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_receipt)"
+  log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_successful_receipt)"
 }
 
 # Exits with EXIT_UNHEALTHY if the certificate expiry check fails or the installed member is not healthy.
