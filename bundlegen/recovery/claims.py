@@ -67,6 +67,14 @@ def list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
     return sorted(gaps, key=lambda gap: -gap.data.index)
 
 
+def _find_database_gap(survey: Survey, report: Report) -> Gap | None:
+    """Return the largest gap between a machine's database, whatever its WAL has, and any report of the same cluster."""
+    if report.data is None or report.database is None or not report.database.applied_index:
+        return None
+    applied = report.data.model_copy(update={"index": report.database.applied_index})
+    return find_gap(survey, [report.model_copy(update={"data": applied})])
+
+
 def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
     """Return whether a serving member may have received the witness's entries after it wrote its report."""
     may_serve = report.etcd.has_leader or report.etcd.is_silent
@@ -240,8 +248,8 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
             "report."
         )
         return UnknownLoss(text, basis)
-    gap = find_gap(survey, [report])
     if source.kind is SourceKind.DATABASE:
+        gap = _find_database_gap(survey, report)
         text = (
             f"The reports show no usable WAL that goes further than the database file (member/snap/db) of {name}, so "
             "the steps restore that as a last resort. It lacks any writes that were only in the WAL or on other "
@@ -249,7 +257,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
             "checks it, and prints its revision."
         )
         return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
-    if gap is not None:
+    if gap := find_gap(survey, [report]):
         return KnownLoss(f"The steps restore the data of {name}. {describe_gap(survey, gap)}", basis)
     if regression := _find_regression(survey):
         return KnownLoss(f"The steps restore the data of {name}, which is less than before. {regression}", basis)

@@ -275,6 +275,16 @@ def test_compressed_wal_needs_a_decision_before_another_member_is_restored():
     assert {item.target.name for item in rehearsal.diagnose().given_up} == {"db1", "db2", "db3"}
 
 
+def test_database_that_is_ahead_of_every_wal_is_not_said_to_lack_their_entries():
+    rehearsal = break_site("member_stopped db1", "snapshot_taken db2", "all_members_stopped")
+    for host in ("db2", "db3"):
+        outdated = find_report(rehearsal, host).data.model_copy(update={"index": 1, "commit": 1})
+        edit_report(rehearsal, host, data=outdated, recorded_data=None, snapshots=())
+    recovery = rehearsal.diagnose()
+    assert "--without-wal" in find_saving_step(recovery).command
+    assert not any("lacks the writes" in text for text in recovery.loss.basis)
+
+
 def test_newer_database_is_restored_if_only_etcd_has_noticed_that_its_wal_is_damaged():
     rehearsal = break_site("member_stopped db3", "snapshot_taken db1", "all_members_stopped")
     crash = EtcdProcess(fatal_error="discovery failed: wal: crc mismatch", is_data_damaged=True)
