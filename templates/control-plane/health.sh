@@ -199,7 +199,10 @@ report_api_server_error() {
   if ! has_check_problem api-server || has_check_problem runtime || ! has_api_server_ended; then
     return 0
   fi
-  if error=$(find_api_server_exit_cause); then
+  if ! systemctl is-active --quiet kubelet 2> /dev/null && error=$(find_kubelet_exit_cause); then
+    record_verdict diagnosis warning "kubelet has failed: ${error:0:400}" \
+      "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
+  elif error=$(find_api_server_exit_cause); then
     record_verdict diagnosis warning "the API server has exited with: ${error}" \
       "Remove the cause of that error. The API server's settings are in ${API_SERVER_MANIFEST}."
   elif error=$(find_pod_start_error kube-apiserver 400); then

@@ -119,6 +119,7 @@ def test_control_plane_quotes_why_no_api_server_runs(tmp_path, last_line, quote)
     log.write_text(f"2026-12-31T00:00:00Z stderr F {last_line}\n")
     script = """
         LOG=$1
+        systemctl() { true; }
         find_container_logs() { printf -v "$2" %s "${LOG}"; }
         kubelet_log() { echo '"Error syncing pod" err="no" pod="kube-system/kube-apiserver-cp1"'; }
         record_verdict() { echo "$3"; }
@@ -127,6 +128,18 @@ def test_control_plane_quotes_why_no_api_server_runs(tmp_path, last_line, quote)
         for HAS_ENDED in false true; do report_api_server_error; done
     """
     assert run_with_functions(build_control_plane_script(), script, log) == [quote]
+
+
+def test_control_plane_quotes_the_error_of_a_failed_kubelet():
+    script = """
+        systemctl() { false; }
+        kubelet_log() { echo 'F1231 no log directory'; }
+        record_verdict() { echo "$3"; }
+        has_check_problem() { [[ $1 == api-server ]]; }
+        has_api_server_ended() { true; }
+        report_api_server_error
+    """
+    assert run_with_functions(build_control_plane_script(), script) == ["kubelet has failed: F1231 no log directory"]
 
 
 def test_receipt_of_a_failed_run_does_not_stand_for_the_installation(tmp_path):

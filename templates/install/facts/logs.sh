@@ -3,9 +3,6 @@
 
 readonly STALLED_START_SECONDS=30
 
-# Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
-readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
-
 # Matches etcd's reports of a failed connection (server/embed/config_logging.go, server/etcdserver/api/rafthttp).
 readonly PEER_ERROR_PATTERN='"msg":"(rejected connection|prober detected unhealthy status|request cluster ID mismatch)'
 
@@ -81,25 +78,6 @@ is_etcd_in_back_off() {
 # Returns: 1 otherwise.
 find_skipped_kubelet_start() {
   kubelet_log 1 | grep -a -E -e 'unmet condition|failed condition|being skipped|^(Assertion|Dependency) failed'
-}
-
-# Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
-# Returns: 1 if the log shows no failure.
-find_kubelet_exit_cause() {
-  local log before_failure
-  log=$(kubelet_log 40)
-  # The errors of earlier processes do not explain why the last one failed.
-  before_failure=${log%Failed with result*}
-  if [[ ${before_failure} == *$'\nStarting kubelet'* ]]; then
-    log=${log#"${before_failure%$'\nStarting kubelet'*}"}
-  fi
-  # bundlegen-guard also writes to this log when it keeps kubelet from starting.
-  if grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start|Failed at step" <<< "${log}" | tail -n 1; then
-    return 0
-  fi
-  [[ ${log} == *'Failed with result'* ]] || return 1
-  log=${log%Failed with result*}
-  grep -a -E -e '^E[0-9]{4} ' <<< "${log}" | tail -n 1 || grep -a -E -e 'process exited|Failed' <<< "${log}" | tail -n 1
 }
 
 # Prints the last error in etcd's recent log about a connection to or from another member.

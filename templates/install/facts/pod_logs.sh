@@ -4,6 +4,9 @@
 readonly POD_LOGS=/var/log/pods
 readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within five minutes.
 
+# Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
+readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
+
 # Prints the last lines of kubelet's log, or nothing if journalctl is not available.
 # Arguments: number of lines.
 kubelet_log() {
@@ -38,6 +41,25 @@ find_pod_start_error() {
     error=${error#*: }
   done
   print_log_line_message "${error}"
+}
+
+# Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
+# Returns: 1 if the log shows no failure.
+find_kubelet_exit_cause() {
+  local log before_failure
+  log=$(kubelet_log 40)
+  # The errors of earlier processes do not explain why the last one failed.
+  before_failure=${log%Failed with result*}
+  if [[ ${before_failure} == *$'\nStarting kubelet'* ]]; then
+    log=${log#"${before_failure%$'\nStarting kubelet'*}"}
+  fi
+  # bundlegen-guard also writes to this log when it keeps kubelet from starting.
+  if grep -a -E -e "${FATAL_KUBELET_PATTERN}|etcd must not start|Failed at step" <<< "${log}" | tail -n 1; then
+    return 0
+  fi
+  [[ ${log} == *'Failed with result'* ]] || return 1
+  log=${log%Failed with result*}
+  grep -a -E -e '^E[0-9]{4} ' <<< "${log}" | tail -n 1 || grep -a -E -e 'process exited|Failed' <<< "${log}" | tail -n 1
 }
 
 # Finds the logs of a static Pod's last two containers.
