@@ -305,10 +305,16 @@ class Survey:
 
     @cached_property
     def has_refuted_alarm(self) -> bool:
-        """Whether the alarm CORRUPT is active although the hashes agree, and the majority can spare none of them."""
+        """Whether the alarm CORRUPT is active although the hashes agree, and no rejoin can clear it.
+
+        That is so if the majority can spare no member, or if the alarm names none that etcd lists.
+        """
         majority = len(self.timeline.current.members) // 2 + 1
-        sizes = [len(group) for group in self.data_groups]
-        return bool(self._corrupt_member_ids) and majority > 1 and sizes == [majority]
+        if not self._corrupt_member_ids or majority == 1 or len(self.data_groups) != 1:
+            return False
+        names_member = any(entry.id in self._corrupt_member_ids for entry in self.listed.values())
+        agreeing = len(self.data_groups[0])
+        return agreeing == majority or (agreeing > majority and bool(self.listed) and not names_member)
 
     @cached_property
     def _corrupt_member_ids(self) -> frozenset[str]:

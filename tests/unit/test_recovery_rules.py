@@ -474,6 +474,15 @@ def test_member_with_the_alarm_corrupt_rejoins_even_if_the_hashes_agree():
     assert [step.target.name for step in rehearsal.diagnose().steps if " rejoin " in step.command] == ["db2"]
 
 
+def test_alarm_corrupt_of_a_former_member_is_cleared_if_the_hashes_agree():
+    rehearsal = break_site()
+    alarm = Alarm(type="CORRUPT", member_id="abc")
+    for report in list(rehearsal.reports):
+        edit_report(rehearsal, report.host, etcd=report.etcd.model_copy(update={"alarms": (alarm,)}))
+    disarm, _ = list_commands(rehearsal.diagnose())
+    assert disarm.endswith("alarm disarm")
+
+
 def test_alarm_corrupt_is_cleared_if_the_hashes_agree_and_the_quorum_depends_on_that_member():
     rehearsal = break_site("host_switched_off db3", lost=["db3"])
     alarm = Alarm(type="CORRUPT", member_id=rehearsal.model.listed["10.0.0.2"])
