@@ -142,6 +142,20 @@ def test_control_plane_quotes_the_error_of_a_failed_kubelet():
     assert run_with_functions(build_control_plane_script(), script) == ["kubelet has failed: F1231 no log directory"]
 
 
+def test_disk_check_fails_if_run_is_full():
+    script = """
+        CONF[DATA_DIR]=/var/lib/etcd LOCAL_WAL_DIR=/var/lib/etcd/member/wal
+        image_store_dir() { echo /var/lib/containerd; }
+        database_kib() { echo 1; }
+        read_quota() { echo 1; }
+        df() { echo header; printf '9000000 8000000 0 0\\n%.0s' 1 2 3 4 5; echo "90000 ${FREE_KIB} 0 0"; }
+        fail_check() { echo "${1%%,*}"; }
+        pass_check_by_default() { echo ok; }
+        for FREE_KIB in 80000 0; do report_disk_space; done
+    """
+    assert run_with_functions(build_install_script(), script) == ["ok", "only 0 MiB is free for /run"]
+
+
 def test_receipt_of_a_failed_run_does_not_stand_for_the_installation(tmp_path):
     for name, exit_code in (("1", 0), ("2", 0), ("3", 13)):
         (tmp_path / name).write_text(f'"exitCode": {exit_code},')

@@ -4,6 +4,7 @@
 readonly WAL_SEGMENT_KIB=65536   # etcd exits if it cannot allocate its next WAL file.
 readonly DISK_RESERVE_KIB=262144 # The free space to keep on a data disk, beyond a second copy of the database.
 readonly SYSTEM_RESERVE_KIB=16384
+readonly RUN_RESERVE_KIB=64
 readonly INODE_RESERVE=100
 
 # Records the "boot" verdict: whether the images, the runtime, the data disk and the address would survive a reboot.
@@ -126,14 +127,15 @@ report_data_mount() {
 }
 
 # Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes. It
-# fails if less than 64 MiB is free for etcd's data or WAL. It warns if the free space is less than the size of the
-# database plus 256 MiB, or if the disk is over 80% full and too small for the database to reach its quota.
+# fails if less than 64 MiB is free for etcd's data or WAL, or if /run is full. It warns if the free space is less than
+# the size of the database plus 256 MiB, or if the disk is over 80% full and too small for the database to reach its
+# quota.
 # Only the first problem is reported, because the directories usually share a file system.
 # Globals: METRIC_VALUES
 report_disk_space() {
   local path existing_dir index size_kib free_kib inodes free_inodes used_kib quota problem hint data_free_mib=0
   local -a columns df_lines existing_dirs=()
-  local -a paths=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}")
+  local -a paths=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}" /run)
   for path in "${paths[@]}"; do
     find_nearest_existing_dir "${path}" existing_dir
     existing_dirs+=("${existing_dir}")
@@ -163,6 +165,8 @@ report_disk_space() {
     hint+=$'\n'"To find large files: du -axh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
       fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
+    elif [[ ${paths[index]} == /run ]] && ((free_kib < RUN_RESERVE_KIB)); then
+      fail_check "${problem}, which systemd and the container runtime need to start anything" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
       hint="Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
       hint+=$'\n'"To find them: du --inodes -x \$(stat -c %m ${paths[index]}) | sort -n | tail"
