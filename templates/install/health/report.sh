@@ -65,7 +65,11 @@ report_member_health() {
   esac
   if ((HEALTHY_MEMBER_COUNT != ${#MEMBERS[@]})); then
     summary="${HEALTHY_MEMBER_COUNT} of ${#MEMBERS[@]} members are healthy, as seen from this host"
-    record_verdict members "${severity}" "${summary}:$(describe_unhealthy_members "${MEMBERS[@]}")" "${NEXT_STEP_HINT}"
+    summary+=":$(describe_unhealthy_members "${MEMBERS[@]}")"
+    if has_check_problem tools; then
+      summary+='; this may be wrong, because the check tools has found a problem on this host'
+    fi
+    record_verdict members "${severity}" "${summary}" "${NEXT_STEP_HINT}"
   fi
   pass_check_by_default members "all members are healthy"
 }
