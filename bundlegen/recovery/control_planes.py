@@ -131,6 +131,13 @@ def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
     obstacles = remedies.list_obstacles(report, runbook.site.now)
     if not hosts.needs_bundle(runbook, machine) and not machine.has_new_install:
         obstacles += remedies.list_api_server_obstacles(report)
+        if error := runbook.survey.find_client_error(report):
+            description = (
+                f"Let this host connect to TCP port {runbook.site.cluster.ports.client} of the members. It reports: "
+                f'"{error.text}". {hosts.NETWORK_CHECKLIST}'
+            )
+            runbook.add_manual_step(machine, description, "The check etcd of bundlegen-health passes.")
+            api_server.is_unverified = True
     for check in obstacles:
         description = f"Fix what the check {check.name} reports: {check.quotation} Then run: systemctl restart kubelet"
         runbook.add_manual_step(machine, description, f"bundlegen-health no longer warns in the check {check.name}.")

@@ -100,6 +100,8 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
         return
     yield from _list_machine_findings(runbook, machine)
     api_server = report.api_server
+    if error := runbook.survey.find_client_error(report):
+        yield Finding(name, "check", f'The check etcd on {name} reports: "{error.text}".')
     if report.installed is None:
         yield Finding(name, "control-plane", f"{name} has no record of a bundle.")
     elif api_server is not None and api_server.is_parked:

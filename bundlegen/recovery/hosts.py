@@ -18,6 +18,11 @@ from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Runbook
 from bundlegen.system.text import truncate_list
 
 _WAIT_SECONDS: Final = 180
+NETWORK_CHECKLIST: Final = (
+    "If no firewall is in the way, compare these with a working host: the routes (ip rule; ip route show table all), "
+    "the neighbors (ip neigh), the netmask and the MTU (ip address), the rate limits (tc qdisc), IPsec (ip xfrm "
+    "policy), and the source ports (sysctl -a --pattern ip_local)."
+)
 _STARVATION: Final = "a stalled disk (journalctl -k) or a lack of CPU time (top; systemctl show kubepods.slice)"
 
 
@@ -80,9 +85,7 @@ def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
     ports = runbook.site.cluster.ports
     description = (
         f"Allow TCP ports {ports.client} and {ports.peer} between this host and the other members, in both directions. "
-        f"{evidence} If no firewall is in the way, compare these with a working host: the routes (ip rule; "
-        "ip route show table all), the neighbors (ip neigh), the netmask and the MTU (ip address), the rate limits "
-        "(tc qdisc), IPsec (ip xfrm policy), and the source ports (sysctl -a --pattern ip_local)."
+        f"{evidence} {NETWORK_CHECKLIST}"
     )
     runbook.add_manual_step(machine, description, "The members can connect to each other.")
 

@@ -13,7 +13,7 @@ from bundlegen.recovery import remedies
 from bundlegen.recovery.evidence import Doubt, SetAside, is_from_earlier_round, weigh_reports
 from bundlegen.recovery.machines import Assignment, assign_reports
 from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import ListedMember, MemberData, Report
+from bundlegen.recovery.report import Check, ListedMember, MemberData, Report
 from bundlegen.recovery.result import Target
 from bundlegen.recovery.site import Change, Site
 from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
@@ -230,6 +230,14 @@ class Survey:
         if not self.is_database_full or report is None or report.data is None or not report.edited_files:
             return False
         return any(other.data and 0 < report.data.quota_bytes < other.data.quota_bytes for other in self.reports)
+
+    def find_client_error(self, report: Report) -> Check | None:
+        """Return the check of a control plane that reaches no member although one serves, unless TLS is the cause."""
+        observers = (other for other in self.serving_reports if not is_from_earlier_round(other, report, self.site.now))
+        is_served = any(peer.is_healthy for other in observers for peer in other.peers)
+        if not is_served or remedies.has_tls_error(report):
+            return None
+        return next((check for check in report.checks if check.name == "etcd" and check.verdict == "failed"), None)
 
     def find_report(self, address: str) -> Report | None:
         """Return the report of the machine that has ``address``."""

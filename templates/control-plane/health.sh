@@ -76,8 +76,7 @@ report_etcd_connectivity() {
   if ((METRIC_VALUES[members_healthy] == 0)); then
     record_verdict etcd failed "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
       "If no other check shows a cause on this host, run this on one of the members: ${CONF[HEALTH_COMMAND]}
-If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIENT_PORT]} from this host to them,
-and that this host has free source ports: sysctl -a --pattern ip_local"
+If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIENT_PORT]} from this host to them."
   elif [[ -n ${failures} ]]; then
     record_verdict etcd warning "no response from${failures%;}" \
       "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"

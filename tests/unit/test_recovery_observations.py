@@ -241,6 +241,14 @@ def test_running_machine_gets_a_mount_only_if_it_lacks_files(host, has_payload):
     assert ("mount /opt" in list_commands(rehearsal.diagnose())) != has_payload
 
 
+@pytest.mark.parametrize(("stopped", "has_step"), [([], True), (["db3"], True), (["db2", "db3"], False)])
+def test_network_of_a_control_plane_is_repaired_only_if_a_member_serves_others(stopped, has_step):
+    rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
+    edit_report(rehearsal, "cp1", checks=(Check(name="etcd", verdict="failed", text="cannot connect"),))
+    steps = (step for step in rehearsal.diagnose().steps if step.target and step.target.name == "cp1")
+    assert any("ip neigh" in step.description for step in steps) == has_step
+
+
 def test_member_that_came_up_during_its_report_leads_to_new_reports():
     rehearsal = break_site()
     edit_report(rehearsal, "db2", checks=(Check(name="container", verdict="failed"),))
