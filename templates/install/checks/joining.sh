@@ -46,7 +46,7 @@ can_change_membership() {
   if ! compare_member_list "${expected_members[@]}"; then
     MEMBERSHIP_ERROR=${MEMBER_LIST_MISMATCH}
   elif [[ ${TASK} != leave ]] && ((${#MISSING_MEMBERS[@]} > 0)); then
-    MEMBERSHIP_ERROR="etcd does not list the peer URLs of these members, which this bundle expects: ${MISSING_MEMBERS[*]}"
+    MEMBERSHIP_ERROR="etcd does not list the peer URLs that this bundle expects for: ${MISSING_MEMBERS[*]}"
   else
     return 0
   fi
