@@ -146,7 +146,7 @@ def needs_api_server_restart(report: Report) -> bool:
 
 
 def list_api_server_obstacles(report: Report) -> list[Check]:
-    """Return the warnings that may explain why an API server fails. Edits may be intended."""
+    """Return the warnings that may explain why an API server fails, except those about edited files."""
     if not report.has_failed("api-server"):
         return []
     warnings = (check for check in report.checks if check.name in _API_SERVER_CAUSES and check.verdict == "warning")
@@ -156,7 +156,7 @@ def list_api_server_obstacles(report: Report) -> list[Check]:
 def needs_mount(report: Report) -> bool:
     """Return whether a machine lacks a mount, and shows no sign of working without it.
 
-    On a machine that works, the mount would hide the files that it uses.
+    Mounting a file system on a working machine could hide files that are in use.
     """
     is_intact = report.is_kubelet_active and not needs_bundle(report) and not list_api_server_obstacles(report)
     has_workload = report.api_server is not None or (report.etcd.is_running and not report.missing_mount)

@@ -128,7 +128,7 @@ class Survey:
             item.peer_url.endswith(f":{self.site.cluster.ports.peer}") for item in self.listed.values()
         )
         if not is_port_listed and not any(peer.is_reachable for report in self.reports for peer in report.peers):
-            # It is the specification that has the wrong port.
+            # Nothing uses the specified port, so the specification is wrong rather than the member list.
             return []
         entries = ((member, self.listed.get(member.address)) for member in self.members if member.is_startable)
         return [

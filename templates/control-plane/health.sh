@@ -211,7 +211,7 @@ report_api_server_error() {
 }
 
 # Prints the error with which the API server has recently exited.
-# Returns: 1 if there is none, or if it is a timeout, which an outage of etcd causes.
+# Returns: 1 if there is no such error, or if an etcd outage may have caused it.
 find_api_server_exit_cause() {
   local newest previous line
   find_container_logs kube-apiserver newest previous || return 1

@@ -31,7 +31,7 @@ take_lock() {
     if [[ ${lock_file} -ef /proc/self/fd/9 ]]; then
       HOLDS_HOST_LOCK=yes
       at_exit release_lock
-      # The lock works without the process ID, and a full /run must not keep anyone from saving the data.
+      # The lock does not depend on the process ID, so continue if /run is full. Snapshots must still work.
       printf '%d\n' "$$" 2> /dev/null > "${lock_file}" || warn "cannot write to ${lock_file}" \
         "If ${ROOT}/run is full, free up space there, because systemd and the container runtime need it too."
       remove_state_leftovers
