@@ -32,6 +32,8 @@ def connect_ansible(directory: Path, hosts: Mapping[str, Host], addresses: Mappi
     options = "-F /dev/null -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=known_hosts"
     # Without keepalives, ssh can wait for minutes on a connection to a host whose network has gone down.
     options += " -o ServerAliveInterval=5"
+    # The absolute path of a test's directory can be too long for a Unix socket, so this path is relative.
+    options += " -o ControlPath=ssh-%C"
     login = f"ansible_user={_ADMIN} ansible_ssh_private_key_file={key} ansible_ssh_common_args='{options}'"
     write_inventory(directory, {name: f"ansible_host={addresses[name]} {login}" for name in hosts})
 
