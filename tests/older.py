@@ -72,6 +72,6 @@ class OldRelease:
             [sys.executable, "-P", "-c", _BATCH_RUNNER],
             env=self._environment,
             input=json.dumps([(str(directory), [*arguments]) for directory, arguments in commands]),
-            capture_output=True, text=True, timeout=TIMEOUT, check=True,
+            capture_output=True, text=True, timeout=TIMEOUT * len(commands), check=True,
         )  # fmt: skip
         return [ReleaseRunResult(*fields) for fields in json.loads(result.stdout)]
