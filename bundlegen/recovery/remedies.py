@@ -146,7 +146,10 @@ def needs_api_server_restart(report: Report) -> bool:
 
 
 def list_api_server_obstacles(report: Report) -> list[Check]:
-    """Return the warnings that may explain why an API server fails, except those about edited files."""
+    """Return the warnings that may explain why an API server fails.
+
+    Warnings about edited files are left out, because the edits may be intended.
+    """
     if not report.has_failed("api-server"):
         return []
     warnings = (check for check in report.checks if check.name in _API_SERVER_CAUSES and check.verdict == "warning")
