@@ -16,7 +16,11 @@ from bundlegen.procedure.steps import do_on_hosts, expect_line, run_bundles
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Step
 
-WAIT_COMMAND: Final = f"{layout.HEALTH_COMMAND} --wait 180"
+# An API server without etcd crashes repeatedly, and kubelet then delays each start by up to five minutes. Stopping and
+# starting may take another minute each. A restart of kubelet would end the delay, but a kubelet whose client
+# certificate has expired does not start again.
+WAIT_COMMAND: Final = f"{layout.HEALTH_COMMAND} --wait 420"
+BACK_OFF_NOTE: Final = "After repeated crashes, kubelet delays the start by up to five minutes."
 UPLOAD_COMMAND: Final = f"kubeadm init phase upload-config kubeadm --config {layout.KUBEADM_CONFIG}"
 SET_ENDPOINTS_COMMAND: Final = f"kubeadm init phase control-plane apiserver --config {layout.KUBEADM_CONFIG}"
 
@@ -99,6 +103,7 @@ def restart_services(change: Outline) -> list[Step]:
             "Restart the API servers, because they read the CA certificate only at startup.",
             f"pkill -x kube-apiserver; {WAIT_COMMAND}",
             kind="restart-api-server",
+            note=BACK_OFF_NOTE,
         ),
     ]
 

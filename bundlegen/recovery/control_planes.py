@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.procedure.control_planes import SET_ENDPOINTS_COMMAND, UPLOAD_COMMAND
+from bundlegen.procedure.control_planes import BACK_OFF_NOTE, SET_ENDPOINTS_COMMAND, UPLOAD_COMMAND, WAIT_COMMAND
 from bundlegen.procedure.restore import START_API_SERVER_COMMAND
 from bundlegen.procedure.unlisted_control_planes import PARKED_MANIFEST
 from bundlegen.record import procedure
@@ -16,7 +16,6 @@ from bundlegen.recovery.runbook import HOST_DIR, Runbook
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
 _KUBECTL: Final = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
-_WAIT: Final = f"{layout.HEALTH_COMMAND} --wait 300"
 
 
 def accept_step(machine: Machine, step: procedure.Step) -> bool:
@@ -158,7 +157,7 @@ def _apply_files(runbook: Runbook, machine: Machine) -> None:
         runbook.add_host_step(machine, description, "pkill -x kube-apiserver", "No output.", exit_codes=(0, 1))
     elif not api_server.is_unverified:
         return
-    runbook.add_host_step(machine, "Wait for the API server.", _WAIT, _describe_health(runbook))
+    runbook.add_host_step(machine, f"Wait for the API server. {BACK_OFF_NOTE}", WAIT_COMMAND, _describe_health(runbook))
     api_server.has_outdated_ca = api_server.is_unverified = False
 
 
@@ -191,7 +190,7 @@ def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
     runbook.add_host_step(
         machine,
         "Join the Kubernetes cluster.",
-        f"sh {script} && rm {script} && {_WAIT}",
+        f"sh {script} && rm {script} && {WAIT_COMMAND}",
         _describe_health(runbook),
         copy=[local_file],
     )

@@ -51,7 +51,7 @@ stop_pods_for_repair() {
 
 # Tells the operator how to wait for the Pods that kubelet starts after repair_image_store.
 wait_for_pods_after_repair() {
-  log_info "kubelet is starting the Pods again. To wait for the API server, run: ${CONF[HEALTH_COMMAND]} --wait 300"
+  log_info "kubelet is starting the Pods again. To wait for the API server, run: $(print_api_server_wait_command)"
 }
 
 # Fails, because only the clone of a member can be recognized.

@@ -69,7 +69,7 @@ print_reconfigure_step() {
     fi
   elif [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]] && ! uses_current_members; then
     # kubeadm needs a working API server to store its configuration, and this one may reach no member.
-    command="kubeadm init phase control-plane apiserver --config ${config} && ${CONF[HEALTH_COMMAND]} --wait 180"
+    command="kubeadm init phase control-plane apiserver --config ${config} && $(print_api_server_wait_command)"
     if [[ ${CONF[HOST]} == "${first_host}" ]]; then
       command+=" && kubeadm init phase upload-config kubeadm --config ${config}"
     fi
@@ -78,7 +78,7 @@ print_reconfigure_step() {
     command="kubeadm init phase upload-config kubeadm --config ${config}"
     command+=" && kubeadm init phase control-plane all --config ${config}"
     # The API server restarts, and the other control planes may need it for their own step.
-    command+=" && ${CONF[HEALTH_COMMAND]} --wait 180"
+    command+=" && $(print_api_server_wait_command)"
     if [[ ${current_version} != "${CONF[KUBERNETES_VERSION]}" ]]; then
       command="kubeadm upgrade apply ${CONF[KUBERNETES_VERSION]} && ${command}"
     fi
@@ -122,5 +122,10 @@ list_running_control_planes() {
 
 # Prints a command that stops the API server and waits until kubelet has restarted it.
 print_api_server_restart_command() {
-  printf 'pkill -x kube-apiserver; %s --wait 180' "${CONF[HEALTH_COMMAND]}"
+  printf 'pkill -x kube-apiserver; %s' "$(print_api_server_wait_command)"
+}
+
+# Prints a command that waits until the API server is ready.
+print_api_server_wait_command() {
+  printf '%s --wait %s' "${CONF[HEALTH_COMMAND]}" "${API_SERVER_START_SECONDS}"
 }

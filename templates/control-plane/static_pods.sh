@@ -2,7 +2,7 @@
 # Stopping and starting the static Pods of this control plane. Only a switch and its rollback do that.
 
 readonly API_SERVER_STOP_SECONDS=120
-readonly API_SERVER_START_SECONDS=300
+readonly API_SERVER_START_SECONDS=420 # After repeated crashes, kubelet delays the start by up to 300 seconds.
 readonly API_SERVER_DRAIN_SECONDS=0.5 # How long requests may take to finish after the API server has closed its port.
 readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
 

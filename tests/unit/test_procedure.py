@@ -83,10 +83,10 @@ def test_prerequisites_name_only_what_the_bundle_does_not_bring(has_binaries: bo
 )
 def test_control_plane_installer_prints_the_commands_of_the_procedure(fields: dict[str, Any]) -> None:
     change = make_change(*RECONFIGURED, **fields)
-    script = (Path(__file__).parents[2] / "templates/control-plane/next_steps.sh").read_text()
-    script = script.replace("${config}", layout.KUBEADM_CONFIG).replace(
-        "${CONF[HEALTH_COMMAND]}", layout.HEALTH_COMMAND
-    )
+    templates = Path(__file__).parents[2] / "templates/control-plane"
+    (seconds,) = re.findall(r"API_SERVER_START_SECONDS=(\d+)", (templates / "static_pods.sh").read_text())
+    script = (templates / "next_steps.sh").read_text().replace("${config}", layout.KUBEADM_CONFIG)
+    script = script.replace("$(print_api_server_wait_command)", f"{layout.HEALTH_COMMAND} --wait {seconds}")
     script = script.replace("${CONF[KUBERNETES_VERSION]}", change.kubernetes_version)
     steps = [step for step in build_procedure(change).implementation if step.kind != "bundle"]
     commands = {part for step in steps for part in re.split(" && |; ", step.actions[0].command or "")}

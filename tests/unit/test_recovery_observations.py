@@ -211,7 +211,7 @@ def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(
 def test_api_server_that_fails_is_checked_after_the_repair(stopped):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
     edit_report(rehearsal, "cp1", checks=(Check(name="api-server", verdict="failed"),))
-    assert rehearsal.diagnose().steps[-1].description == "Wait for the API server."
+    assert rehearsal.diagnose().steps[-1].description.startswith("Wait for the API server.")
 
 
 @pytest.mark.parametrize("stopped", [[], ["db2", "db3"]])
@@ -222,7 +222,7 @@ def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped,
     edit_report(rehearsal, "cp1", checks=(warning, Check(name="api-server", verdict="failed")))
     remedy, wait = (step for step in rehearsal.diagnose().steps if step.target.name == "cp1")
     assert "Move it." in remedy.description
-    assert wait.description == "Wait for the API server."
+    assert wait.description.startswith("Wait for the API server.")
 
 
 def test_remedy_that_no_bundle_replaces_precedes_the_bundle_of_a_control_plane():

@@ -231,7 +231,7 @@ class DiagnosedSite:
         for name in (host["name"] for host in self.spec["hosts"]):
             assert self.on(name, f"{ETCDCTL} get marker --print-value-only").strip() == marker
         if "cp1" in self.machines:
-            self.on("cp1", f"{HEALTH} --wait 300")
+            self.on("cp1", f"{HEALTH} --wait 420")
         final = self.diagnose()
         assert (final["outcome"], final["steps"]) == ("healthy", []), final
         self.has_recovered = True

@@ -18,6 +18,7 @@ from tests.support.recovery.model import Built, Data, Entry, Machine, Model, Sna
 from tests.support.recovery.observations import FIRST_HOST_LINE, MOUNT_POINTS, OTHER_DATA_DIR, PEER_KEY
 
 INSTALLED_COPY = "bash /var/lib/bundlegen/prod/bundle/install.sh "
+MAX_BACK_OFF_SECONDS = 300  # kubelet's longest delay before it restarts a container.
 
 
 class StepError(Exception):
@@ -258,7 +259,7 @@ def has_hidden_fault(machine: Machine) -> bool:
 
 
 def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
-    if command.endswith("&& /usr/local/sbin/bundlegen-health --wait 180") or "; /usr/local/sbin" in command:
+    if re.match(r"(kubeadm|pkill|systemctl) .*(&&|;) /usr/local/sbin/bundlegen-health ", command):
         for part in re.split(r" && |; ", command):
             _run_on_control_plane(model, machine, part)
         return
@@ -279,7 +280,9 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
     elif re.search(r"kubeadm init (phase control-plane|--config)|^sh join-", command):
         machine.api_endpoints, machine.api_ca = endpoints, machine.installed.ca
     else:
-        assert re.search(r"bundlegen-health --wait|upload-config", command), "unknown command"
+        wait = re.search(r"bundlegen-health --wait (\d+)", command)
+        assert wait or "upload-config" in command, "unknown command"
+        assert not wait or int(wait[1]) > MAX_BACK_OFF_SECONDS, "the wait may end before kubelet starts the API server"
         serving = model.list_serving()
         require(serving and not machine.is_api_parked, "the API server is down")
         require((machine.api_endpoints, machine.api_ca) == (set(model.listed), serving[0].installed.ca), "no etcd")
