@@ -12,8 +12,9 @@ from bundlegen.commands.help import render_command_help
 from bundlegen.commands.reference import render_generated_pages
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.manual.markdown import Section, remove_markup
+from bundlegen.manual.options import find_option
 from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
-from bundlegen.manual.search import find_headings, list_keywords, search_sections
+from bundlegen.manual.search import SearchResult, find_headings, list_keywords, search_sections
 from bundlegen.manual.terminal import render_sections
 from bundlegen.manual.topics import find_topic, list_task_sections
 from bundlegen.spec.finding import did_you_mean
@@ -67,7 +68,8 @@ def _render_answer(question: str) -> str:
     # The help of a command describes its options, so "rotate-ca --now" needs no search.
     command = " ".join(word for word in question.split() if not word.startswith("-"))
     answer = (
-        _render_topic(sections, command if command in COMMAND_DEFINITIONS else question, width)
+        _render_option(sections, question, width)
+        or _render_topic(sections, command if command in COMMAND_DEFINITIONS else question, width)
         or _render_topic(sections, " ".join(list_keywords(question)), width)
         or _render_search(sections, question, width)
     )
@@ -76,6 +78,12 @@ def _render_answer(question: str) -> str:
         hint = did_you_mean(question, names, "to list the topics, run: bundlegen help")
         raise UsageError(f"the manual has nothing about {question!r}", hint=hint)
     return answer
+
+
+def _render_option(sections: Sequence[Section], option: str, width: int) -> str:
+    """Render the descriptions of ``option``, and pointers to the sections that use it. Return "" if it has none."""
+    descriptions = find_option(sections, option)
+    return _render_results(descriptions, search_sections(sections, option), width) if descriptions else ""
 
 
 def _render_topic(sections: Sequence[Section], topic: str, width: int) -> str:
@@ -103,8 +111,16 @@ def _render_search(sections: Sequence[Section], question: str, width: int) -> st
     # Subsections are shown with a section, but not with a page's introduction or a table row.
     is_complete_section = best.level > 1 and best in sections
     subsections = find_topic(sections, best.topic)[1:] if is_complete_section else []
-    parts = [render_sections([best._replace(heading=f"{best.heading} [help {best.topic}]"), *subsections], width)]
-    shown = {section.topic for section in (best, *subsections)}
+    return _render_results([best], results, width, subsections)
+
+
+def _render_results(
+    answers: Sequence[Section], results: Sequence[SearchResult], width: int, subsections: Sequence[Section] = ()
+) -> str:
+    """Render ``answers`` with their topics, then ``subsections``, and then pointers to the remaining ``results``."""
+    labeled = [section._replace(heading=f"{section.heading} [help {section.topic}]") for section in answers]
+    parts = [render_sections([*labeled, *subsections], width)]
+    shown = {section.topic for section in (*answers, *subsections)}
     if others := [section for section, has_all_keywords in results if has_all_keywords and section.topic not in shown]:
         parts.append(_render_pointers("See also:", _list_best(others)))
     return "\n\n".join(parts)

@@ -162,6 +162,24 @@ def test_search_starts_with_the_section_that_answers(
     assert answer in output
 
 
+@pytest.mark.parametrize(
+    ("option", "descriptions", "neighbor"),
+    [
+        ("--ignore", ["General options: --ignore NAME Treat a failure"], "--wait"),
+        ("--wait", ["default: 300 for install", "default: 0", "default: 900"], "--cluster"),
+        ("--accept-loss", ["`--accept-loss`", "Options for rejoin: --accept-loss Proceed"], "--yes"),
+        ("--expect-data", ["Refuse unless", "and without a leader"], "--json"),
+        ("--lost", ["`--lost HOST`"], "--lost-passphrase"),
+    ],
+)
+def test_option_shows_each_of_its_descriptions_and_no_other_option(
+    capsys: pytest.CaptureFixture[str], option: str, descriptions: list[str], neighbor: str
+) -> None:
+    output = show(capsys, option)
+    assert [description for description in descriptions if description not in output] == []
+    assert neighbor not in output
+
+
 def test_topic_of_a_command_includes_its_options(capsys: pytest.CaptureFixture[str]) -> None:
     assert {"renew", "build"} <= set(COMMAND_DEFINITIONS)
     for command in ("renew", "build"):
