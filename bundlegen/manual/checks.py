@@ -36,7 +36,8 @@ A check that fails or warns prints its remedy on the host. This page lists what 
 ## Preflight checks
 
 A bundle runs the checks that apply to its change before it modifies an etcd host. If one fails, the bundle prints the
-remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`, which the receipt records.
+remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`, as in
+`sh HOST.run -- install --ignore swap`. The receipt records it.
 
 To run the checks without installing anything:
 
