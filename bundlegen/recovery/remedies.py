@@ -166,6 +166,16 @@ def needs_mount(report: Report) -> bool:
     return bool(report.unmounted) and not report.etcd.has_leader and not (is_intact and has_workload)
 
 
+def has_outdated_diagnosis(report: Report) -> bool:
+    """Return whether the health check explains why etcd is down, but etcd has answered later in the same report.
+
+    kubelet restarts etcd at any time. Only a new report can show whether that start has lasted.
+    """
+    was_down = any(check.name == "member" and "etcd is not responding" in check.text for check in report.checks)
+    has_answered = report.etcd.has_leader or bool(report.etcd.members)
+    return was_down and has_answered and report.has_failed("diagnosis")
+
+
 def find_broken_tools(report: Report) -> Check | None:
     """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
     if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):

@@ -410,6 +410,8 @@ class Survey:
             return (Condition.NO_DATA, "is lost") if name in self.lost else self._judge_unreported(address)
         if (tools := remedies.find_broken_tools(report)) and name not in self.lost:
             return Condition.UNKNOWN, f'has written an unreliable report: "{tools.text}"'
+        if remedies.has_outdated_diagnosis(report) and name not in self.lost:
+            return Condition.UNKNOWN, "was down when its report began, but answered before it ended"
         if report.is_rejoining and not report.unmounted and self.serving_reports:
             return Condition.BAD_DATA, "has not finished its rejoin"
         if first_start := self._judge_first_start(name, address, report):

@@ -352,3 +352,35 @@ def test_swapped_disks_are_named():
 def test_new_store_restarts_an_api_server_only_if_its_certificate_has_expired(has_expired):
     rehearsal = break_site(*(["certificates_expired"] if has_expired else []), "store_lost", choices=FULL_SITE)
     assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == has_expired
+
+
+CHECKS_AFTER_A_CRASH = (
+    Check(name="member", verdict="failed", text="etcd is not responding on http://127.0.0.1:2381"),
+    Check(name="diagnosis", verdict="failed", text="etcd exited with: tocommit(9) is out of range", hint="Rejoin."),
+)
+
+
+@pytest.mark.parametrize("stopped", [[], ["db3"], ["db1", "db3"]], ids=["spare", "needed", "leaderless"])
+def test_member_that_has_started_during_its_report_is_asked_again_instead_of_repaired(stopped):
+    rehearsal = break_site(*(f"member_stopped {host}" for host in stopped))
+    edit_report(rehearsal, "db2", checks=CHECKS_AFTER_A_CRASH)
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, recovery.missing_reports, recovery.loss) == ("needs-input", ("db2",), None)
+    assert "Rejoin." not in repr(recovery)
+
+    rehearsal.collect_reports()
+    assert rehearsal.diagnose().outcome == ("recoverable" if stopped else "healthy")
+
+
+def test_member_that_has_started_during_its_report_can_be_given_up():
+    rehearsal = break_site(lost=["db2"])
+    edit_report(rehearsal, "db2", checks=CHECKS_AFTER_A_CRASH)
+    assert rehearsal.diagnose().strategy == "replace"
+
+
+def test_lasting_problem_of_a_member_that_answers_gets_its_remedy():
+    rehearsal = break_site()
+    symptom = Check(name="member", verdict="failed", text="etcd is running, but a TLS request failed")
+    cause = Check(name="diagnosis", verdict="failed", text="etcd does not see its certificates", hint="Stop etcd.")
+    edit_report(rehearsal, "db2", checks=(symptom, cause))
+    assert cause.hint in rehearsal.diagnose().steps[0].description
