@@ -167,7 +167,7 @@ def needs_mount(report: Report) -> bool:
 
 
 def has_outdated_diagnosis(report: Report) -> bool:
-    """Return whether the health check explains why etcd is down, but etcd has answered later in the same report.
+    """Return whether etcd came up after the health check found it down.
 
     kubelet restarts etcd at any time. Only a new report can show whether that start has lasted.
     """
