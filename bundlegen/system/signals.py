@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 from types import FrameType
 from typing import ClassVar, Final, NoReturn
 
@@ -32,6 +33,8 @@ class SignalGuard:
 
     def __enter__(self) -> None:
         SignalGuard._exit_code = 0
+        self._previous_hook = sys.unraisablehook
+        sys.unraisablehook = self._report_unraisable
         self._previous_handlers = {}
         try:
             for number in TERMINATION_SIGNALS:
@@ -44,8 +47,14 @@ class SignalGuard:
     def __exit__(self, _error_class: object, error: BaseException | None, _traceback: object) -> None:
         for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
+        sys.unraisablehook = self._previous_hook
         if error is not None and not isinstance(error, SignalInterrupt):
             raise_if_interrupted()
+
+    def _report_unraisable(self, unraisable: sys.UnraisableHookArgs) -> None:
+        """Report an exception that a finalizer or an extension module had to discard, unless a signal has arrived."""
+        if not SignalGuard._exit_code:
+            self._previous_hook(unraisable)
 
     @staticmethod
     def _handle_signal(number: int, _frame: FrameType | None) -> NoReturn:

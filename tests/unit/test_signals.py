@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import signal
+import sys
+import weakref
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -63,3 +65,24 @@ def test_signal_caught_by_a_library_still_ends_the_run(
     assert signal.getsignal(number) == before
     monkeypatch.setattr(cli, "_run", lambda *_arguments: 0)
     assert cli.main([]) == 0  # The signal does not affect the next run in this process.
+
+
+@pytest.mark.parametrize(
+    ("finalizer", "code", "reported"),
+    [
+        pytest.param(lambda: signal.raise_signal(signal.SIGTERM), 143, [], id="signal"),
+        pytest.param(raise_runtime_error, 0, [RuntimeError], id="bug"),
+    ],
+)
+def test_exception_that_cannot_propagate_is_reported_unless_it_is_a_signal(finalizer, code, reported, monkeypatch):
+    def run_command(*_arguments):
+        weakref.finalize(set(), finalizer)  # Nothing refers to the set, so the finalizer runs at once.
+        Console().progress_bars()("making keys", 1, 2)
+        return 0
+
+    reports = []
+    monkeypatch.setattr(sys, "unraisablehook", reports.append)
+    monkeypatch.setattr(cli, "_run", run_command)
+    assert cli.main([]) == code
+    assert [report.exc_type for report in reports] == reported
+    assert sys.unraisablehook == reports.append
