@@ -141,14 +141,23 @@ class Client:
         """Return a TLS context, reloading the credentials if they have changed."""
         stamps = [file.stat().st_mtime_ns for file in self._files]
         if stamps != self._stamps:
-            authority, certificate, key = self._files
-            self._tls_context = ssl.create_default_context(cafile=authority)
-            # Like Go, accept an intermediate CA as the trust anchor, and a CA without a key usage extension.
-            self._tls_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-            self._tls_context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-            self._tls_context.load_cert_chain(certificate, key)
-            self._stamps = stamps
+            try:
+                self._tls_context = self._load_credentials()
+                self._stamps = stamps
+            except ssl.SSLError:
+                # A test replaces the files one by one. Use the previous credentials until the new ones are complete.
+                if not self._stamps:
+                    raise
         return self._tls_context
+
+    def _load_credentials(self) -> ssl.SSLContext:
+        authority, certificate, key = self._files
+        context = ssl.create_default_context(cafile=authority)
+        # Like Go, accept an intermediate CA as the trust anchor, and a CA without a key usage extension.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context.load_cert_chain(certificate, key)
+        return context
 
     async def post(self, endpoint: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
         """Send a request and return the JSON response. Raises TimeoutError, or OSError for any other failure."""
