@@ -10,6 +10,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -28,10 +29,12 @@ OUTPUT_DIR = "/root/taken"
 TIMER = "bundlegen-snapshot.timer"
 
 
-def test_timer_takes_snapshots_and_keeps_the_newest(
+def test_timer_is_enabled_and_its_service_keeps_the_newest_snapshots(
     make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]]
 ) -> None:
-    backup = {"schedule": "*-*-* *:*:0/5", "keep": 2, "directory": BACKUP_DIR}
+    # The test starts the service itself. A run by the timer would replace the snapshots that it compares.
+    schedule = f"{datetime.now(UTC) + timedelta(hours=12):%H:%M} UTC"
+    backup = {"schedule": schedule, "keep": 2, "directory": BACKUP_DIR}
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     cluster = make_cluster("kept", addresses=("10.0.0.6",), backup=backup, pki=pki)
     (host,) = boot(cluster)
