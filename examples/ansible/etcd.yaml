@@ -45,6 +45,7 @@
         record: "{{ lookup('ansible.builtin.file', (change ~ '/change.json') | realpath) | from_json }}"
 
     # A change that was built before version 0.6 has no procedure. Its bundles run in the order of its hosts.
+    # Since ansible-core 2.19, a template returns a list only if it outputs nothing else, not even an empty string.
     - name: Number the steps
       ansible.builtin.set_fact:
         is_restore: "{{ operation == 'restore' and record.procedure is defined }}"
@@ -53,7 +54,7 @@
           {%- for part in ['preparation', 'implementation', 'verification'] if record.procedure is defined -%}
             {%- for step in record.procedure[part] -%}
               {%- set title = (steps | length + 1) ~ '. ' ~ step.description -%}
-              {{- steps.append(step | combine({'part': part, 'number': steps | length + 1, 'title': title})) or '' -}}
+              {%- set _ = steps.append(step | combine({'part': part, 'number': steps | length + 1, 'title': title})) -%}
             {%- endfor -%}
           {%- endfor -%}
           {{ steps }}
@@ -78,7 +79,9 @@
                     or step.kind in ['verify-files', 'copy-files', 'join-parts', 'write-verifier', 'verify-checksums',
                                      'wait-for-members'] -%}
             {%- endif -%}
-            {{- '' if is_done else manual.append(step) or '' -}}
+            {%- if not is_done -%}
+              {%- set _ = manual.append(step) -%}
+            {%- endif -%}
           {%- endfor -%}
           {{ manual }}
         host_names: >-
@@ -282,7 +285,7 @@
             if step.kind != 'prepare-hosts' and step.number >= start_at_step | default(1) | int -%}
         {%- for actions in ([step.actions] if step.parallel else step.actions | batch(1) | list) -%}
           {%- set asks = step.pointOfNoReturn and loop.first -%}
-          {{- batches.append(step | combine({'actions': actions, 'pointOfNoReturn': asks})) or '' -}}
+          {%- set _ = batches.append(step | combine({'actions': actions, 'pointOfNoReturn': asks})) -%}
         {%- endfor -%}
       {%- endfor -%}
       {{ batches }}
