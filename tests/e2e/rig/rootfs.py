@@ -48,7 +48,7 @@ USE_SYSTEMD_257 = (
 )
 
 
-def rootfs(suite: str = "bookworm") -> Path:
+def rootfs(suite: str = "trixie") -> Path:
     """Return the directory of the root file system, building it if necessary (about 20 s)."""
     static_files = {path.name: path.read_text() for path in sorted(FILES.iterdir())}
     # A mirror may lag weeks behind testing and sid.

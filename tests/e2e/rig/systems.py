@@ -26,8 +26,8 @@ def layers(system: str) -> tuple[Path, ...]:
 
 
 def layers_from_environment() -> tuple[Path, ...]:
-    """Return the layers of the system that BUNDLEGEN_E2E_HOST_SYSTEM names, or of Debian 12."""
-    system = os.environ.get(VARIABLE) or "bookworm"
+    """Return the layers of the system that BUNDLEGEN_E2E_HOST_SYSTEM names, or of Debian 13."""
+    system = os.environ.get(VARIABLE) or "trixie"
     if system not in SYSTEMS:
         sys.exit(f"{VARIABLE}={system}: unknown system (use one of: {', '.join(SYSTEMS)})")
     return layers(system)
