@@ -15,6 +15,7 @@ from bundlegen.change import ca_keys, contents, correction, legacy_store, prepar
 from bundlegen.change.amendment import Amendment, find_change
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
+from bundlegen.change.key_notes import list_key_notes
 from bundlegen.change.publication import publish_change
 from bundlegen.change.rejection import describe_rejection
 from bundlegen.change.settings import BuildSettings
@@ -52,7 +53,7 @@ class BuildResult(NamedTuple):
         plan: The plan of the change.
         unconfirmed_previous_change: The name of the previous change, if no receipt shows that a host has run it.
         withdrawn: The names of the changes that ``--amend`` withdrew.
-        notes: Advice on how to correct a change, in case the user meant to do that.
+        notes: Which keys are kept, and how to correct a change, in case the user meant to do that.
         rejection: Why the hosts will refuse the change, and the remedy. It is empty if nothing shows that they will.
         has_unencrypted_ca_key: Whether the store holds the key of the signing CA without a passphrase.
     """
@@ -161,11 +162,15 @@ def build_change(
         input_warnings = preparation.collect_spec_warnings(plan, loaded, payload)
     previous_change = plan.prior_history.latest
     is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
+    cas = [ca.sha256_fingerprint for ca in result.record.cas]
     return result._replace(
         warnings=tuple(dict.fromkeys((*input_warnings, *migration_warnings, *result.warnings, *removal_warnings))),
         unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
         withdrawn=tuple(change.name for change in amendment.changes),
-        notes=tuple(correction.list_correction_notes(plan, amendment, loaded.cluster, store.path, now)),
+        notes=(
+            *list_key_notes(plan, amendment.changes, cas, store.path),
+            *correction.list_correction_notes(plan, amendment, loaded.cluster, store.path, now),
+        ),
     )
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import fields
@@ -11,35 +9,25 @@ from typing import Literal, TypeAlias
 
 from typing_extensions import TypedDict
 
-from bundlegen import layout
 from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
 from bundlegen.change import parts
 from bundlegen.change.build import BuildResult
 from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import CLONE_BUNDLE_HINT
-from bundlegen.commands.next_steps import format_next_steps
+from bundlegen.commands.build_summary import print_build_summary, print_warnings
 from bundlegen.errors import EXIT_OK, UsageError
-from bundlegen.plan.decision import REPLACE_PERIOD
-from bundlegen.plan.hints import format_import_hint, list_output_options, make_rebuild_command, make_withdraw_command
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.outcome import OutcomeName
-from bundlegen.plan.request import format_options
-from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.record.tables import format_date
 from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry, ReceiptEntry, Request, Ticket
+from bundlegen.store.entries import Request, Ticket
 from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.store.passphrases import use_passphrases
-from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import SPEC, Command, get_invocation
-from bundlegen.system.text import format_size, format_table
 
 
 class BuildOutput(TypedDict):
@@ -211,63 +199,11 @@ def _summarize_issuance(messages: Sequence[str]) -> list[str]:
 def _report_result(result: BuildResult, arguments: Arguments, console: Console) -> None:
     """Print the warnings and the result of a build, as JSON or as a summary with the next steps."""
     warnings = [*result.warnings, *_warn_about_repeated_command(result, arguments)]
-    for warning in warnings:
-        console.warn(warning)
-    if result.withdrawn:
-        console.info(f"withdrew {', '.join(result.withdrawn)}; delete every copy of the withdrawn bundles")
     if arguments.json:
+        print_warnings(result, warnings, console)
         console.print_json(_build_json_output(result, [*warnings, *filter(None, [result.rejection])]))
-        return
-    if result.plan.outcome.name == "keep":
-        version = result.record.versions["bundlegen"]
-        console.info(f"{result.directory} was built by bundlegen {version} and was left unchanged")
-        console.info(f"outcome: {result.plan.outcome}")
-        console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
-        return
-    for note in (*_list_history_notes(result, arguments), *result.notes, *_list_setup_notes(result)):
-        console.info(note)
-    if not result.written:
-        console.info(f"{result.directory} is up to date; nothing was written")
-    lines = [
-        *_describe_change(result),
-        _format_bundle_table(result.record),
-        "",
-        f"Outcome: {result.plan.outcome}",
-        f"The change is in {result.directory}{os.sep}",
-        *_describe_key_protection(result.record),
-        *_describe_attachments(result),
-        *_describe_next_steps(result, arguments),
-    ]
-    console.print_summary("\n".join(lines))
-
-
-def _describe_attachments(result: BuildResult) -> Iterator[str]:
-    """Yield what to attach, if the options show that the change goes into a ticket."""
-    plan, record = result.plan, result.record
-    if not plan.request.ticket.id and not plan.request.extension:
-        return
-    yield f"Attach the change record to the ticket: {layout.RECORD_HTML} or {layout.RECORD_TEXT}. It has no secrets."
-    if record.has_host_keys or record.sealed:
-        return
-    if plan.existing_entry is not None and not plan.request.replace:
-        # Hosts may have run this change, or it may no longer be the latest one.
-        yield "Attach bundles only if they were built with --seal."
-        return
-    options = list_output_options(plan.request.model_copy(update={"seal": True}))
-    has_key_option = "--sign-key" in get_invocation().options
-    key = ("--sign-key", "KEY") if record.signed and not has_key_option else ()
-    yield "To attach the bundles too, seal their keys before any host runs one:"
-    yield f"  {Command('build', SPEC, *options, *key, '--replace')}"
-
-
-def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]:
-    """Return the steps that carry out a change or, if the hosts would refuse it as unsigned, how to sign it."""
-    if result.rejection and not result.record.signed and get_signer(result.record):
-        return ["", f"Do not copy the files yet: {result.rejection}"]
-    lines = format_next_steps(result, arguments.snapshot)
-    if result.record.base:
-        lines += ["", f"For a golden image, {Command('packer', SPEC)} prints the steps.", CLONE_BUNDLE_HINT]
-    return lines
+    else:
+        print_build_summary(result, warnings, arguments, console)
 
 
 def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> Iterator[str]:
@@ -281,123 +217,6 @@ def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> I
             yield f"--replace rebuilt {plan.name} and created no new change; to build the next one, remove --replace"
     elif previous is not None and arguments.replace and not result.withdrawn:
         yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
-
-
-def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[str]:
-    """Yield notes about changes that no imported receipt confirms.
-
-    Importing receipts is optional. If the store has none, the lack of one does not suggest that a change was not run,
-    so these notes never propose to withdraw it.
-    """
-    plan = result.plan
-    if plan.operation.name == "create" and plan.outcome.name == "new" and plan.cluster.pki.ca_files is None:
-        yield f"{plan.cluster.name} is a new cluster, with a new CA in {arguments.pki / plan.cluster.name}"
-    uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
-    previous = result.unconfirmed_previous_change
-    previous_change = plan.prior_history.latest
-    is_new_second_round = plan.ca_round == "2" and plan.outcome.name == "new" and not arguments.new
-    # Round 1 can be rebuilt only while it is the latest change once round 2 is withdrawn.
-    if previous and is_new_second_round and previous_change and previous_change.operation == plan.operation.name:
-        yield (
-            f"{plan.name} is round 2 of the CA rotation, because round 1 has already been built\n"
-            f"If you meant to rebuild round 1, run: {make_withdraw_command(plan.name)} && "
-            f"{_make_replace_command(previous_change)}"
-        )
-    # A restore does not depend on any earlier change.
-    if previous and not plan.operation.restores_cluster:
-        note = f"if the hosts have not run the previous change ({previous}), run its bundles first"
-        if uses_receipts:
-            note += f"\nIf they have, {format_import_hint(plan.cluster.name, previous)}"
-        yield note
-    if arguments.command != "build" and plan.outcome.name != "new" and not arguments.replace:
-        note = (
-            f"no new change was created, because {plan.name} is less than a day old and no receipt for it has been "
-            "imported\n"
-            "If the hosts have run it and you need another change, "
-            + format_import_hint(plan.cluster.name, plan.name)
-            + ("" if plan.operation.adopts_cluster else "\nWithout the receipts, repeat the command with --new")
-        )
-        if uses_receipts:
-            command = make_withdraw_command(plan.name)
-            note += f"\nIf you are sure that no host has run it, you can withdraw it instead: {command}"
-        yield note
-
-
-def _list_setup_notes(result: BuildResult) -> Iterator[str]:
-    """Yield what the cluster lacks for production. Only its very first build says so."""
-    plan, cluster = result.plan, result.plan.cluster
-    if plan.number != FIRST_CHANGE_NUMBER or plan.outcome.name != "new":
-        return
-    if cluster.backup is None:
-        yield f"{cluster.name} has no snapshots scheduled; for nightly ones, add to the specification: backup: {{}}"
-    if cluster.pki.has_host_keys and result.has_unencrypted_ca_key:
-        yield f"the CA key in the store is not encrypted; to encrypt it, run: {Command('encrypt-ca-key', SPEC)}"
-
-
-def _make_replace_command(change: HistoryEntry) -> Command:
-    """Return the command that builds ``change`` again with its own options, or that rewrites it if it is too old."""
-    if clock.now() - change.time > REPLACE_PERIOD:
-        return make_rebuild_command(change)
-    options = format_options(change.request.model_copy(update={"signed": False}))
-    return Command(change.operation, SPEC, "--replace", *shlex.split(options))
-
-
-def _describe_change(result: BuildResult) -> list[str]:
-    """Return the lines that say what a change does and which hosts it skips, unless that is obvious."""
-    plan = result.plan
-    previous = plan.prior_history.latest
-    if result.record.moves_in:
-        return [
-            f"Change {plan.name} starts {plan.cluster.name} as a NEW cluster, because its store has no earlier change.",
-            "To restore a cluster that bundlegen built, select its store with --pki instead.",
-            "",
-        ]
-    if previous is None:
-        return []
-    lines = [f"Change {plan.name} of {plan.cluster.name}, after {previous.name}:"]
-    if plan.operation.is_explicit:
-        host_names = ", ".join(host.name for host in result.record.hosts)
-        lines.append(f"  {plan.operation.name} {host_names}{format_ca_round(plan.ca_round)}")
-    lines += [f"  {difference}" for difference in plan.differences]
-    if skipped := [host.name for host in plan.cluster.all_hosts if host.name not in plan.hosts]:
-        reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
-        lines.append(f"  no bundle for {', '.join(skipped)}: {reason}")
-    return [*lines, ""]
-
-
-def format_ca_round(ca_round: str) -> str:
-    """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
-    suffixes = {"": "", "now": ", in a single round", "renewal": ", renewing the CA certificate in a single round"}
-    return suffixes.get(ca_round, f", round {ca_round} of 2")
-
-
-def _format_bundle_table(record: ChangeRecord) -> str:
-    """Format a table of a change's bundles and its shared files."""
-    rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
-    if record.base is not None:
-        rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
-    if record.images is not None:
-        rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
-    if record.payload is not None:
-        size = "-" if record.payload.size is None else format_size(record.payload.size)
-        rows.append(("(shared)", record.payload.file, size, "-"))
-    header = ("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY")
-    if not record.has_host_keys:
-        return format_table(header, rows)
-    fingerprints = {host.name: host.key_fingerprint for host in record.hosts}
-    return format_table((*header, "KEY FINGERPRINT"), [(*row, fingerprints.get(row[0], "-")) for row in rows])
-
-
-def _describe_key_protection(record: ChangeRecord) -> list[str]:
-    """Return whether the bundles contain keys and, if they are sealed, the command that shows the codes."""
-    if record.has_host_keys:
-        return ["The bundles contain no secrets: the private keys are on the hosts."]
-    if not record.sealed:
-        return ["Each host's bundle contains private keys. Treat it as a secret."]
-    return [
-        "The private keys in the bundles are sealed. To show the unlock codes, run:",
-        f"  {Command('unlock-codes', record.cluster)}",
-    ]
 
 
 def _build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
