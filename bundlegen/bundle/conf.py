@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from bundlegen import __version__, layout
 from bundlegen.bundle import member
 from bundlegen.bundle.conf_keys import CHANGE_PATTERN, CONF_KEYS, NAME_PATTERN, PATH_PATTERN, ConfKey
+from bundlegen.bundle.metadata import Lineage
 
 if TYPE_CHECKING:
     from bundlegen.bundle.member import BootstrapConfig
@@ -60,6 +61,10 @@ def build_host_conf(
         "CHANGE_NUMBER": str(position.number),
         "AFTER_CHANGE": position.after,
         "REQUIRED_CHANGE": position.required,
+        "CHANGE_ID": position.lineage.change_id,
+        "KNOWN_CHANGE_IDS": " ".join(position.lineage.known_ids),
+        "WITHDRAWN_CHANGE_IDS": " ".join(position.lineage.withdrawn_ids),
+        "HISTORY_STARTED_AT": str(position.lineage.started_at or ""),
         "HOST": host.name,
         "ADDRESS": host.address,
         "MACHINE_ID": host.machine_id or "",
@@ -155,6 +160,16 @@ def _format_members(members: tuple[tuple[str, str], ...]) -> str:
 def parse_members(value: str) -> tuple[tuple[str, str], ...]:
     """Parse a space-separated list of ``name=address`` items into (name, address) pairs."""
     return tuple(item.partition("=")[::2] for item in value.split())
+
+
+def parse_lineage(values: Mapping[str, str]) -> Lineage:
+    """Return the lineage in the validated values of a bundle.conf."""
+    return Lineage(
+        change_id=values["CHANGE_ID"],
+        known_ids=tuple(values["KNOWN_CHANGE_IDS"].split()),
+        withdrawn_ids=tuple(values["WITHDRAWN_CHANGE_IDS"].split()),
+        started_at=int(values["HISTORY_STARTED_AT"] or 0),
+    )
 
 
 def apply_legacy_defaults(values: Mapping[str, str]) -> dict[str, str]:

@@ -41,6 +41,8 @@ NAME_PATTERN: Final = "[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
 _ADDRESS: Final = "[0-9a-f.:]+"
 _MEMBER_LIST: Final = f"{NAME_PATTERN}={_ADDRESS}( {NAME_PATTERN}={_ADDRESS})*"
 CHANGE_PATTERN: Final = "(create|[1-9][0-9]{0,6}-[a-z][a-z-]{0,63})"
+_CHANGE_ID: Final = "[0-9a-f]{16}"
+_CHANGE_IDS: Final = f"({_CHANGE_ID}( {_CHANGE_ID})*)?"
 PATH_PATTERN: Final = "(/[.]{0,2}[A-Za-z0-9_@+-][A-Za-z0-9._@+-]*)+"
 _NUMBER: Final = "(0|[1-9][0-9]{0,11})"
 _PORT: Final = "(0|[1-9][0-9]{0,4})"
@@ -95,6 +97,32 @@ _IDENTITY_KEYS: Final = (
     ),
     # The most recent earlier change that this host must not skip, if any.
     ConfKey("REQUIRED_CHANGE", example="create", pattern=f"({CHANGE_PATTERN})?", base_value="", legacy_default=""),
+    # The ID of the change, which covers its content and its predecessor.
+    ConfKey(
+        "CHANGE_ID", example="", pattern=f"({_CHANGE_ID})?", base_value="", legacy_default="", for_control_planes=True
+    ),
+    # The IDs of this host's earlier bundles. For one without an ID, the start of its payload digest.
+    ConfKey(
+        "KNOWN_CHANGE_IDS", example="", pattern=_CHANGE_IDS, base_value="", legacy_default="", for_control_planes=True
+    ),
+    # The same for the changes that were withdrawn.
+    ConfKey(
+        "WITHDRAWN_CHANGE_IDS",
+        example="",
+        pattern=_CHANGE_IDS,
+        base_value="",
+        legacy_default="",
+        for_control_planes=True,
+    ),
+    # When the first change of the store was built, in seconds since 1970. Empty in that change.
+    ConfKey(
+        "HISTORY_STARTED_AT",
+        example="",
+        pattern=f"{_NUMBER}?",
+        base_value="",
+        legacy_default="",
+        for_control_planes=True,
+    ),
     # The host name, used as nodeRegistration.name and as the etcd member name.
     ConfKey("HOST", example="infra0", pattern=NAME_PATTERN, base_value="", diff_label="host", for_control_planes=True),
     # The host's IP address, in canonical form and without brackets.

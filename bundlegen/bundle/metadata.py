@@ -9,6 +9,24 @@ from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
 
 
+class Lineage(NamedTuple):
+    """What lets a host tell whether its installed change is in the history that a bundle was built on.
+
+    A bundle of release 0.6 or earlier has no change ID. The start of its payload digest takes that place.
+
+    Attributes:
+        change_id: The ID of the bundle's change.
+        known_ids: The IDs of the host's earlier bundles.
+        withdrawn_ids: The IDs of the host's bundles whose changes were withdrawn.
+        started_at: When the history began, in seconds since 1970, or 0 in its first change.
+    """
+
+    change_id: str = ""
+    known_ids: tuple[str, ...] = ()
+    withdrawn_ids: tuple[str, ...] = ()
+    started_at: int = 0
+
+
 class ChangePosition(NamedTuple):
     """The position of a host's bundle in the history of its cluster.
 
@@ -24,6 +42,7 @@ class ChangePosition(NamedTuple):
         ca_round: The round of a CA rotation: ``1``, ``2``, ``now`` or ``renewal``.
         snapshot: The SHA-256 of the snapshot that the cluster is restored from.
         moves_in: Whether the change starts a new cluster from the snapshot of another one.
+        lineage: The identity of the change and of its predecessors. It is empty until the certificates are issued.
     """
 
     change: str = layout.FIRST_CHANGE
@@ -37,6 +56,7 @@ class ChangePosition(NamedTuple):
     ca_round: str = ""
     snapshot: str = ""
     moves_in: bool = False
+    lineage: Lineage = Lineage()
 
 
 FIRST_POSITION = ChangePosition()

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from bundlegen.errors import BundlegenError, ConflictError, UsageError
 from bundlegen.plan.decision import REPLACE_PERIOD, decide_from_request, decide_from_spec, find_recent_change
 from bundlegen.plan.hints import make_withdraw_command
+from bundlegen.plan.protections import keep_protections
 from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
 from bundlegen.plan.request import format_options
 from bundlegen.spec.model import Cluster
@@ -128,13 +129,9 @@ def _inherit_options(request: Request, recorded: Request, spec: Cluster) -> Requ
     names = ["snapshot", "base", "split", "extension"]
     if not any(getattr(request, name) for name in _PAYLOAD_PLACEMENTS):
         names += _PAYLOAD_PLACEMENTS
-    if not spec.pki.has_host_keys:
-        names.append("seal")
-    if spec.trust is None:
-        names += ["signer", "signers"]
     options = {name: getattr(request, name) or getattr(recorded, name) for name in names}
     ticket = recorded.ticket.model_copy(update={name: text for name, text in request.ticket if text})
-    return request.model_copy(update={**options, "ticket": ticket})
+    return keep_protections(request.model_copy(update={**options, "ticket": ticket}), recorded, spec)
 
 
 def find_correctable_changes(

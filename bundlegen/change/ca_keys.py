@@ -51,8 +51,10 @@ def request_first_passphrase(spec: Cluster, store: Path) -> None:
         _reject_encrypting_external_ca(spec)
         if external_ca.has_encrypted_file(files):
             external_ca.load_external_ca(files, store)
-    elif passphrases.encrypts_new_key:
+    elif passphrases.encrypts_new_key or (spec.pki.encrypt_ca_key and not generated_ca.list_ca_dirs(store)):
         passphrases.choose_new()
+    elif spec.pki.encrypt_ca_key:
+        return  # The store starts with a recovered key. The build warns that it is not encrypted.
     elif passphrases.file is not None and passphrase_file.is_from_environment(passphrases.file):
         passphrases.add_warning(
             f"{passphrase_file.VARIABLE} is set, but the new CA key is not encrypted without --encrypt-ca-key. To "
@@ -170,6 +172,7 @@ def _involves_encrypted_key(spec: Cluster, store: Path) -> bool:
     """Return whether a CA key of the cluster is encrypted, or is about to be."""
     return (
         get_passphrases().encrypts_new_key
+        or spec.pki.encrypt_ca_key
         or any(map(external_ca.has_encrypted_file, spec.pki.all_ca_files))
         or generated_ca.find_encrypted_ca_dir(store) is not None
     )

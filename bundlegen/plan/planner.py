@@ -32,6 +32,7 @@ from bundlegen.plan.host_selection import list_changed_hosts, select_requested_h
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.plan.operations import registry, remove
 from bundlegen.plan.outcome import Outcome, choose_outcome
+from bundlegen.plan.protections import keep_protections
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.plan.request import DIGEST_PREFIX, merge_with_recorded_request, reuse_recorded_request
 from bundlegen.plan.transition import Transition
@@ -99,6 +100,9 @@ def plan_change(
         recordable = merge_with_recorded_request(recordable, existing.request)
     elif existing is not None:
         recordable = reuse_recorded_request(recordable, existing)
+    if rebuild is None:
+        earlier = None if existing is None else existing.request
+        recordable = keep_protections(recordable, earlier, decision.transition.cluster, may_differ=outcome.may_issue)
     public_keys = _select_public_keys(decision, scope, history, facts, outcome)
     return _assemble_plan(decision, outcome, scope, recordable, random_token, public_keys)
 

@@ -36,13 +36,14 @@ def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
     """Return the specification that ``change`` was built from.
 
     The history does not record paths on the workstation, so the paths of the images, the binaries and an external CA
-    are taken from ``spec``.
+    are taken from ``spec``. So are ``pki.seal`` and ``pki.encryptCaKey``.
 
     Raises:
         StoreError: The recorded specification is newer or damaged.
     """
     recorded = parse_recorded_spec(change)
-    pki = recorded.pki.model_copy(update={"ca": _locate_ca_files(recorded, spec)})
+    protections = {"seal": spec.pki.seal, "encrypt_ca_key": spec.pki.encrypt_ca_key}
+    pki = recorded.pki.model_copy(update={"ca": _locate_ca_files(recorded, spec), **protections})
     binaries = recorded.binaries
     if binaries is not None and spec.binaries is not None:
         binaries = binaries.model_copy(update=spec.binaries.select_paths(spec.binary_names))

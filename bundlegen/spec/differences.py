@@ -44,6 +44,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("etcd", "extraArgs", "wal-dir"), "fixed"),
     (("etcd", "extraArgs"), "setting"),
     (("health",), "setting"),
+    (("maintenance",), "setting"),
     (("backup",), "setting"),
     (("trust",), "setting"),
     (("controlPlane",), "setting"),
@@ -125,8 +126,9 @@ def _to_comparable_dict(cluster: Cluster) -> dict[str, Any]:
     tree: dict[str, Any] = cluster.model_dump(mode="json", by_alias=True, exclude_none=True)
     tree["pki"].pop("caKeyHost", None)
     tree["containerd"] = cluster.image_store.model_dump(mode="json")
-    if tree.get("health") == {}:
-        del tree["health"]
+    for section in ("health", "maintenance"):
+        if tree.get(section) == {}:
+            del tree[section]
     if tree.get("backup", {}).get("directory") == layout.snapshots_dir(cluster.name):
         del tree["backup"]["directory"]
     return tree

@@ -22,6 +22,7 @@ from bundlegen.spec.sections import (
     ControlPlane,
     ControlPlaneHost,
     HealthSpec,
+    Maintenance,
     SpecSection,
     Trust,
 )
@@ -107,6 +108,19 @@ class Pki(SpecSection):
         default=None,
         description="Host that receives the CA key. Default: the first host, or `none` if the key is encrypted. "
         "Set `none` to keep the key off all hosts. With `pki.keys: host`, no host receives it.",
+    )
+    # These two fields concern only the workstation, so they are not recorded, and an edit to them is not a change.
+    seal: bool | None = Field(
+        default=None,
+        exclude=True,
+        description="Whether every change encrypts the private keys in its bundles, as `--seal` does. `false` turns "
+        "sealing off without a warning. With `pki.keys: host`, there is nothing to seal. Default: only with `--seal`.",
+    )
+    encrypt_ca_key: bool | None = Field(
+        default=None,
+        exclude=True,
+        description="Whether the CA key must have a passphrase. A generated CA then gets one, and every build warns "
+        "about a key without one. `false` decrypts nothing. Default: only with `--encrypt-ca-key`.",
     )
     encryption_algorithm: EncryptionAlgorithm = Field(
         default="RSA-2048", description="Key algorithm and size, as in kubeadm's encryptionAlgorithm."
@@ -218,6 +232,7 @@ class Cluster(SpecSection):
     kubelet: Kubelet = Field(default_factory=Kubelet, description=Kubelet.__doc__)
     etcd: Etcd = Field(default_factory=Etcd, description=Etcd.__doc__)
     health: HealthSpec | None = Field(default=None, description=HealthSpec.__doc__)
+    maintenance: Maintenance | None = Field(default=None, description=Maintenance.__doc__)
     backup: Backup | None = Field(default=None, description=Backup.__doc__)
     trust: Trust | None = Field(default=None, description=Trust.__doc__)
     control_plane: ControlPlane | None = Field(default=None, description=ControlPlane.__doc__)

@@ -114,6 +114,16 @@ class HealthSpec(SpecSection):
     )
 
 
+class Maintenance(SpecSection):
+    """Nightly defragmentation of the members' databases."""
+
+    timer: bool | None = Field(
+        default=None,
+        description="Whether the bundles enable or disable the timer that runs bundlegen-maintain. Default: they "
+        "install it disabled, and leave it as you set it.",
+    )
+
+
 class Backup(SpecSection):
     """Scheduled etcd snapshots on the hosts. Without this section, the hosts take none."""
 

@@ -30,6 +30,7 @@ Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
 ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
 CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
 Feature: TypeAlias = Literal["encrypted-ca-key", "intermediate-ca", "renewed-ca"]
+Protection: TypeAlias = Literal["sealing", "signature", "image-signer", "ca-key-encryption"]
 StoredKeySet: TypeAlias = Annotated[
     dict[Keyword, Annotated[str, Field(pattern=r"^[A-Za-z0-9+/=]+$")]], Field(min_length=1)
 ]
@@ -262,15 +263,17 @@ class HostKeysEntry(JsonModel):
         time: When they were imported.
         public_keys: The keys by certificate name, each as a DER SubjectPublicKeyInfo in Base64.
         signed_by: For the next keys in a receipt, the host's public key that signed them. Empty for an enrollment.
+        verifier: The checksum of the signature verifier that the enrollment installed. Otherwise it is omitted.
         after_change: The highest change number above this line. It follows from the position, and is never recorded.
     """
 
     entry: Literal["keys"] = "keys"
-    format: Literal[3, 4] = 3
+    format: Literal[3, 4, 6] = 3
     host: HostName
     time: AwareDatetime
     public_keys: StoredKeySet
     signed_by: str = ""
+    verifier: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
     after_change: SkipJsonSchema[int] = Field(default=0, exclude=True)
 
 
@@ -286,10 +289,11 @@ class StolenKeysEntry(JsonModel):
 def is_no_op_run(verb: str, outcome: str) -> bool:
     """Return whether a run left the installed change as it was.
 
-    That is the case if a failed install was rolled back, if the host was only prepared or etcd only stopped, or if only
-    a repair was rolled back.
+    That is the case if an install was refused or rolled back, if the host was only prepared or etcd only stopped, or if
+    only a repair was rolled back.
     """
-    return verb == "prepare" or (verb, outcome) == ("install", "rolled-back") or outcome in ("stopped", "repair-undone")
+    is_failed_install = (verb, outcome) == ("install", "rolled-back")
+    return verb == "prepare" or is_failed_install or outcome in ("refused", "stopped", "repair-undone")
 
 
 def order_receipts(

@@ -20,6 +20,7 @@ from bundlegen.store.passphrases import get_passphrases, require_secret_passphra
 from bundlegen.store.private_files import read_private_file, require_private_dir
 
 if TYPE_CHECKING:
+    from bundlegen.spec.model import Pki
     from bundlegen.spec.sections import CaFiles
 
 CERTIFICATE_FILE, KEY_FILE = key_pairs.CA_FILES
@@ -90,14 +91,14 @@ def choose_new_passphrase(store: Path, external_cas: Sequence[CaFiles] = ()) -> 
     return get_passphrases().choose_new(opens_existing_key)
 
 
-def select_new_ca_passphrase(store: Path, external_cas: Sequence[CaFiles]) -> bytes | None:
-    """Return the passphrase for the key of a new CA, or None if the store's CA keys are not encrypted.
+def select_new_ca_passphrase(store: Path, pki: Pki) -> bytes | None:
+    """Return the passphrase for the key of a new CA, or None if nothing calls for one.
 
     Unless the user asks for a new passphrase, the current one is used. Decrypting a key with it rules out a typo.
     """
-    if get_passphrases().encrypts_new_key:
-        return choose_new_passphrase(store, external_cas)
     directory = find_encrypted_ca_dir(store)
+    if get_passphrases().encrypts_new_key or (pki.encrypt_ca_key and directory is None):
+        return choose_new_passphrase(store, pki.all_ca_files)
     return None if directory is None else require_secret_passphrase(directory / KEY_FILE, decrypt_ca_key(directory)[1])
 
 

@@ -156,7 +156,7 @@ class CertificateIssuer(NamedTuple):
         is_external = cluster.pki.ca_files is not None
         signer, cross, content = inventory.signer, inventory.cross, {}
         if signer is None:
-            passphrase = generated_ca.select_new_ca_passphrase(self.path, cluster.pki.all_ca_files)
+            passphrase = generated_ca.select_new_ca_passphrase(self.path, cluster.pki)
             pair = self._issue_pair(request, next(keys), None)
             signer = generated_ca.make_generated_ca(pair.certificate, pair.key, is_encrypted=passphrase is not None)
             content = generated_ca.serialize_ca(pair.certificate, pair.key, passphrase)

@@ -20,7 +20,7 @@ from bundlegen.bundle.bundle_plan import (
     BundlePlan,
     plan_bundle,
 )
-from bundlegen.bundle.conf import parse_members
+from bundlegen.bundle.conf import parse_lineage, parse_members
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.member import BootstrapConfig, peer_url
@@ -122,6 +122,7 @@ def _read_change_position(bundle: Bundle, cluster: Cluster) -> ChangePosition:
         ca_round=conf["CA_ROUND"],
         snapshot=conf.get("SNAPSHOT_SHA256", ""),
         moves_in=conf["MOVES_IN"] == "yes",
+        lineage=parse_lineage(conf),
     )
     if problem := next(_check_change_position(position, cluster, conf["KIND"]), ""):
         raise ValueError(f"{layout.BUNDLE_CONF}: {problem}")
