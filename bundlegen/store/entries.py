@@ -23,8 +23,13 @@ from bundlegen.system.json_model import JsonModel
 HISTORY_FORMAT: Final = formats.BASE_FORMAT
 """The format of a new change in memory. On disk it is raised as far as the content requires; see ``formats``."""
 FIRST_CHANGE_NUMBER: Final = 1
+ID_LENGTH: Final = 16
+"""The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
+_IGNORABLE_FIELDS: Final = ("payload", "id", "parent", "receipts", "lapsedProtections")
+"""The fields of a change that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+ChangeId: TypeAlias = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
 HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
 Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
 ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
@@ -150,6 +155,10 @@ class HistoryEntry(JsonModel):
         public_keys: The certified keys of each host, if hosts generate their own keys. Otherwise it is omitted.
         payload: The image archives, and what each bundle embeds. Omitted without binaries and images, and before 0.5.
         moves_in: Whether the change starts the cluster from the snapshot of another one. Otherwise it is omitted.
+        id: The identity of the change, which all its builds share. Omitted before 0.7; see ``lineage``.
+        parent: The ID of the change that it was built on.
+        receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
+        lapsed_protections: The protections that the cluster had or required, and that this build lacks.
     """
 
     entry: Literal["change"] = "change"
@@ -172,6 +181,10 @@ class HistoryEntry(JsonModel):
     public_keys: dict[HostName, StoredKeySet] = Field(default_factory=dict)
     payload: StoredPayload | None = None
     moves_in: bool = False
+    id: ChangeId = ""
+    parent: ChangeId = ""
+    receipts: tuple[str, ...] = ()
+    lapsed_protections: tuple[Protection, ...] = ()
 
     @property
     def control_planes(self) -> frozenset[str]:
@@ -381,9 +394,7 @@ def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
     data = entry.model_dump(mode="json", by_alias=True)
     formats.drop_unused_additions(data)
     if isinstance(entry, HistoryEntry):
-        # Earlier releases can ignore this field, so it does not raise the format.
-        if entry.payload is None:
-            del data["payload"]
+        data = {name: value for name, value in data.items() if value or name not in _IGNORABLE_FIELDS}
         # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
         if entry.format != HISTORY_FORMAT:
             return data

@@ -10,6 +10,7 @@ from typing import Final
 
 from bundlegen.store.entries import (
     FIRST_CHANGE_NUMBER,
+    ID_LENGTH,
     Feature,
     HistoryEntry,
     HistoryLine,
@@ -20,7 +21,7 @@ from bundlegen.store.entries import (
     order_receipts,
 )
 
-_UNDONE: Final = frozenset({"rolled-back", "uninstalled"})
+UNDONE_OUTCOMES: Final = frozenset({"rolled-back", "uninstalled"})
 
 
 @dataclass(frozen=True)
@@ -79,7 +80,7 @@ class History:
 
     @cached_property
     def _latest_builds(self) -> Mapping[int, HistoryEntry]:
-        return {entry.number: entry for entry in self.entries if isinstance(entry, HistoryEntry)}
+        return {build.number: build for build in self.builds}
 
     def find_by_name(self, name: str) -> HistoryEntry | None:
         """Return the active change with this name, or None."""
@@ -96,14 +97,30 @@ class History:
         Every rebuild is planned from this history, so that receipts imported later cannot alter its files. What
         is known about keys belongs to no change, and is kept.
         """
-        earlier = takewhile(lambda entry: not isinstance(entry, HistoryEntry) or entry.number != number, self.entries)
+        first_build = next((build for build in self.builds if build.number == number), None)
+        earlier = takewhile(lambda entry: entry is not first_build, self.entries)
         entries = tuple(entry for entry in earlier if entry.number < number)
+        if first_build is not None and first_build.id:
+            # A merge can put the receipts that a colleague has imported above the change.
+            unseen = set(History((*entries, first_build)).unlisted_receipts)
+            entries = tuple(entry for entry in entries if _shorten_receipt_digest(entry) not in unseen)
         return History(entries, key_offers=self.key_offers, stolen_keys=self.stolen_keys)
+
+    @cached_property
+    def builds(self) -> tuple[HistoryEntry, ...]:
+        """Every build of every change, including those that were replaced or withdrawn."""
+        return tuple(entry for entry in self.entries if isinstance(entry, HistoryEntry))
+
+    @property
+    def unlisted_receipts(self) -> tuple[str, ...]:
+        """The shortened digests of the receipts that no change lists as known."""
+        listed = {digest for build in self.builds for digest in build.receipts}
+        return tuple(digest for digest in map(_shorten_receipt_digest, self.entries) if digest and digest not in listed)
 
     def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:
         """Return the hosts whose receipts show that they ran the change and did not roll it back."""
         last = {entry.host: entry for entry in self._evidence_by_change.get(change.number, ())}
-        return tuple(host for host in change.hosts if host in last and last[host].outcome not in _UNDONE)
+        return tuple(host for host in change.hosts if host in last and last[host].outcome not in UNDONE_OUTCOMES)
 
     @cached_property
     def _evidence_by_change(self) -> Mapping[int, Sequence[ReceiptEntry]]:
@@ -266,3 +283,7 @@ class History:
             for host in change.hosts.keys() & by_host.keys():
                 by_host[host].append(change)
         return by_host
+
+
+def _shorten_receipt_digest(entry: HistoryLine) -> str:
+    return entry.receipt_digest[:ID_LENGTH] if isinstance(entry, ReceiptEntry) else ""

@@ -1,0 +1,198 @@
+"""The identity of a change, and the comparison of a history with any other witness of the cluster's changes.
+
+Two copies of a store can each hold a change 2, so a number identifies nothing. As in Git, the ID of a change covers its
+content and its parent. Every rebuild keeps it. The entries of release 0.6 and earlier get theirs by computation.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+from bundlegen import layout
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH, HistoryEntry, WithdrawalEntry
+from bundlegen.store.history import History
+from bundlegen.system.text import format_timestamp
+
+
+class Relation(Enum):
+    """How a witness relates to a history."""
+
+    AGREES = auto()
+    """It shows the latest change."""
+    BEHIND = auto()
+    """It shows an earlier change, or one that was withdrawn."""
+    AHEAD = auto()
+    """It shows a change whose number the history has not reached."""
+    FORKED = auto()
+    """It shows another change than the one that has its number in the history."""
+
+    @property
+    def is_contrary(self) -> bool:
+        """Whether the history lacks the change."""
+        return self in (Relation.AHEAD, Relation.FORKED)
+
+
+class Witness(NamedTuple):
+    """A change as a change directory, a receipt or a report shows it.
+
+    Attributes:
+        name: The name of the change. It decides only if the witness has neither an ID nor a digest.
+        id: Its ID, or an empty string before 0.7.
+        payload_digests: The payload digests of any of its bundles.
+    """
+
+    name: str
+    id: str = ""
+    payload_digests: Collection[str] = ()
+
+    @property
+    def number(self) -> int:
+        """The number of the change, or 0 if its name is invalid."""
+        return layout.parse_change_number(self.name) or 0
+
+    def __str__(self) -> str:
+        return f"{self.name} (ID {self.id})" if self.id else self.name
+
+
+@dataclass(eq=False)
+class TracedChange:
+    """A change in a history, with its ID, the ID of its parent, and all its builds and their payload digests."""
+
+    id: str
+    parent: str
+    builds: list[HistoryEntry] = field(default_factory=list)
+    payload_digests: set[str] = field(default_factory=set)
+
+    @property
+    def entry(self) -> HistoryEntry:
+        """The latest build."""
+        return self.builds[-1]
+
+    def is_shown_by(self, witness: Witness) -> bool:
+        """Return whether ``witness`` shows this change, in any of its builds."""
+        if not witness.id and not witness.payload_digests:
+            return witness.name == self.entry.name
+        return witness.id == self.id or not self.payload_digests.isdisjoint(witness.payload_digests)
+
+    def __str__(self) -> str:
+        return f"{self.entry.name} (ID {self.id}, built {format_timestamp(self.builds[0].time)})"
+
+
+class ChangeGraph:
+    """The changes of a history by their identity. Unlike the history's own queries, it keeps both sides of a fork.
+
+    Attributes:
+        history: The history.
+        changes: All its changes, including withdrawn ones, in the order of their first builds.
+        active: The changes that correspond to ``history.changes``.
+    """
+
+    def __init__(self, history: History) -> None:
+        self.history = history
+        self.changes: list[TracedChange] = []
+        self._by_number: dict[int, list[TracedChange]] = {}
+        active: dict[int, TracedChange] = {}
+        for position, entry in enumerate(history.entries):
+            if isinstance(entry, WithdrawalEntry):
+                active.pop(entry.number, None)
+            elif isinstance(entry, HistoryEntry):
+                previous = active.get(max((number for number in active if number < entry.number), default=0))
+                active[entry.number] = self._add_build(entry, position, "" if previous is None else previous.id)
+        self.active = [active[number] for number in sorted(active)]
+
+    def _add_build(self, build: HistoryEntry, position: int, previous_id: str) -> TracedChange:
+        namesakes = self._by_number.setdefault(build.number, [])
+        change = next((other for other in namesakes if self._is_rebuild(other, build, position)), None)
+        if change is None:
+            computed_id = compute_change_id(previous_id, build.name, sorted(list_payload_digests(build)))
+            change = TracedChange(build.id, build.parent) if build.id else TracedChange(computed_id, previous_id)
+            namesakes.append(change)
+            self.changes.append(change)
+        change.builds.append(build)
+        change.payload_digests |= list_payload_digests(build)
+        return change
+
+    def _is_rebuild(self, change: TracedChange, build: HistoryEntry, position: int) -> bool:
+        """Return whether ``build`` belongs to ``change``. Without an ID, only what no rebuild does rules that out."""
+        if build.id:
+            return build.id == change.id
+        if not change.payload_digests.isdisjoint(list_payload_digests(build)):
+            return True
+        earlier = change.entry
+        if any(getattr(earlier, name) != getattr(build, name) for name in ("name", "cas", "issues", "token")):
+            return False
+        if earlier.bundlegen != build.bundlegen:
+            return True
+        has_run = History(self.history.entries[:position]).hosts_that_ran(earlier)
+        return not has_run and _list_settings(earlier) == _list_settings(build)
+
+    def list_by_number(self, number: int) -> list[TracedChange]:
+        """Return the changes with this number. Only a history that merges a fork has several."""
+        return self._by_number.get(number, [])
+
+    def find_change(self, witness: Witness) -> TracedChange | None:
+        """Return the change that ``witness`` shows, or None if the history lacks it."""
+        return next((change for change in self.list_by_number(witness.number) if change.is_shown_by(witness)), None)
+
+    def compare(self, witness: Witness) -> Relation:
+        """Return how ``witness`` relates to the history."""
+        if change := self.find_change(witness):
+            return Relation.AGREES if change in self.active[-1:] else Relation.BEHIND
+        return Relation.AHEAD if witness.number >= self.history.next_number else Relation.FORKED
+
+    def find_fork(self) -> tuple[TracedChange, TracedChange] | None:
+        """Return two changes that one store cannot have both built and kept, which shows a merge of two copies."""
+        for namesakes in self._by_number.values():
+            if len(namesakes) > 1:
+                return namesakes[0], namesakes[1]
+        by_id = {change.id: change for change in self.changes}
+        for previous, change in pairwise([None, *self.active]):
+            # Earlier releases could reinstate a change without its parent.
+            if change is None or not change.builds[0].id or change.parent == (previous.id if previous else ""):
+                continue
+            parent = by_id.get(change.parent)
+            if other := previous if parent is None or parent in self.active else parent:
+                return other, change
+        return None
+
+    def list_descendants(self, change: TracedChange) -> list[TracedChange]:
+        """Return ``change`` and the changes that were built on it."""
+        descendants = {change.id: change}
+        for other in self.changes:
+            if other.parent in descendants:
+                descendants[other.id] = other
+        return list(descendants.values())
+
+    def check_installed_change(self, host: str, name: str, change_id: str = "", payload_digest: str = "") -> str:
+        """Return how a host's report contradicts the history, worded to follow the store's path, or an empty string."""
+        witness = Witness(name, change_id, tuple(filter(None, [payload_digest])))
+        if witness.number == FIRST_CHANGE_NUMBER and not change_id:
+            # Release 0.1 did not record its builds. The CA shows whether a first change is from another store.
+            witness = Witness(name)
+        if not self.compare(witness).is_contrary:
+            return ""
+        rivals = "".join(f", but has {change} in its place" for change in self.list_by_number(witness.number)[:1])
+        return f"does not have the change {witness}, which {host} has run{rivals}"
+
+
+def compute_change_id(parent: str, name: str, content: object) -> str:
+    """Return the ID of the change ``name``, given the ID of its parent and its content as JSON data."""
+    return hashlib.sha256(json.dumps([parent, name, content], sort_keys=True).encode()).hexdigest()[:ID_LENGTH]
+
+
+def list_payload_digests(build: HistoryEntry) -> set[str]:
+    """Return the payload digests of a build and of the builds that it regenerates."""
+    bundles = [build.hosts, *(earlier.hosts for earlier in build.earlier_builds)]
+    return {bundle.payload_digest for hosts in bundles for bundle in hosts.values()}
+
+
+def _list_settings(build: HistoryEntry) -> dict[str, Any]:
+    """Return the recorded specification without the parts that a rebuild takes from the workstation."""
+    pki = build.spec.get("pki")
+    return {**build.spec, "binaries": None, "pki": {**pki, "ca": None} if isinstance(pki, dict) else None}
