@@ -192,6 +192,7 @@ def derive_record_fields(
         ),
         "data_dir": cluster.etcd.data_dir,
         "issued_at": issued_at,
+        "change_id": position.lineage.change_id,
         "sealed": sealed,
         "key_origin": cluster.pki.key_origin,
         "ca": cas[0],

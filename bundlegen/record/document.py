@@ -16,6 +16,7 @@ from bundlegen.record import bundle_commands, diagrams, diff_section, private_ke
 from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.narrative import Narrative
+from bundlegen.record.protections import summarize_lapsed_protections
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import text
 
@@ -67,6 +68,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Downtime", narrative.downtime),
         ("Restarts", narrative.restarts),
         ("Control planes", narrative.control_plane_requirements),
+        ("LESS PROTECTED", summarize_lapsed_protections(change.lapsed_protections)),
         ("Private keys", private_keys.summarize_private_keys(change)),
         ("Key reuse", private_keys.summarize_key_reuse(change)),
         ("CA key", private_keys.summarize_ca_key(change)),

@@ -15,7 +15,7 @@ from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit
 from bundlegen.record.procedure import Procedure
-from bundlegen.store.entries import Ticket
+from bundlegen.store.entries import Protection, Ticket
 from bundlegen.system.text import format_timestamp
 
 KeyReuse: TypeAlias = Literal["", "host", "workstation"]
@@ -233,6 +233,14 @@ class ChangeRecord(RecordModel):
     data_dir: str
     issued_at: Timestamp = Field(description="when the newest certificate was issued")
     signed: bool = Field(description="whether SHA256SUMS has a signature in SHA256SUMS.sig")
+    change_id: str = Field(
+        default="",
+        pattern=r"^([0-9a-f]{16})?$",
+        description="the identity of the change, which covers its content and its predecessor; empty before 0.7",
+    )
+    lapsed_protections: tuple[Protection, ...] = Field(
+        default=(), description="the protections that the cluster had or requires, and that this change lacks"
+    )
     sealed: bool = Field(description="whether the private keys in the bundles are encrypted")
     key_origin: Literal["workstation", "host"] = Field(
         default="workstation", description="the value of pki.keys; with host, no bundle contains a private key"
