@@ -131,6 +131,9 @@ FIRST_CHANGE: Final = "create"
 BASE_BUNDLE_NAME: Final = "base"
 """The name that stands in for a host name for the base bundle, as in ``base.run``."""
 
+RECEIPTS_DIR: Final = "receipts"
+"""The directory that a host adds to its copy of a change, with ``--write-back``."""
+
 # In out/<cluster>/, beside the changes.
 ENROLL_DIR: Final = "enroll"
 ENROLL_SCRIPT: Final = "enroll.run"

@@ -228,7 +228,7 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
     FileDeclaration(
         destination=layout.HEALTH_TIMER,
         mode=layout.MODE_PLAIN,
-        description="health check timer (not enabled)",
+        description="health check timer (see health.timer)",
         restart=NOT_READ_BY_SERVICES,
         render=from_template("bundlegen-health.timer.j2"),
         roles=_ALL_ROLES,
@@ -257,7 +257,7 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
     FileDeclaration(
         destination=layout.MAINTAIN_TIMER,
         mode=layout.MODE_PLAIN,
-        description="database maintenance timer (not enabled)",
+        description="database maintenance timer (see maintenance.timer)",
         restart=NOT_READ_BY_SERVICES,
         render=from_template("bundlegen-maintain.timer.j2"),
     ),

@@ -44,6 +44,11 @@ class Enrollment(JsonModel):
     cluster: str
     host: str
     machine_id: str = ""
+    verifier: str = Field(
+        default="",
+        pattern=r"^([0-9a-f]{64})?$",
+        description="the checksum of the signer and the keys with which a new host verifies bundles, or empty",
+    )
     offered_keys: tuple[HostKey, ...] = Field(alias="keys", max_length=16)
 
 
@@ -54,6 +59,7 @@ class EnrolledHost(NamedTuple):
     file: str
     public_keys: KeySet
     is_new: bool = True
+    verifier: str = ""
 
 
 def read_enrollments(paths: Sequence[Path]) -> tuple[list[HostFile], list[UnusedFile]]:
@@ -111,7 +117,9 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[HostFile]) -
         )
         _raise_problems(_find_reused_keys([offer for offer in results if offer.is_new], KnownKeys(store.path, history)))
         entries = [
-            HostKeysEntry(host=result.host, time=clock.now(), public_keys=dict(result.public_keys))
+            HostKeysEntry(
+                host=result.host, time=clock.now(), public_keys=dict(result.public_keys), verifier=result.verifier
+            )
             for result in results
             if result.is_new
         ]
@@ -176,7 +184,9 @@ def _validate_file(file: HostFile, cluster: Cluster, hosts: dict[str, AnyHostSpe
     )
     try:
         offer = [OfferedKey(key.name, key.public_key, key.proof) for key in enrollment.offered_keys]
-        return EnrolledHost(host.name, file.name, host_keys.validate_offer(subject, offer))
+        return EnrolledHost(
+            host.name, file.name, host_keys.validate_offer(subject, offer), verifier=enrollment.verifier
+        )
     except OfferError as error:
         hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: {Command('enroll', SPEC)}"
         raise _RefusedFileError(file.explain(str(error)), hint=_COPY_HINT if file.alteration else hint) from error

@@ -33,6 +33,7 @@ main() {
   if [[ ${VERB} == @(install|uninstall) ]]; then
     watch_run "${VERB}"
   fi
+  arrange_write_back
   load_host_keys
   if [[ ${VERB} == rollback ]] && has_only_stopped; then
     cancel_stop

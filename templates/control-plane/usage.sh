@@ -15,6 +15,7 @@ readonly OPTION_TABLE=(
   '--discard-writes|DISCARDS_WRITES=yes|rollback'
   '--payload FILE|PAYLOAD_OPTION|all'
   '--unlock-file FILE|UNLOCK_FILE|all'
+  '--write-back|WRITES_BACK=yes|install stop rollback uninstall enroll report'
 )
 
 # Prints the help text.
@@ -54,6 +55,7 @@ print_usage() {
     '  --discard-writes    rollback: return to the previous etcd, which lacks every write since the switch' \
     '  --payload FILE      take missing binaries and images from FILE: payload.tar.gz or another bundle' \
     '  --unlock-file FILE  read the unlock code from FILE instead of standard input or the terminal' \
+    '  --write-back        leave the receipts, the report or the enrollment file next to the bundle' \
     '  --help              show this help' \
     '' \
     'Exit codes: 0 success or nothing to do; 2 usage error; 10 wrong host; 11 a preflight check failed;' \

@@ -17,10 +17,12 @@ declare -rA HELP=(
 
 Run this file as root on each host of the cluster. It checks the host, generates its private keys, and writes the
 public keys to HOST.enroll.json. Take that file to the workstation. The private keys never leave the host.
+If the cluster requires signatures, a new host also gets the allowed signers and bundlegen-apply.
 
 Running it again is safe: it generates new keys, and keeps the earlier ones.
 
 Options:
+  --write-back  Write the file next to enroll.run, for example on a USB drive.
   --output DIR  Write the file to this directory instead of the current one.
   --host NAME   Enroll this host. Needed only if the machine has the addresses of several hosts.
   --help        Show this help.
@@ -42,6 +44,7 @@ HOST.report.txt, which contains no secrets. Take that file to the workstation, a
 It restarts nothing. If the hosts generate their own keys, it also enrolls the machine, as enroll.run does.
 
 Options:
+  --write-back  Write the files next to report.run, for example on a USB drive.
   --output DIR  Write the files to this directory instead of the current one.
   --host NAME   Report as this host. Needed only if the machine has neither its address nor its installation.
   --help        Show this help.
@@ -63,7 +66,7 @@ Exit status without a verb:
 
 VERB=''       # the content of the file `verb`
 HOST=''       # --host, or the host that has this machine's address
-OUTPUT_DIR='' # --output, as an absolute path
+OUTPUT_DIR='' # --output or --write-back, as an absolute path
 COMMAND=()    # a verb for the installer other than VERB, with its options
 
 # Prints an error and a hint, and exits.
@@ -109,6 +112,10 @@ parse_arguments() {
         [[ $2 =~ ^[a-z0-9][a-z0-9.-]*$ && -f hosts/$2 ]] || die_usage "--host: the cluster has no host named \"$2\""
         HOST=$2
         shift
+        ;;
+      --write-back)
+        [[ ${BUNDLEGEN_FILE-} == /* ]] || die_usage "$1 requires that this script is started from ${VERB}.run"
+        OUTPUT_DIR=${BUNDLEGEN_FILE%/*}/
         ;;
       --output)
         [[ -n ${2-} ]] || die_usage "$1 requires a value"

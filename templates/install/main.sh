@@ -26,6 +26,7 @@ main() {
   if [[ ${VERB} == @(install|rejoin|uninstall) ]]; then
     watch_run "${VERB}"
   fi
+  arrange_write_back
   load_host_keys
   load_snapshot_checksum
   require_expected_data

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Generation and storage of this host's private keys, and the writing of its enrollment file.
+# Generation and storage of this host's private keys.
 #
 # facts/host_keys.sh describes the key directory. A key is on disk under its final name before its public half appears
 # in any file, so an interrupted run can lose only keys that the workstation has never seen.
@@ -74,25 +74,4 @@ add_host_key() {
   _errors=$(grep -m 1 '[A-Za-z]' <<< "${_errors}") || _errors='the write failed'
   KEY_ERROR="cannot create a private key in ${_dir}: ${_errors}"
   return 1
-}
-
-# Atomically writes an enrollment file, which everyone may read, and flushes it to what may be a USB drive.
-# Arguments: file, content.
-# Returns: 1 on failure.
-write_enrollment_file() {
-  local file=$1 content=$2 staged_file=${1%/*}/.bundlegen-enroll.$$
-  if ! (
-    # noclobber does not write through a symbolic link that another user has planted.
-    set -o noclobber
-    umask 022
-    rm -f -- "${staged_file}" \
-      && printf '%s' "${content}" > "${staged_file}" \
-      && flush_paths "${staged_file}" \
-      && mv -fT -- "${staged_file}" "${file}"
-  ) 2> /dev/null; then
-    rm -f -- "${staged_file}" 2> /dev/null || true
-    return 1
-  fi
-  # Not every file system can flush a directory.
-  flush_paths "${file%/*}/" 2> /dev/null || true
 }

@@ -2,7 +2,6 @@
 # Control of systemd units.
 
 readonly SHUTDOWN_UNIT=bundlegen-shutdown.service
-readonly HEALTH_TIMER=bundlegen-health.timer
 
 # Runs systemctl on kubelet.service, a bundlegen unit, or the containerd of a bundle. Any other unit is refused.
 # Arguments: the unit; the systemctl command and its options.
@@ -30,20 +29,22 @@ reload_systemd() {
   systemctl daemon-reload
 }
 
-# Enables or disables the health timer if its installed unit file says that the specification decides. Otherwise, the
-# timer stays as the operator set it. A failure only prints a warning.
+# Enables or disables the health timer and the maintenance timer, if the installed unit file says that the specification
+# decides. Otherwise, a timer stays as the operator set it. A failure only prints a warning.
 apply_health_timer_setting() {
-  local header='' action
+  local timer header action
   is_live_system || return 0
-  capture_first_line header cat -- "/etc/systemd/system/${HEALTH_TIMER}"
-  case ${header} in
-    '# Enabled by health.timer'*) action=enable ;;
-    '# Disabled by health.timer'*) action=disable ;;
-    *) return 0 ;;
-  esac
-  if ! control_unit "${HEALTH_TIMER}" "${action}" --now; then
-    warn "cannot ${action} ${HEALTH_TIMER}" "Run: systemctl ${action} --now ${HEALTH_TIMER}"
-  fi
+  for timer in bundlegen-health.timer bundlegen-maintain.timer; do
+    capture_first_line header cat -- "/etc/systemd/system/${timer}"
+    case ${header} in
+      '# Enabled by '*'.timer in the specification.') action=enable ;;
+      '# Disabled by '*'.timer in the specification.') action=disable ;;
+      *) continue ;;
+    esac
+    if ! control_unit "${timer}" "${action}" --now; then
+      warn "cannot ${action} ${timer}" "Run: systemctl ${action} --now ${timer}"
+    fi
+  done
 }
 
 # Stops and disables the timers and the shutdown unit among the given file paths. Other paths and errors are ignored.

@@ -95,5 +95,8 @@ report_kept_host_keys() {
   if [[ -d ${HOST_STATE_DIR}/keys && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     log_info "This host's private keys were kept, because its bundles do not work without them."
     log_info "If the host has left the cluster for good, delete them: rm -r ${HOST_STATE_DIR}/keys"
+    if [[ -f ${ROOT}${APPLY_COMMAND_PATH} ]]; then
+      log_info "${APPLY_COMMAND_PATH} and ${ALLOWED_SIGNERS} were kept too, because they preceded the first bundle."
+    fi
   fi
 }

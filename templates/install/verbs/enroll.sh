@@ -3,7 +3,8 @@
 
 # Implements `enroll`. Failed checks do not stop it, because they can be fixed after the file has left the site.
 do_enroll() {
-  local file=${CALLER_PWD%/}/${CONF[HOST]}.enroll.json has_keys=yes
+  local file has_keys=yes
+  file=$(print_result_dir)/${CONF[HOST]}.enroll.json
   if ! uses_host_keys; then
     die_usage "enroll requires a bundle of a cluster with \`pki.keys: host\` in its specification"
   fi
@@ -19,8 +20,11 @@ do_enroll() {
   if [[ ${has_keys} == no ]]; then
     fail "${KEY_ERROR}" "Make sure that openssl is installed and the disk has free space, then run this command again."
   fi
-  if ! write_enrollment_file "${file}" "$(print_enrollment_json)"$'\n'; then
-    fail "cannot write ${file}" "Change to a writable directory with free space, then run this command again."
+  if [[ ${VERB} == enroll ]]; then
+    establish_signer
+  fi
+  if ! write_carried_file "${file}" "$(print_enrollment_json)"$'\n'; then
+    fail "cannot write ${file}" "Make sure that its directory is writable and has free space, then try again."
   fi
   if ((FAILED_CHECK_COUNT > 0)); then
     warn "this host is not ready for its bundle yet" \
@@ -31,6 +35,32 @@ do_enroll() {
   if [[ ${VERB} == enroll ]]; then
     log_info "Take the file to the workstation, and check that this command prints the same fingerprint:"
     log_info "  bundlegen enroll cluster.yaml ${file##*/}"
+  fi
+}
+
+# Installs the allowed signers and bundlegen-apply on a new host, if the cluster requires signatures. Once a bundle or
+# a golden image has been installed, only a change may alter whom the host trusts. Exits on failure.
+establish_signer() {
+  local path
+  if ! demands_signature || [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf ]] \
+    || grep -qsF -- " ${APPLY_COMMAND_PATH}" {"${HOST_STATE_DIR%/*}"/*,"${GOLDEN_IMAGE_DIR}"}/bundle/MANIFEST; then
+    return 0
+  fi
+  for path in "${ALLOWED_SIGNERS}" "${APPLY_COMMAND_PATH}"; do
+    install_verifier_file "${path}" \
+      || fail "cannot write ${path}" "Make sure that ${path%/*} is writable and has free space, then try again."
+  done
+  log_info "Installed ${APPLY_COMMAND_PATH}, which runs only bundles signed with a key in ${ALLOWED_SIGNERS}."
+}
+
+# Prints the SHA-256 of the signer's name and the allowed signers, if this host can verify its first bundle with them.
+print_verifier_checksum() {
+  local script checksum declaration="readonly SIGNER='([^']+)' CLUSTER='${CONF[CLUSTER]}'"
+  if [[ -x ${APPLY_COMMAND_PATH} && -f ${ALLOWED_SIGNERS} && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    read_text "${APPLY_COMMAND_PATH}" script
+    [[ ${script} =~ ${declaration} ]] || return 0
+    checksum=$(cat - "${ALLOWED_SIGNERS}" <<< "${BASH_REMATCH[1]}" | sha256sum)
+    printf '%s' "${checksum%% *}"
   fi
 }
 
@@ -65,5 +95,6 @@ print_enrollment_json() {
   json_printf '  "cluster": %s,\n  "host": %s,\n  "address": %s,\n  "machineId": %s,\n' \
     "${CONF[CLUSTER]}" "${CONF[HOST]}" "${CONF[ADDRESS]}" "$(machine_id)"
   json_printf '  "createdAt": %s,\n  "algorithm": %s,\n' "$(iso_time "${RUN_STARTED_AT}")" "${CONF[HOST_KEYS]}"
+  json_printf '  "verifier": %s,\n' "$(print_verifier_checksum)"
   printf '  "keys": %s\n}\n' "${KEY_OFFER_JSON}"
 }

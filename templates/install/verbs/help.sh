@@ -34,6 +34,8 @@ Verbs for golden images:
   firstboot    Set up a clone at its first boot. Run by bundlegen-firstboot.service.
 
 General options:
+  --write-back            Copy the receipts to receipts/ next to the bundle, even if the run fails or
+                          changes nothing. report and enroll write their file next to the bundle.
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
   --wait SECONDS          How long to wait for etcd (default: 300 for install, 0 for health).
   --payload FILE          Take missing binaries and images from FILE: payload.tar.gz, base.run or another bundle.
@@ -129,6 +131,7 @@ OPTIONS
                           warnings about the next start into failures.
   --accept-downtime       With --before-reboot, accept that a cluster of one or two members is
                           unavailable during the reboot.
+  --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.

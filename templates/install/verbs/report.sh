@@ -15,7 +15,7 @@ do_report() {
   if [[ ${BUNDLEGEN_HOST_CHOICE-} != named ]] && ! has_address "${CONF[ADDRESS]}"; then
     name+=-at-$(ip -oneline address show scope global | awk 'NR == 1 { split($4, parts, "/"); print parts[1] }')
   fi
-  REPORT_FILE=${REPORT_FILE:-${CALLER_PWD%/}/${name//:/-}.report.txt}
+  REPORT_FILE=${REPORT_FILE:-$(print_result_dir)/${name//:/-}.report.txt}
   require_usable_report_file
   if uses_host_keys && [[ -n ${host} ]] && ! is_installed_copy; then
     if has_missing_mount "${HOST_STATE_DIR}/keys"; then

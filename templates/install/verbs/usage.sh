@@ -31,6 +31,7 @@ readonly OPTION_TABLE=(
   '--images FILE|IMAGES_OPTION|all'
   '--json|JSON_OUTPUT=yes|health preflight hygiene'
   '--unlock-file FILE|UNLOCK_FILE|all'
+  '--write-back|WRITES_BACK=yes|install prepare stop rejoin rollback uninstall enroll report'
   '--root DIR|ROOT|all'
 )
 
