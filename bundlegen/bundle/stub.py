@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.bundle.stub_edits import STUB_EDITS
+from bundlegen.bundle.stub_edits import READ_AHEAD_EDIT, STUB_EDITS
 from bundlegen.errors import ToolError
 from bundlegen.system import process, resources
 
@@ -33,15 +33,20 @@ _FORMER_STUBS: Final = {
     "5fe7c368eb35a150dcfc31bbab5e8212ef3e1ee65daeaec23650d08c7c7bceaa": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "b1df2537424a7198c83360963922a5fa4d2a0098c7ebdc14219a3ea129912b9d": "2.7.0",
     "081b2605ed9b98fb915baade62b349a6bc112ee9b1d98555e4ba9b46bc7a8526": "2.7.1",
-}
-"""The templates of earlier releases. Their bundles still verify, but the current installer needs a current stub."""
-
-_CURRENT_STUBS: Final = {
     "c54cffcc251e3c67bb0ff8e13a0b41f90d43316ce91e6624e1e6a37e75ce643a": "2.4.5",
     "533b361e11ce3b9ec10a8401db47c6f5a27975206cc2a1e91dc8eafdf6ba3b1e": "2.5.0",
     "002bac0469a4cfe5633a43700f41f6b96afd1113a5b32fa9a4955dd28353d994": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "bb183ead61f20fd601d32b22370e55954dcd007d6a8e75b4973e215d7a60cbb0": "2.7.0",
     "c8f79909b902dea5c91b3a63936ef2591bc0426d35998de1388e5f996df6b391": "2.7.1",
+}
+"""The templates of earlier releases. Their bundles still verify, but the current installer needs a current stub."""
+
+_CURRENT_STUBS: Final = {
+    "3dfd1d23b2594545f5b0edad2c78f3ad847289da9835cd40925c499e6d486f9f": "2.4.5",
+    "486f10524548a6a5d7cd612591d795a11799bfb6e61e269b0cb64030c9d81802": "2.5.0",
+    "1983ab57c7bba68f166ad2b2503ecaf164c03fb360fa192c1825550d9bc57944": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
+    "d1f232fc87667dfe1d106bbe2c4bbf17f80c8294da7fc05ef6c6f485d32c7f4c": "2.7.0",
+    "40a083e851cd2c6fa1dac5f249d37970a89c8ca8a1d66c0181959880cc2137b3": "2.7.1",
 }
 """The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces.
 
@@ -57,7 +62,9 @@ _STARTUP_COMMAND: Final = ("/bin/bash", "-p", "./install.sh")
 _MAKESELF: Final = "makeself"
 _UPSTREAM_MAKESELF: Final = "makeself.sh"
 _MAKESELF_HEADER: Final = "makeself-header.sh"
-_INSTALL_HINT: Final = "on Debian or Ubuntu, run: sudo apt-get install makeself"
+_INSTALL_HINT: Final = (
+    "on Debian or Ubuntu, run: sudo apt-get install makeself; on RHEL, enable EPEL and run: sudo dnf install makeself"
+)
 
 # makeself records its command line in the stub, so these values are fixed and the paths are relative.
 _INPUT_DIR: Final = "bundle"
@@ -66,6 +73,7 @@ _PLACEHOLDER_LABEL: Final = "bundlegen bundle"
 _PACKAGING_DATE: Final = "not recorded, so that builds are reproducible"
 
 _PROLOGUE_TEMPLATE: Final = "stub/first.sh"
+_PROLOGUE_START: Final = "# bundlegen's prologue"
 _SHELLCHECK_DIRECTIVE: Final = "# shellcheck shell=sh\n"
 _FIRST_MAKESELF_COMMAND: Final = "\nORIG_UMASK=`umask`\n"
 _MAX_STUB_LINES: Final = 2000
@@ -197,7 +205,9 @@ def reuse_stub(content: bytes) -> MakeselfStub | None:
     """
     try:
         stub = MakeselfStub("", recover_stub_template(_extract_stub(content).encode()))
-        if _checksum_template(stub.template) not in _CURRENT_STUBS:
+        if _checksum_template(stub.template) in _FORMER_STUBS:
+            stub = stub._replace(template=_complete_template(stub.template))
+        elif _checksum_template(stub.template) not in _CURRENT_STUBS:
             stub = adapt_makeself_stub(content)
     except ToolError:
         return None
@@ -269,14 +279,20 @@ def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
         text = _substitute_once(text, edit.pattern, edit.replacement, edit.purpose)
     for name, pattern in _ASSIGNMENT_PLACEHOLDERS:
         text = _substitute_once(text, pattern, f"@{name}@", f"insert the {name} placeholder")
+    return MakeselfStub(version[1], _complete_template(text), original)
+
+
+def _complete_template(text: str) -> str:
+    """Add the current prologue and ending to an edited stub, or to the template of an earlier release."""
     if text.count(_FIRST_MAKESELF_COMMAND) != 1:
         raise _unsupported_makeself("its stub does not start with the expected command")
+    text = _substitute_once(text, READ_AHEAD_EDIT.pattern, READ_AHEAD_EDIT.replacement, READ_AHEAD_EDIT.purpose)
     prologue = resources.read_template(_PROLOGUE_TEMPLATE).removeprefix(_SHELLCHECK_DIRECTIVE)
-    text = text.replace(_FIRST_MAKESELF_COMMAND, prologue + _FIRST_MAKESELF_COMMAND)
+    header, first_command, body = text.partition(_FIRST_MAKESELF_COMMAND)
+    text = header.partition(_PROLOGUE_START)[0] + prologue + first_command + body
     # The stub finds the payload by skipping its own lines.
     line_count = text.count("\n")
-    text = _substitute_once(text, r'^skip="\d+"$', f'skip="{line_count}"', "update the line count")
-    return MakeselfStub(version[1], text, original)
+    return _substitute_once(text, r'^skip="\d+"$', f'skip="{line_count}"', "update the line count")
 
 
 def _extract_stub(archive: bytes) -> str:

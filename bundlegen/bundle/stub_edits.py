@@ -22,6 +22,14 @@ class StubEdit(NamedTuple):
     replacement: str
 
 
+# A shell reads a script as it goes, and the drive may be gone when the installer returns. The shell would then neither
+# delete the unpacked keys nor exit with the installer's status.
+READ_AHEAD_EDIT: Final = StubEdit(
+    "read the rest of the stub before starting the installer",
+    r'^(cd "\$tmpdir"\nres=0;(?:.*\n)+eval \$finish; exit \$res)$',
+    r"{\n\1\n}",
+)
+
 STUB_EDITS: Final = (
     # bundlegen computes the checksums itself. Given --sha256, makeself would start Perl to hash an empty payload.
     StubEdit(

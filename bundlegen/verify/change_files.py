@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -14,6 +15,7 @@ from bundlegen.errors import VerificationError
 from bundlegen.record.files import MAX_RECORD_BYTES
 from bundlegen.record.schema import RecordPart
 from bundlegen.system.files import file_sha256, open_regular_file
+from bundlegen.verify.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
 
 _CHECKSUM_LINE: Final = re.compile(r"([0-9a-f]{64})  ((?:[a-z][a-z-]*/)?[A-Za-z0-9_+@][A-Za-z0-9._+@-]*)", re.ASCII)
 _PART_SUFFIX: Final = r"(\.[0-9]{3})?(\.[A-Za-z0-9]{1,16})?"
@@ -79,6 +81,13 @@ class ChangeFiles(NamedTuple):
         """Return whether a file matches its checksum in SHA256SUMS. Always true if ``just_written`` is set."""
         return self.just_written or file_sha256(self.directory / name) == self.checksums.get(name)
 
+    def describe_mismatch(self, name: str) -> str:
+        """Return the finding for a file that does not match its checksum."""
+        with suppress(OSError), open_regular_file(self.directory / name) as stream:
+            if has_converted_line_ends(stream.read(HEAD_BYTES)):
+                return f"is damaged: {CONVERTED_LINE_ENDS}"
+        return f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}"
+
     def read(self, name: str) -> bytes:
         """Return the content of a file in the directory. Raise UnreadableFileError if it cannot be read safely."""
         return _read_bounded_file(self.directory / name)
@@ -116,6 +125,8 @@ def load_change_files(directory: Path, *, just_written: bool = False) -> ChangeF
         VerificationError: SHA256SUMS is unreadable, or contains an invalid line or an unsafe file name.
     """
     content = _read_bounded_file(directory / layout.CHECKSUMS_FILE)
+    if has_converted_line_ends(content):
+        raise VerificationError(f"{layout.CHECKSUMS_FILE} is damaged: {CONVERTED_LINE_ENDS}")
     checksums: dict[str, str] = {}
     for line in content.decode("utf-8", "replace").removesuffix("\n").split("\n"):
         match = _CHECKSUM_LINE.fullmatch(line)

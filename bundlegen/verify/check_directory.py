@@ -45,7 +45,7 @@ def check_change_directory(
         if not os.path.lexists(files.directory / name):
             yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
         elif not files.has_valid_checksum(name):
-            yield VerifyFinding(name, f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}")
+            yield VerifyFinding(name, files.describe_mismatch(name))
         elif name.endswith(layout.BUNDLE_SUFFIX):
             known_sha256 = expected if files.just_written else ""
             try:
@@ -146,6 +146,8 @@ def _check_unlisted_files(files: ChangeFiles) -> Iterator[VerifyFinding]:
                     VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
                     for name in nested_names - files.checksums.keys()
                 )
+            elif entry.name == layout.RECEIPTS_DIR and entry.is_dir(follow_symlinks=False):
+                yield VerifyFinding(entry.name, "is not part of the change; bundlegen reconcile checks it", fatal=False)
             elif entry.name not in files.checksums and entry.name not in FILES_WITHOUT_CHECKSUM:
                 yield VerifyFinding(entry.name, f"is not listed in {layout.CHECKSUMS_FILE}")
             elif entry.is_symlink():

@@ -27,6 +27,7 @@ from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
 from bundlegen.verify import image_index
 from bundlegen.verify.image_index import ImageIndexEntry
+from bundlegen.verify.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
 from bundlegen.verify.unpack import (
     ImageFileOpener,
     ImageScanResult,
@@ -176,7 +177,11 @@ def read_bundle(
     """
     try:
         with open_regular_file(path) as stream:
-            return _parse_bundle(path, stream, known_sha256, save, look_into_images=look_into_images)
+            try:
+                return _parse_bundle(path, stream, known_sha256, save, look_into_images=look_into_images)
+            except VerificationError:
+                _reject_converted_bundle(path, stream)
+                raise
     except OSError as error:
         raise VerificationError(
             f"cannot read {path}: {error.strerror or error}", hint="specify a bundle, such as infra0.run"
@@ -265,6 +270,14 @@ def _parse_bundle(
         sizes=contents.sizes,
         sealed=sealed,
     )
+
+
+def _reject_converted_bundle(path: Path, stream: IO[bytes]) -> None:
+    """Raise VerificationError if a bundle cannot be parsed because it was transferred as text."""
+    stream.seek(0)
+    head = stream.read(HEAD_BYTES)
+    if head.startswith(b"#!/bin/sh") and has_converted_line_ends(head):
+        raise _damaged_error(path, CONVERTED_LINE_ENDS)
 
 
 def _reject_split_part(path: Path) -> None:

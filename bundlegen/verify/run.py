@@ -85,9 +85,7 @@ def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) 
             if path.name not in files.checksums:
                 yield VerifyFinding(path.name, f"is not listed in {layout.CHECKSUMS_FILE}")
             elif not files.has_valid_checksum(path.name):
-                yield VerifyFinding(
-                    path.name, f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}"
-                )
+                yield VerifyFinding(path.name, files.describe_mismatch(path.name))
                 return
         else:
             yield VerifyFinding(

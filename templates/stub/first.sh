@@ -1,5 +1,9 @@
 # shellcheck shell=sh
 # bundlegen's prologue to the makeself stub. Golden images expect `label=` in the first 100 lines, so keep it short.
+MS_cr=
+# After a conversion to CRLF, MS_cr is a CR, and only lines that end in a comment still work.
+MS_text="its line ends were converted. Nothing was changed. Copy it again in binary mode."         #
+case ${MS_cr} in '') ;; *) echo "error: this bundle is damaged: ${MS_text}" >&2 && exit 12 ;; esac #
 # The shell parses this entire block before running it, so a file that is truncated here fails without doing anything.
 {
   # Ignore the caller's environment. In POSIX mode, imported functions cannot override `unset` and `exec`.
@@ -11,11 +15,7 @@
     echo "       Save it as a file, such as infra0.run, and run: sh infra0.run" >&2
     exit 2
   fi
-  case "${BASH_VERSION:+bash}$-" in
-    bash*p*) ;;
-    bash*) exec /bin/bash -p "$0" "$@" ;;
-    *) ;;
-  esac
+  case "${BASH_VERSION:+bash}$-" in bash*p*) ;; bash*) exec /bin/bash -p "$0" "$@" ;; *) ;; esac
   unset BASH_ENV BASH_XTRACEFD CDPATH ENV GUESS_MD5_PATH GZIP POSIXLY_CORRECT SETUP_NOCHECK SHA_ARG TAR_OPTIONS
   finish=:
 
