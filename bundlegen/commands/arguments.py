@@ -54,6 +54,7 @@ class Arguments(NamedTuple):
     file: Path | None = None
     name: str | None = None
     kubernetes_version: str | None = None
+    from_file: Path | None = None
     production: bool = False
     arch: str = ""
     change: str | None = None
@@ -135,6 +136,8 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
         for name in OPTIONS
         if name in given
     }
+    if "from" in fields:  # A keyword cannot be the name of a field.
+        fields["from_file"] = fields.pop("from")
     for name, (field, convert) in _OPERAND_FIELDS.items():
         if name in given:
             value = given[name]

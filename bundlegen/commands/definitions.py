@@ -61,12 +61,14 @@ COMMAND_DEFINITIONS: Final = {
     for definition in (
         CommandDefinition(
             "init",
-            "NAME=ADDRESS...",
+            "[NAME=ADDRESS...]",
             "generate a commented cluster.yaml for the given hosts",
             "Prints the specification, or writes it to a new file with --file. The other commands read "
             "cluster.yaml by default, so use that name. With --production, also prints the commands that complete "
-            "the setup: a signing key, the downloads, the hosts' enrollment and an encrypted CA key.",
-            ("--name", "--kubernetes-version", "--production", "--file", "--quiet", "--verbose"),
+            "the setup: a signing key, the downloads, the hosts' enrollment and an encrypted CA key. With --from, "
+            "takes the settings and, unless you name any, the hosts from a file, and lists what it could not carry "
+            "over and what it assumed.",
+            ("--from", "--name", "--kubernetes-version", "--production", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
@@ -311,8 +313,9 @@ COMMAND_DEFINITIONS: Final = {
             "packer",
             "[SPEC]",
             "write Packer templates that bake base.run into golden images",
-            "The templates are written to out/<cluster>/packer/.",
-            (*_DIRECTORY_OPTIONS, "--replace", *_REPORTING_OPTIONS),
+            "The templates are written to out/<cluster>/packer/. With --base, also writes base.run there, for a "
+            "cluster that has no change yet because its hosts must first be cloned and enrolled.",
+            (*_DIRECTORY_OPTIONS, "--base", "--sign-key", "--replace", *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
             "schema",

@@ -67,13 +67,14 @@ OPERANDS: Final = {
 OPTIONS: Final = {
     option.name: option
     for option in (
+        Option("--from", "FILE", "convert a kubeadmcfg.yaml, a ClusterConfiguration or an etcd Pod manifest"),
         Option("--name", "NAME", "name of the cluster", "etcd"),
         Option("--kubernetes-version", "VERSION", "version of kubelet and kubeadm on the hosts, such as 1.35.9"),
         Option(
             "--production",
             "",
-            "write the recommended setup: nightly snapshots, the health timer, signed bundles without secrets, and no "
-            "CA key on any host",
+            "write the recommended setup: nightly snapshots, health and maintenance timers, signed bundles without "
+            "secrets, and an encrypted CA key that no host gets",
         ),
         Option("--file", "FILE", "write to this new file instead of standard output"),
         Option(

@@ -15,14 +15,16 @@ from typing import Any, Final, TypeAlias
 
 from bundlegen.addresses import escape_for_message
 from bundlegen.errors import Problem, SpecError
-from bundlegen.spec import canonical, referenced_files
+from bundlegen.spec import canonical, kubeadm_files, referenced_files
 from bundlegen.spec.confusables import truncate_findings
 from bundlegen.spec.finding import FieldPath, SpecFinding
+from bundlegen.spec.flag_fields import EXTRA_ARGS
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.validate import validate_spec
 from bundlegen.spec.yaml_tree import YamlParseError, YamlTree, parse_yaml
 from bundlegen.system import file_types
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.invocation import Command
 
 MAX_BYTES: Final = 1 << 20
 _BOM: Final = b"\xef\xbb\xbf"
@@ -83,12 +85,19 @@ def load_spec(
     Raises:
         SpecError: The specification is invalid. The error lists every problem, in file order.
     """
+    text = _read_text(path)
+    if kind := kubeadm_files.describe_kubeadm_file(text):
+        command = Command(
+            "init", "--from", path, "--file", "etcd-cluster.yaml" if path.stem == "cluster" else "cluster.yaml"
+        )
+        raise _file_error(path, f"is {kind}, not a specification", f"to convert it, run: {command}")
     try:
-        tree = parse_yaml(_read_text(path))
+        tree = parse_yaml(text)
     except YamlParseError as error:
         raise SpecError(_locate_findings(truncate_findings(error.findings), YamlTree(), path)) from error
     if tree.data is None and not tree.findings:
         raise SpecError([Problem(f"{path}:1", "", "the specification is empty", referenced_files.INIT_HINT)])
+    _index_listed_flags(tree)
     confusables = [
         *tree.confusables_in_keys,
         *(finding for finding in tree.confusables_in_values if not _is_local_path_field(finding.path)),
@@ -126,6 +135,23 @@ def load_spec(
         raise SpecError(problems)
     warnings = (*tree.anchor_warnings, *result.warnings, *tolerated)
     return LoadedSpec(cluster, tuple(_locate_findings(warnings, tree, path)), path, images, tree, problems)
+
+
+def load_kubeadm_documents(path: Path) -> dict[str, dict[str, Any]]:
+    """Return the documents of a kubeadm configuration or a Pod manifest by kind. Raise SpecError if it is invalid."""
+    try:
+        return kubeadm_files.parse_documents(_read_text(path))
+    except YamlParseError as error:
+        raise SpecError(_locate_findings(truncate_findings(error.findings), YamlTree(), path)) from error
+
+
+def _index_listed_flags(tree: YamlTree) -> None:
+    """Record the position of each flag in the list form of ``etcd.extraArgs`` by its name, which findings use."""
+    match tree.data:
+        case {"etcd": {"extraArgs": list(items)}}:
+            for index, item in enumerate(items):
+                if isinstance(item, dict):
+                    tree.positions[(*EXTRA_ARGS, str(item.get("name")))] = tree.get_position((*EXTRA_ARGS, index))
 
 
 def load_existing_spec(path: Path) -> LoadedSpec:

@@ -39,6 +39,8 @@ _FIELDS_SINCE_V1BETA4: Final = (
     "encryptionAlgorithm",
     "proxy",
 )
+PASSED_FIELDS: Final = (*_FIELDS, *_FIELDS_SINCE_V1BETA4)
+"""The ClusterConfiguration fields that ``clusterConfiguration`` passes to kubeadm."""
 _COMPONENTS: Final = ("apiServer", "controllerManager", "scheduler")
 _MAPPING_FIELDS: Final = (*_COMPONENTS, "dns", "networking")
 

@@ -11,6 +11,7 @@ from bundlegen.addresses import escape_for_message, quote_for_message
 from bundlegen.spec import etcd_flags
 from bundlegen.spec.etcd_flags import FEATURE_GATES_BY_MINOR, FLAGS, EtcdFlag, EtcdVersion, format_etcd_version
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding, did_you_mean, find_closest_match
+from bundlegen.spec.flag_fields import translate_flag
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -125,8 +126,8 @@ def check_restricted_flags(cluster: Cluster) -> Iterator[SpecFinding]:
     data_dir_prefix = f"{cluster.etcd.data_dir.rstrip('/')}/"
     for name, value in cluster.etcd.extra_args.items():
         path: FieldPath = ("etcd", "extraArgs", name)
-        if reason := _explain_managed_flag(name):
-            yield SpecFinding(path, f"cannot be set: {reason}", "remove it")
+        if reason := explain_managed_flag(name):
+            yield SpecFinding(path, f"cannot be set: {reason}", _suggest_fields(cluster, name, value))
         elif name == "enable-grpc-gateway" and value not in _TRUE_VALUES:
             yield SpecFinding(path, f"cannot be {escape_for_message(value)}: {_GATEWAY_REASON}", "remove it")
         elif name == "wal-dir" and not (
@@ -140,6 +141,17 @@ def check_restricted_flags(cluster: Cluster) -> Iterator[SpecFinding]:
             yield SpecFinding(path, message, "remove it unless this is a test cluster", is_warning=True)
 
 
+def _suggest_fields(cluster: Cluster, name: str, value: str) -> str:
+    """Return the hint for a managed flag, with the values of the fields that replace it."""
+    current = cluster.model_dump(by_alias=True, include={"etcd", "ports"})
+    settings = [
+        f"{section}.{field}: {escape_for_message(str(setting))}"
+        for (section, field), setting in translate_flag(name, value).items()
+        if current[section][field] != setting
+    ]
+    return f"replace it with {' and '.join(settings)}" if settings else "remove it"
+
+
 def check_file_flags(cluster: Cluster) -> Iterator[SpecFinding]:
     """Report flags that name a file that is not available in etcd's container.
 
@@ -147,7 +159,7 @@ def check_file_flags(cluster: Cluster) -> Iterator[SpecFinding]:
     that already uses such a flag gets only a warning, because its operator may have provided the file by hand.
     """
     for name, value in cluster.etcd.extra_args.items():
-        if not value or _explain_managed_flag(name):
+        if not value or explain_managed_flag(name):
             continue
         path: FieldPath = ("etcd", "extraArgs", name)
         if name.endswith("-file") and name in FLAGS:
@@ -182,7 +194,7 @@ def check_flag_support(cluster: Cluster) -> Iterator[SpecFinding]:
     for name, value in cluster.etcd.extra_args.items():
         path: FieldPath = ("etcd", "extraArgs", name)
         flag = FLAGS.get(name)
-        if _explain_managed_flag(name):
+        if explain_managed_flag(name):
             continue
         if flag is None or not flag.is_supported_by(version):
             yield SpecFinding(
@@ -258,7 +270,7 @@ def check_feature_gates(cluster: Cluster) -> Iterator[SpecFinding]:
             yield SpecFinding(path, message, f"remove {gate}", _VERSION_FIELDS, is_warning=not is_certain)
 
 
-def _explain_managed_flag(name: str) -> str:
+def explain_managed_flag(name: str) -> str:
     """Return why ``extraArgs`` must not set this flag, or "" if it may."""
     if name.startswith("discovery"):
         return _DISCOVERY_REASON
@@ -291,7 +303,7 @@ def _describe_unsupported_flag(
         gate = etcd_flags.get_replacement_gate(name)
         if gate and version[1] in FEATURE_GATES_BY_MINOR:
             return message, _suggest_feature_gate(gate)
-        allowed = sorted(known for known in etcd_flags.known_flags(version) if not _explain_managed_flag(known))
+        allowed = sorted(known for known in etcd_flags.known_flags(version) if not explain_managed_flag(known))
         unprefixed = name.removeprefix("experimental-")
         suggestion = find_closest_match(name, allowed) or find_closest_match(unprefixed, allowed)
         return message, f"did you mean {suggestion}?" if suggestion else "see the etcd documentation for valid flags"

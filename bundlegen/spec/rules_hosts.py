@@ -23,6 +23,9 @@ LONGEST_MARGIN: Final = timedelta(hours=24)
 _SHORT_VALIDITY_THRESHOLD: Final = timedelta(days=30)
 _MAX_RECOMMENDED_MEMBERS: Final = 7
 _AUTOMATIC_SANS: Final = ("localhost", "127.0.0.1", "::1")
+_STACKED_HINT: Final = (
+    "etcd and the control planes need separate machines; to move a stacked etcd, see: bundlegen help move-in"
+)
 _IMPERSONATION_RISK: Final = "so this certificate could impersonate that host"
 
 
@@ -40,9 +43,8 @@ def check_unique_hosts(cluster: Cluster) -> Iterator[SpecFinding]:
             first_path = host_path if value is None else seen.setdefault(value, host_path)
             if first_path != host_path:
                 message = f"{value} is already the {alias} of {format_field_path(first_path)}"
-                yield SpecFinding(
-                    (*host_path, alias), message, f"give each host a unique {alias}", ((*first_path, alias),)
-                )
+                hint = f"give each host a unique {alias}" if first_path[0] == host_path[0] else _STACKED_HINT
+                yield SpecFinding((*host_path, alias), message, hint, ((*first_path, alias),))
 
 
 def check_extra_sans(cluster: Cluster) -> Iterator[SpecFinding]:

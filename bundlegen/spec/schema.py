@@ -26,8 +26,16 @@ def build_json_schema() -> dict[str, Any]:
     """Return the JSON Schema (draft 2020-12) of the specification, for use in editors."""
     raw = Cluster.model_json_schema(by_alias=True, schema_generator=_SchemaGenerator)
     schema: dict[str, Any] = _simplify_schema(raw)
+    _allow_flag_list(schema["$defs"]["Etcd"]["properties"]["extraArgs"])
     schema["$defs"] = dict(sorted(schema["$defs"].items()))
     return {"$schema": _DIALECT, "title": _TITLE} | {key: value for key, value in schema.items() if key != "title"}
+
+
+def _allow_flag_list(extra_args: dict[str, Any]) -> None:
+    """Add kubeadm's list form, which validation converts before the model sees it."""
+    properties = {"name": {"type": "string"}, "value": {"type": "string"}}
+    item = {"type": "object", "properties": properties, "required": list(properties), "additionalProperties": False}
+    extra_args |= {"type": ["object", "array"], "items": item}
 
 
 def _simplify_schema(node: Any) -> Any:

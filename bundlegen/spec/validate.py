@@ -25,6 +25,7 @@ from bundlegen.spec import (
     rules_paths,
 )
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding
+from bundlegen.spec.flag_fields import convert_flag_list
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.pydantic_errors import translate_pydantic_error
 
@@ -82,6 +83,7 @@ def validate_spec(
     # Start with the deepest fields, because replacing a section removes the fields in it.
     for path in sorted(invalid_paths, key=len, reverse=True):
         _replace_invalid_field(repaired, path)
+    problems += _convert_extra_args(repaired, invalid_paths)
     for attempt in range(3):
         try:
             cluster = Cluster.model_validate(repaired)
@@ -121,6 +123,15 @@ def validate_spec(
         tuple(finding for finding in problems if finding.is_warning),
         frozenset(invalid_paths),
     )
+
+
+def _convert_extra_args(data: dict[str, Any], invalid_paths: AbstractSet[FieldPath]) -> list[SpecFinding]:
+    """Replace the list form of ``etcd.extraArgs`` with a mapping, and return the problems that are not yet reported."""
+    match data:
+        case {"etcd": {"extraArgs": list(items)}}:
+            data["etcd"]["extraArgs"], findings = convert_flag_list(items)
+            return [finding for finding in findings if all(path[:3] != finding.path for path in invalid_paths)]
+    return []
 
 
 def _drop_missing_if_misspelled(problems: list[SpecFinding]) -> list[SpecFinding]:
