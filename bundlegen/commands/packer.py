@@ -5,26 +5,28 @@ from __future__ import annotations
 import json
 import os
 import shlex
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
+from bundlegen.change.first_base import write_first_base_bundle
+from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.hints import CLONE_BUNDLE_HINT
-from bundlegen.commands.options import OPTIONS
-from bundlegen.errors import EXIT_OK, StoreError
+from bundlegen.errors import EXIT_OK, StoreError, UsageError
 from bundlegen.output.directory import require_output_outside_store, staging_directory
+from bundlegen.payload.downloads import read_downloads
 from bundlegen.plan.hints import list_output_options
 from bundlegen.plan.outcome import can_be_replaced
-from bundlegen.spec.load import load_existing_spec
+from bundlegen.spec.load import load_existing_spec, load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.store import history_file
 from bundlegen.store.history import History
 from bundlegen.system.console import Console
-from bundlegen.system.files import get_path_variable, open_regular_file
+from bundlegen.system.files import open_regular_file
 from bundlegen.system.invocation import SPEC, Command, quote_path
 
 _VARIABLES_FILE: Final = "mine.pkrvars.hcl"
@@ -51,19 +53,34 @@ def run(arguments: Arguments, console: Console) -> int:
     directory = arguments.output / loaded.cluster.name / layout.PACKER_DIR
     require_output_outside_store(directory, arguments.pki)
     files = packer.render_packer_templates(loaded.cluster)
+    base = _plan_base_bundle(loaded.cluster, arguments)
+    if arguments.base and not base.precedes_enrollment:
+        hint = f"run: {base.command}" if base.command else f"use the one in {base.directory}"
+        raise UsageError("--base: the base bundle of this cluster is part of a change", hint=hint)
     with staging_directory(directory) as staging:
         for name, text in files.items():
             staging.write(name, [text.encode()])
         unedited = [name for name in files if _is_unedited(directory, name, loaded.cluster)]
         written = staging.publish_files(replace=arguments.replace, replaceable=unedited)
+    if arguments.base:
+        _write_base_bundle(loaded.cluster, base.directory, arguments, console)
+        base, written = base._replace(command=None), True
     if arguments.json:
         output: PackerOutput = {"format": 1, "folder": str(directory), "written": written, "files": list(files)}
         console.print_json(output)
         return EXIT_OK
     if not written:
         console.info(f"{directory} is up to date; nothing was written")
-    console.print_summary("\n".join(_format_next_steps(directory, _plan_base_bundle(loaded.cluster, arguments))))
+    console.print_summary("\n".join(_format_next_steps(directory, base)))
     return EXIT_OK
+
+
+def _write_base_bundle(cluster: Cluster, directory: Path, arguments: Arguments, console: Console) -> None:
+    cluster_output = arguments.output / cluster.name
+    downloads = read_downloads(load_spec(arguments.spec), None, cluster_output, are_optional=False)
+    stub = obtain_stub(arguments.pki / cluster.name, cluster_output)
+    with closing(console.progress_bars()) as progress:
+        write_first_base_bundle(downloads, directory, stub, arguments.sign_key, progress)
 
 
 def _is_unedited(directory: Path, name: str, cluster: Cluster) -> bool:
@@ -80,6 +97,7 @@ class _BaseBundle(NamedTuple):
 
     directory: Path
     command: Command | None
+    precedes_enrollment: bool = False
 
 
 def _plan_base_bundle(cluster: Cluster, arguments: Arguments) -> _BaseBundle:
@@ -88,8 +106,12 @@ def _plan_base_bundle(cluster: Cluster, arguments: Arguments) -> _BaseBundle:
     with suppress(StoreError):  # The templates need no store, and the build reports what is wrong with it.
         history = history_file.load_history(arguments.pki / cluster.name)
     cluster_output, latest = arguments.output / cluster.name, history.latest
+    has_key = arguments.sign_key is not None
     is_signed = cluster.trust is not None or (latest is not None and latest.request.signed)
-    key = ("--sign-key", "KEY") if is_signed and not get_path_variable(OPTIONS["--sign-key"].variable) else ()
+    key = ("--sign-key", "KEY") if is_signed and not has_key else ()
+    if latest is None and cluster.pki.has_host_keys:
+        directory = cluster_output / layout.PACKER_DIR / layout.BASE_BUNDLE_NAME
+        return _BaseBundle(directory, Command("packer", SPEC, "--base"), precedes_enrollment=True)
     if latest is None:
         first = history.last_withdrawn
         command = first.request.operation if first and first.request.operation == "restore" else "build"
@@ -109,13 +131,21 @@ def _plan_base_bundle(cluster: Cluster, arguments: Arguments) -> _BaseBundle:
 def _format_next_steps(directory: Path, base: _BaseBundle) -> list[str]:
     """Return the instructions for building an image with the qemu builder. Every indented line is a command."""
     builders = ", ".join(builder.name for builder in packer.BUILDERS)
-    base_step = [f"1. The base bundle is already in {base.directory}."]
+    base_step = [f"1. The base bundle is in {base.directory}."]
     if base.command is not None:
         base_step = ["1. Build the base bundle:", f"  {base.command}"]
     variable_commands = [f"  cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}"]
     if base.directory != directory.parent / layout.FIRST_CHANGE:
         setting = f"change_folder = {json.dumps(os.path.relpath(base.directory, directory / 'qemu'))}"
         variable_commands.append(f"  echo {shlex.quote(setting)} >> {_VARIABLES_FILE}")
+    clone_step = [f"5. {CLONE_BUNDLE_HINT}"]
+    if base.precedes_enrollment:
+        clone_step = [
+            "5. Boot a clone with each host's address. Its first-boot service finds no bundle yet, and gives up after",
+            "five minutes. Then have the clones generate their keys, and follow the steps that this command prints:",
+            "  cd -",
+            f"  {Command('enroll', SPEC)}",
+        ]
     return [
         f"The templates are in {directory}, with one subdirectory per builder: {builders}.",
         "These steps are for qemu. For another builder, use its subdirectory and skip seed.sh.",
@@ -135,5 +165,5 @@ def _format_next_steps(directory: Path, base: _BaseBundle) -> list[str]:
         f"  packer validate -var-file={_VARIABLES_FILE} .",
         f"  packer build -var-file={_VARIABLES_FILE} .",
         "",
-        f"5. {CLONE_BUNDLE_HINT}",
+        *clone_step,
     ]

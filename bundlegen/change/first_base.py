@@ -1,0 +1,56 @@
+"""The base bundle of a cluster that has no change yet.
+
+Hosts that generate their own keys must exist before the first change can be built, so their image must come first.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.bundle.bundle_plan import plan_bundle
+from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
+from bundlegen.bundle.payload import build_carrier_entries
+from bundlegen.bundle.pieces import build_configuration_piece
+from bundlegen.bundle.render import Renderer
+from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
+from bundlegen.images.contents import find_common_architecture
+from bundlegen.output.directory import staging_directory
+from bundlegen.payload.downloads import Downloads, require_member_images
+from bundlegen.plan.payload import index_images, list_items
+from bundlegen.record.builder import render_checksums
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER
+from bundlegen.system.console import ProgressBars
+from bundlegen.verify.signature import sign_content
+
+
+def write_first_base_bundle(
+    downloads: Downloads, directory: Path, stub: MakeselfStub, sign_key: Path | None, progress: ProgressBars
+) -> None:
+    """Write ``base.run``, its checksum and optionally a signature, in place of any earlier ones."""
+    cluster, archives = downloads.spec.cluster, downloads.archives or ()
+    if cluster.binaries is not None and archives:
+        require_member_images(downloads, cluster)
+    items = tuple(item._replace(place="bundle") for item in list_items(cluster, archives, layout.ROLE_MEMBER))
+    images = index_images(archives)
+    metadata = BundleMetadata(
+        ChangePosition(layout.FIRST_CHANGE, FIRST_CHANGE_NUMBER, "create"),
+        architecture=find_common_architecture({item.name: images[item.name] for item in items if not item.is_binary}),
+        items=items,
+    )
+    with staging_directory(directory) as staging:
+        with staging.scratch_dir() as scratch:
+            embedded = downloads.obtain_pieces(items, scratch, progress)
+            entries = build_carrier_entries(items, embedded, has_images_file=False)
+            bundle = plan_bundle(None, Renderer(cluster, ""), metadata, entries)
+            pieces = [build_configuration_piece(bundle.entries), *(embedded[item.path] for item in items)]
+            header = stub.render_header(format_bundle_label(cluster.name, layout.FIRST_CHANGE, ""), pieces)
+            blocks = chain([header], *(piece.blocks() for piece in pieces))
+            staging.write(layout.bundle_name(layout.BASE_BUNDLE_NAME), blocks, layout.MODE_BUNDLE)
+        checksums = render_checksums(staging.checksums)
+        staging.write(layout.CHECKSUMS_FILE, [checksums])
+        if sign_key is not None:
+            progress.close()  # ssh-keygen may ask for a passphrase.
+            staging.write(layout.SIGNATURE_FILE, [sign_content(checksums, sign_key)])
+        staging.publish()
