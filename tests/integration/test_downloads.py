@@ -44,6 +44,14 @@ def test_script_downloads_everything_that_a_build_needs(tmp_path: Path, server: 
     assert (len(bundle.binaries), len(bundle.images)) == (6, 2)
 
 
+def test_second_run_does_not_append_the_section_again(tmp_path: Path, server: DownloadServer) -> None:
+    (tmp_path / "download.sh").write_text(run_bundlegen(tmp_path, "downloads", "cluster.yaml").stdout)
+    env = {"PATH": os.environ["PATH"], **server.environment}
+    for _ in range(2):
+        subprocess.run(["sh", "-c", "sh download.sh >> cluster.yaml"], cwd=tmp_path, env=env, check=True)
+    assert (tmp_path / "cluster.yaml").read_text().count("binaries:") == 1
+
+
 def test_upgrade_needs_only_the_new_version_and_survives_windows_line_endings(
     tmp_path: Path, server: DownloadServer
 ) -> None:
