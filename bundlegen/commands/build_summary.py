@@ -33,22 +33,25 @@ def print_warnings(result: BuildResult, warnings: Sequence[str], console: Consol
 
 
 def print_build_summary(result: BuildResult, warnings: Sequence[str], arguments: Arguments, console: Console) -> None:
-    """Print the warnings, what the change contains, and the next steps."""
-    print_warnings(result, warnings, console)
+    """Print what the change contains and the next steps. The warnings come last, so that they stay on the screen."""
+    try:
+        _print_change(result, arguments, console)
+    finally:
+        print_warnings(result, warnings, console)
+
+
+def _print_change(result: BuildResult, arguments: Arguments, console: Console) -> None:
     if result.plan.outcome.name == "keep":
         version = result.record.versions["bundlegen"]
         console.info(f"{result.directory} was built by bundlegen {version} and was left unchanged")
         console.info(f"outcome: {result.plan.outcome}")
         console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
         return
-    for note in (*_list_history_notes(result, arguments), *result.notes, *_list_setup_notes(result)):
-        console.info(note)
     if not result.written:
         console.info(f"{result.directory} is up to date; nothing was written")
     lines = [
         *_describe_change(result),
         _format_bundle_table(result.record),
-        "",
         f"Outcome: {result.plan.outcome}",
         f"The change is in {result.directory}{os.sep}",
         *_describe_key_protection(result.record),
@@ -56,6 +59,8 @@ def print_build_summary(result: BuildResult, warnings: Sequence[str], arguments:
         *_describe_next_steps(result, arguments),
     ]
     console.print_summary("\n".join(lines))
+    for note in (*_list_history_notes(result, arguments), *result.notes, *_list_setup_notes(result)):
+        console.info(note)
 
 
 def _describe_attachments(result: BuildResult) -> Iterator[str]:
@@ -164,7 +169,7 @@ def _describe_change(result: BuildResult) -> list[str]:
     if skipped := [host.name for host in plan.cluster.all_hosts if host.name not in plan.hosts]:
         reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
         lines.append(f"  no bundle for {', '.join(skipped)}: {reason}")
-    return [*lines, ""]
+    return lines
 
 
 def format_ca_round(ca_round: str) -> str:

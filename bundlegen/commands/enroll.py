@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import shlex
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -12,10 +10,11 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout
-from bundlegen.addresses import format_url_host
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import list_enrollment_warnings, require_expected_store
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.drive import DRIVE_NOTE, format_copy_command, list_script_lines, name_drive_directory
+from bundlegen.commands.options import OPTIONS
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.host_files import enrollment_import
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
@@ -23,10 +22,8 @@ from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.host_keys import list_host_keys
-from bundlegen.record import bundle_commands
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.spec.sections import Trust
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
@@ -34,7 +31,8 @@ from bundlegen.store.payload import StoredArchive
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import SPEC, Command, quote_path
+from bundlegen.system.files import get_path_variable
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, pluralize, truncate_list
 
 _STATE_DESCRIPTIONS: Final = {
@@ -112,7 +110,7 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(cluster, hosts, history)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
-        steps = _list_enrollment_steps(missing, directory, checksum, cluster.trust)
+        steps = _list_enrollment_steps(cluster, missing, directory, checksum)
         console.print_summary("\n".join([_format_hosts(hosts), "", *steps]))
     return EXIT_OK
 
@@ -176,39 +174,23 @@ def _format_hosts(hosts: Sequence[EnrollHostOutput]) -> str:
     return format_table(("HOST", "KEY FINGERPRINT", "STATE"), rows)
 
 
-def _list_enrollment_steps(
-    hosts: Sequence[AnyHostSpec], directory: Path, checksum: str, trust: Trust | None
-) -> list[str]:
+def _list_enrollment_steps(cluster: Cluster, hosts: Sequence[AnyHostSpec], directory: Path, checksum: str) -> list[str]:
     """Return the steps that enroll ``hosts``. Every indented line is a command."""
-    script = directory / layout.ENROLL_SCRIPT
-    remotes = [f"root@{format_url_host(host.address)}:" for host in hosts]
+    drive = name_drive_directory(cluster.name, layout.ENROLL_DIR)
     targets = "each host that is not enrolled" if hosts else "each host that needs new keys, such as a replaced machine"
-    files = [script]
-    subject, signature_steps = "it", []
-    if trust is not None:
-        subject = "it, its checksum and its signature"
-        files += [directory / layout.CHECKSUMS_FILE, directory / layout.SIGNATURE_FILE]
-        signature_steps = [f"  {bundle_commands.format_signers_command(trust)}"]
-    command = bundle_commands.format_bundle_command(layout.ENROLL_SCRIPT, signer=trust.signer if trust else "")
     return [
-        f"Wrote {script}. It is the same for all hosts and contains no secrets.",
+        f"Wrote {directory / layout.ENROLL_SCRIPT}. It is the same for all hosts and contains no secrets.",
         f"SHA-256: {checksum}",
         "",
-        f"1. Copy {subject} to {targets}, with scp or on a USB drive{':' if hosts else '.'}",
-        *(f"  scp {' '.join(map(quote_path, files))} {shlex.quote(remote)}" for remote in remotes),
+        "1. Copy it to a USB drive.",
+        DRIVE_NOTE,
+        f"  {format_copy_command(directory, drive)}",
         "",
-        "2. Run it on each of these hosts as root, and write down the key fingerprint that it prints:",
-        *signature_steps,
-        f"  {command}",
+        f"2. Run it on {targets}, and write down the key fingerprint that it prints.",
+        *list_script_lines(layout.ENROLL_SCRIPT, drive, checksum, is_verified=cluster.trust is not None),
         "",
-        f"3. Copy HOST{layout.ENROLLMENT_SUFFIX} from each of these hosts to {directory}{os.sep}{':' if hosts else ''}",
-        *(
-            f"  scp {shlex.quote(f'{remote}{host.name}{layout.ENROLLMENT_SUFFIX}')} {quote_path(directory)}"
-            for host, remote in zip(hosts, remotes, strict=True)
-        ),
-        "",
-        "4. Import the files, and compare the fingerprints:",
-        f"  {Command('enroll', SPEC, directory, without=('--sign-key',))}",
+        "3. Import the public keys from the drive, and compare the fingerprints:",
+        f"  {Command('enroll', SPEC, drive, without=('--sign-key',))}",
     ]
 
 
@@ -237,14 +219,14 @@ def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], histo
         enrolled = [name for name in enrolled if name not in existing]
     if enrolled:
         lines += ["", "Then build the bundles:", f"  {Command('build', SPEC)}"]
-    if cluster.trust is not None and any(host["state"] == "enrolled" for host in hosts):
+    has_key = get_path_variable(OPTIONS["--sign-key"].variable)
+    if cluster.trust is not None and not has_key and any(host["state"] == "enrolled" for host in hosts):
         lines.append("The hosts require signatures, so add --sign-key KEY, or set BUNDLEGEN_SIGN_KEY.")
     if enrolled and history.latest is None:
-        if cluster.pki.ca_files is None:
+        if cluster.pki.ca_files is None and not cluster.pki.encrypt_ca_key:
             lines.append("To protect the new CA key with a passphrase, add --encrypt-ca-key.")
         lines += [
-            "build creates an empty cluster. To move the data of an existing etcd to these hosts, run instead:",
-            f"  {Command('restore', SPEC)}",
+            f"That creates an empty cluster. To move the data of an existing etcd in, run: {Command('restore', SPEC)}",
             "To take over a cluster that is already running on these hosts, use adopt instead of build.",
         ]
     return lines

@@ -6,7 +6,7 @@ because interactive zsh does not recognize ``#`` comments.
 
 from __future__ import annotations
 
-import shlex
+import re
 import textwrap
 from collections.abc import Iterator
 from itertools import groupby
@@ -14,76 +14,100 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.addresses import format_url_host
 from bundlegen.change.build import BuildResult
+from bundlegen.commands.drive import DRIVE_NOTE, format_copy_command, format_sudo_command, name_drive_directory
+from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import bundle_commands
-from bundlegen.record.procedure import PLACE_NAMES, Action, Step
-from bundlegen.system.invocation import quote_path
+from bundlegen.record.procedure import PLACE_NAMES, Step
+from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 _WIDTH: Final = 100
 
 
 def format_next_steps(result: BuildResult, snapshot: str | None) -> list[str]:
-    """Return the lines of the numbered steps that carry out a change.
+    """Return the lines of the numbered steps that only the operator can do.
 
     Args:
         result: The change that was built.
         snapshot: The value of ``--snapshot``, if it was given.
     """
     procedure = result.record.procedure
-    lines = []
-    for number, step in enumerate(procedure.steps, start=1):
-        lines += ["", f"{number}. {step.description}"]
-        lines += textwrap.wrap(step.note, _WIDTH, break_long_words=False, break_on_hyphens=False)
-        lines += _format_copies(step, result, snapshot)
-        lines += _format_commands(step, result)
-        lines += (
-            f"  scp {_format_remote_path(action, name)} ." for action in step.actions for name in action.fetch_files
-        )
-    contents = "the expected output, a rehearsal" if procedure.rehearsal else "the expected output"
-    record_file = quote_path(result.directory / layout.RECORD_MARKDOWN)
-    return [*lines, "", f"The change record also has {contents} and the rollback plan:", f"  less {record_file}"]
+    drive = name_drive_directory(result.record.cluster, result.record.change)
+    lines = [""]
+    for number, step in enumerate(procedure.required_steps, start=1):
+        lines += _wrap_text(f"{number}. {step.description} {step.note}")
+        lines += _format_actions(step, result, drive, snapshot)
+    contents = "A rehearsal, optional checks" if procedure.rehearsal else "Optional checks"
+    return [*lines, f"{contents} and the rollback plan: {result.directory / layout.RECORD_MARKDOWN}"]
 
 
-def _format_copies(step: Step, result: BuildResult, snapshot: str | None) -> Iterator[str]:
-    """Yield the commands that copy the files of a step to root's home directory on each host."""
-    checksum = result.record.snapshot
-    has_no_file = bool(checksum) and (snapshot is None or snapshot.startswith(DIGEST_PREFIX))
-    if has_no_file and any(action.copy_snapshot for action in step.actions):
-        yield f"SHA-256 of the snapshot: {checksum}"
-    for action in step.actions:
-        # The payload file is not written if the workstation has lost the downloads. The build warns about that.
-        if files := [result.directory / name for name in action.copy_files if (result.directory / name).exists()]:
-            yield f"  scp {' '.join(map(quote_path, files))} {_format_remote_path(action)}"
-        if action.copy_snapshot and not has_no_file:
-            source = Path(snapshot or action.copy_snapshot)
-            yield f"  scp {quote_path(source)} {_format_remote_path(action, action.copy_snapshot)}"
+def _wrap_text(text: str) -> list[str]:
+    """Wrap text without breaking the commands that it has between backticks."""
+    protected = re.sub("`[^`]*`", lambda code: code[0].replace(" ", "\N{NO-BREAK SPACE}"), text)
+    lines = textwrap.wrap(protected, _WIDTH, break_long_words=False, break_on_hyphens=False)
+    return [line.replace("\N{NO-BREAK SPACE}", " ") for line in lines]
 
 
-def _format_remote_path(action: Action, name: str = "") -> str:
-    # zsh would read the brackets around an unquoted IPv6 address as a glob.
-    return shlex.quote(f"root@{format_url_host(action.address)}:{name}")
+def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str | None) -> Iterator[str]:
+    """Yield the commands of a step, including those that depend on the workstation's paths."""
+    action = step.actions[0]
+    if action.copy_files:
+        yield from (DRIVE_NOTE, f"  {format_copy_command(result.directory, drive)}")
+    elif action.copy_snapshot and snapshot and not snapshot.startswith(DIGEST_PREFIX):
+        yield f"  cp {quote_path(snapshot)} {drive}/{action.copy_snapshot}"
+    elif action.copy_snapshot:
+        yield f"It must be at {drive}/{action.copy_snapshot}."
+        if result.record.snapshot:
+            yield f"SHA-256 of the snapshot: {result.record.snapshot}"
+    elif step.kind == "import-receipts":
+        yield f"  {Command('reconcile', SPEC, drive)}"
+    elif step.kind == "back-up-store":
+        yield f"  {_format_backup_command(result)}"
+    elif step.place != "workstation":
+        yield from _format_host_commands(step, result, drive)
+    elif action.command:
+        yield f"  (cd {quote_path(result.directory)} && {action.command})"
 
 
-def _format_commands(step: Step, result: BuildResult) -> Iterator[str]:
-    """Yield the commands of a step. Hosts that run the same command share one heading."""
-    if not step.parallel and len(step.hosts) > 1:
-        yield "Go one host at a time, and continue only after exit status 0."
+def _format_backup_command(result: BuildResult) -> str:
+    """Return the command that archives the store, outside the working directory, which may be a Git repository."""
+    invocation, record = get_invocation(), result.record
+    paths = " ".join(map(quote_path, (invocation.spec or Path(SPEC), invocation.pki / record.cluster)))
+    return f"(umask 077; tar -czf ~/{record.cluster}-{record.change}-backup.tar.gz {paths})"
+
+
+def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterator[str]:
+    """Yield the commands of a step on hosts. They share one heading if they are the same, or name their hosts."""
+    is_serial = not step.parallel and len(step.hosts) > 1
+    pace = ", one at a time, and stop if one fails" if is_serial else ""
+    if step.bundle_verb:
+        yield f"On {', '.join(step.hosts)}{pace}:"
+        yield from (f"  {_adapt_command(step, action.command or '', drive)}" for action in step.actions)
+        return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):
         machines = PLACE_NAMES.get(step.place) or ", ".join(action.host for action in actions)
-        if command is None:
-            if machines and not any(action.copy_files or action.copy_snapshot for action in step.actions):
-                yield f"Where: {machines}"
-        elif step.place == "workstation":
-            yield f"  (cd {quote_path(result.directory)} && {command})"
-        else:
-            yield from (f"On {machines}, as root:", f"  {command}")
+        if command is not None:
+            yield from (f"On {machines}{pace}:", f"  {_adapt_command(step, command, drive)}")
+        elif result.record.operation != "create":
+            yield f"Where: {machines}"
+
+
+def _adapt_command(step: Step, command: str, drive: str) -> str:
+    """Rewrite a command for root in the bundle's directory, for a user who may be unable to enter that directory."""
+    if step.bundle_verb == "install":
+        separator = " " if step.bundle_options else " -- "
+        command += separator + bundle_commands.WRITE_BACK_OPTION
+    if step.kind == "join-parts" or command.startswith(f"sh {bundle_commands.SIGNED_RUNNER} "):
+        command = f"cd {drive} && {command}"
+    elif step.bundle_verb:
+        suffixes = (layout.BUNDLE_SUFFIX, ".db")
+        command = " ".join(f"{drive}/{word}" if word.endswith(suffixes) else word for word in command.split(" "))
+    return format_sudo_command(command)
 
 
 def _format_signers_command(result: BuildResult) -> str | None:
     """Return the command that writes the trusted keys. It comes from the specification, never from the change."""
-    previous_cluster = result.plan.previous_cluster
-    trust = (previous_cluster and previous_cluster.trust) or result.plan.cluster.trust
+    trust = get_signing_trust(result.plan)
     return None if trust is None else bundle_commands.format_signers_command(trust)

@@ -32,7 +32,8 @@ def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
     """
     lines = [*_format_summary(preview, detailed=detailed), "", "Steps:"]
     lines += (
-        f"{number:3}. {step.description}" for number, step in enumerate(preview_procedure(preview).steps, start=1)
+        f"{number:3}. {step.description}"
+        for number, step in enumerate(preview_procedure(preview).required_steps, start=1)
     )
     if detailed:
         return "\n".join([*lines, *_format_details(preview)])

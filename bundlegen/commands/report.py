@@ -10,11 +10,11 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.drive import DRIVE_NOTE, format_copy_command, list_script_lines, name_drive_directory
 from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
-from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.store import history_file
@@ -53,25 +53,20 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_json(output)
         return EXIT_OK
 
-    trust = cluster.trust
-    files = f"it, {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if trust else "it"
-    results = f"HOST{layout.REPORT_SUFFIX}"
-    if cluster.pki.has_host_keys:
-        results += f" and HOST{layout.ENROLLMENT_SUFFIX}"
+    drive = name_drive_directory(cluster.name, layout.REPORT_DIR)
     lines = [
         f"Wrote {script}. It is the same for all machines and contains no secrets.",
         f"SHA-256: {checksum}",
         "",
-        f"1. Copy {files} to every member and control plane that you can reach, and to each new machine.",
+        "1. Copy it to a USB drive.",
+        DRIVE_NOTE,
+        f"  {format_copy_command(directory, drive)}",
         "",
-        "2. Run it there as root:",
-        *([f"  {format_signers_command(trust)}"] if trust else []),
-        f"  {format_bundle_command(layout.REPORT_SCRIPT, signer=trust.signer if trust else '')}",
+        "2. Run it on every member and control plane that you can reach, and on each new machine.",
+        *list_script_lines(layout.REPORT_SCRIPT, drive, checksum, is_verified=cluster.trust is not None),
         "",
-        f"3. Copy {results} from each machine to {directory}/.",
-        "",
-        "4. Diagnose the cluster. Add --lost HOST for each host whose machine is gone:",
-        f"  {Command('diagnose', SPEC, directory)}",
+        "3. Diagnose the cluster from the drive. Add --lost HOST for each host whose machine is gone:",
+        f"  {Command('diagnose', SPEC, drive)}",
     ]
     console.print_summary("\n".join(lines))
     return EXIT_OK

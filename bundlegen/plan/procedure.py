@@ -7,14 +7,17 @@ from collections.abc import Mapping, Sequence
 from bundlegen import layout
 from bundlegen.bundle import member
 from bundlegen.bundle.bundle_plan import build_configuration_entries
+from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.render import Renderer
+from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline, OutlineHost
 from bundlegen.procedure.registry import build_procedure
 from bundlegen.record.builder import list_host_images
 from bundlegen.record.procedure import Procedure
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.sections import Trust
 
 
 def plan_procedure(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]] | None = None) -> Procedure:
@@ -60,6 +63,23 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
     )
 
 
+def get_signing_trust(plan: Plan) -> Trust | None:
+    """Return the signer and the keys with which the hosts verify this change, before it installs its own."""
+    return (plan.previous_cluster and plan.previous_cluster.trust) or plan.cluster.trust
+
+
+def has_enrolled_verifier(plan: Plan, host: str) -> bool:
+    """Return whether the change is the first to use an enrollment that shows that ``host`` can verify the change."""
+    trust, history = get_signing_trust(plan), plan.prior_history
+    keys = plan.required_certificates.public_keys.get(host)
+    if trust is None or classify_key_reuse(host, keys, history):
+        return False
+    # print_verifier_checksum in templates/install/verbs/enroll.sh computes the same value.
+    checksum = sha256("".join(f"{line}\n" for line in (trust.signer, *trust.signers)).encode())
+    offers = history.key_offers_by_host.get(host, ())
+    return any(offer.public_keys == keys and offer.verifier == checksum for offer in offers)
+
+
 def _get_signer(cluster: Cluster | None) -> str:
     return "" if cluster is None or cluster.trust is None else cluster.trust.signer
 
@@ -73,6 +93,7 @@ def _outline_host(plan: Plan, host_plan: HostPlan, items: Sequence[PayloadItem])
         after=position.after,
         required=position.required,
         has_verifier_receipt=plan.prior_history.has_installed_verifier(host.name),
+        has_enrolled_verifier=has_enrolled_verifier(plan, host.name),
         has_binaries=any(file.destination == layout.CONTAINERD_SERVICE for file in host_plan.files),
         host_images=list_host_images(plan.cluster, host.role, items),
         needs_shared_file=any(item.place == "file" for item in items),

@@ -33,6 +33,7 @@ class BundleHost(OutlineHost):
         after: The latest earlier change that had a bundle for the host, or empty.
         required: The latest earlier change that the host must have run, or empty.
         has_verifier_receipt: Whether a receipt shows that the host has the command that verifies signatures.
+        has_enrolled_verifier: Whether its enrollment shows that, with the signer of this change.
         has_binaries: Whether the host gets kubelet and containerd from its bundles.
         host_images: The images that the host needs and that its bundle does not name.
         needs_shared_file: Whether the bundle expects a binary or an image in a shared file.
@@ -49,6 +50,7 @@ class BundleHost(OutlineHost):
     needs_shared_file: bool
     replaced_files: frozenset[str]
     parts: tuple[str, ...] = ()
+    has_enrolled_verifier: bool = False
 
     @property
     def bundle(self) -> str:
@@ -132,11 +134,14 @@ class Outline:
     def has_verifier(self, host: BundleHost) -> bool:
         """Return whether the host verifies a signature by itself before it runs its bundle of this change.
 
-        Only a host that has run an earlier change can do so. A member is assumed to have run the change that its
-        bundle requires. A restore requires none because it may target new machines, so a host counts as the same
-        machine if its name and address are those of a previous member. A control plane may have skipped any change,
-        so only a receipt counts.
+        Only a host that has enrolled or has run an earlier change can do so.
+
+        A member is assumed to have run the change that its bundle requires. A restore requires none because it may
+        target new machines, so a host counts as the same machine if its name and address are those of a previous
+        member. A control plane may have skipped any change, so only a receipt counts.
         """
+        if self.signer and host.has_enrolled_verifier:
+            return True
         if not self.previous_signer:
             return False
         if host.role == layout.ROLE_CONTROL_PLANE:
@@ -189,6 +194,7 @@ def _outline_host(host: RecordHost, replaced_files: frozenset[str]) -> BundleHos
         after=host.after or "",
         required=host.required or "",
         has_verifier_receipt=host.has_verifier,
+        has_enrolled_verifier=host.has_enrolled_verifier,
         has_binaries=any(file.path == layout.CONTAINERD_SERVICE for file in host.files),
         host_images=host.host_images,
         needs_shared_file=host.needs_shared_file,

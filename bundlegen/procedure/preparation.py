@@ -30,7 +30,7 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
 
 def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
     is_member = host.role == layout.ROLE_MEMBER
-    needs = "It needs Linux with systemd, its address from the specification, and a correct clock."
+    needs = "It needs Linux with systemd, its address, and a correct clock."
     if host.has_binaries:
         needs += " The bundle installs kubelet and the container runtime."
     else:
@@ -41,7 +41,7 @@ def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
         )
     if host.host_images:
         images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
-        needs += f" The bundle does not bring these images, so the runtime must have them or pull them: {images}."
+        needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or `sudo crictl pull IMAGE`."
     if is_member:
         return (
             f"{needs} Open TCP port {change.client_port} to the members and the control planes, and port "
@@ -60,10 +60,14 @@ def deliver_files(change: Outline) -> list[Step]:
     ]
     shared_files = [change.images_file] if change.images_file else []
     return [
-        *do_at("workstation", "Verify the files.", f"sha256sum -c {layout.CHECKSUMS_FILE}", kind="verify-files"),
-        *do_actions(
-            copies, "Copy the files to the hosts, with scp or on a USB drive.", kind="copy-files", parallel=True
+        *do_at(
+            "workstation",
+            "Verify the files.",
+            f"sha256sum -c {layout.CHECKSUMS_FILE}",
+            kind="verify-files",
+            optional=True,
         ),
+        *do_actions(copies, "Copy the change to a USB drive.", kind="copy-files", parallel=True),
         *_join_parts(change),
         *_prepare_signature_checks(change),
         *do_on_hosts(
@@ -72,6 +76,7 @@ def deliver_files(change: Outline) -> list[Step]:
             "Verify the checksums on the hosts.",
             lambda host: bundle_commands.format_checksum_command([host.bundle, *shared_files]),
             kind="verify-checksums",
+            optional=True,
             parallel=True,
             expected_output=(f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK", *(f"{name}: OK" for name in shared_files)),
         ),
@@ -169,4 +174,6 @@ def run_preflight(change: Outline, hosts: Sequence[BundleHost], *options: str, n
     if len(hosts) < len(change.hosts):
         note += " On the other hosts, the checks depend on the earlier bundles. Each bundle runs them before it starts."
     description = "Run the preflight checks, which change nothing."
-    return run_bundles(change, hosts, description, "preflight", *options, note=note.strip())
+    # Once the first host has begun an immediate CA rotation, a refusal on another host prolongs the downtime.
+    is_optional = change.ca_round != "now"
+    return run_bundles(change, hosts, description, "preflight", *options, note=note.strip(), optional=is_optional)

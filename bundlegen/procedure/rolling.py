@@ -9,7 +9,7 @@ from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import BundleHost, Outline
 from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight
 from bundlegen.procedure.rollback import roll_back, roll_back_with_bundles
-from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, do_on_hosts, run_bundles, wait_for_members
+from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, do_on_hosts, make_optional, run_bundles, wait_for_members
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.formatting import quorum_size
 from bundlegen.record.procedure import Procedure, Step
@@ -23,16 +23,19 @@ _ROTATION_OPTIONS: Final = {"2": ("--control-planes-ready",), "now": ("--accept-
 def list_create_steps(change: Outline) -> Procedure:
     """Return the procedure of a new cluster."""
     quorum = quorum_size(len(change.members))
-    note = f"Until {quorum} members run, each bundle reports that it waits for the others." if quorum > 1 else ""
+    note = f"Until {quorum} members run, a bundle reports that it waits for the others." if quorum > 1 else ""
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
-    if not change.control_planes:
-        steps += do_at(
-            "control-planes",
-            "Connect the API servers to the cluster.",
-            kind="copy-credentials",
-            note="`bundlegen help control-plane` describes the files and settings that they need.",
-        )
-    return _assemble(change, steps, new_machines=change.member_hosts)
+    if change.control_planes:
+        steps += make_optional(wait_for_members(change, change.member_hosts[-1:], "Check that the members are ready."))
+        return _assemble(change, steps, new_machines=change.member_hosts)
+    connection = do_at(
+        "control-planes",
+        "When the cluster is healthy, connect the API servers.",
+        kind="copy-credentials",
+        note="See `bundlegen help control-plane`.",
+    )
+    procedure = _assemble(change, steps, new_machines=change.member_hosts)
+    return procedure.model_copy(update={"verification": (*procedure.verification, *connection)})
 
 
 def list_adopt_steps(change: Outline) -> Procedure:
@@ -49,7 +52,7 @@ def list_configure_steps(change: Outline) -> Procedure:
 
 def list_upgrade_steps(change: Outline) -> Procedure:
     """Return the procedure that installs new versions."""
-    note = "Upgrade the leader last; the preflight checks report which member it is. Do not skip any host."
+    note = "Upgrade the leader last; a bundle's `-- preflight` reports which member it is. Do not skip any host."
     preflight_note = ""
     if "kubernetesVersion" in change.edited_fields and not all(host.has_binaries for host in change.member_hosts):
         note += (
@@ -167,6 +170,7 @@ def _assemble(
     if checked_hosts is None:
         checked_hosts = change.member_hosts or change.hosts
     member_names = {member.name for member in change.members}
+    remaining_hosts = [host for host in change.hosts if host.name in member_names]
     return Procedure(
         preparation=(
             *prepare_machines(change, [*new_machines, *new_control_planes]),
@@ -174,6 +178,6 @@ def _assemble(
             *run_preflight(change, checked_hosts, *preflight_options, note=preflight_note),
         ),
         implementation=(*member_steps, *control_planes.update_control_planes(change)),
-        verification=tuple(wait_for_members(change, [host for host in change.hosts if host.name in member_names])),
+        verification=tuple(make_optional(wait_for_members(change, remaining_hosts))),
         rollback=tuple(roll_back(change) if rollback is None else rollback),
     )

@@ -30,6 +30,7 @@ class StepOptions(TypedDict, total=False):
     kind: StepKind
     note: str
     parallel: bool
+    optional: bool
     point_of_no_return: bool
     expected_output: tuple[str, ...]
     exit_codes: tuple[int, ...]
@@ -110,6 +111,11 @@ def _select_runner(change: Outline, host: BundleHost, *, is_installed: bool) -> 
     if change.has_verifier(host):
         return layout.APPLY_COMMAND
     return f"sh {SIGNED_RUNNER}" if change.signer else "sh"
+
+
+def make_optional(steps: Sequence[Step]) -> list[Step]:
+    """Mark steps as checks that the bundles also make, so that only the record shows them."""
+    return [step.model_copy(update={"optional": True}) for step in steps]
 
 
 def expect_line(line: str) -> tuple[str, ...]:

@@ -16,10 +16,9 @@ PARKED_MANIFEST: Final = f"{layout.KUBERNETES_DIR}/kube-apiserver.yaml"
 """Where the API server's manifest is kept while kubelet must not run the Pod."""
 
 _CLIENT_FILES: Final = (f"{API_SERVER_CLIENT_BASE_NAME}.key", f"{API_SERVER_CLIENT_BASE_NAME}.crt")
-_STAGING_DIR: Final = f"{layout.PKI_DIR}/new"
-# The braces keep zsh from reading the colon as a modifier, and :? fails if the variable is unset.
-_STAGING_TARGET: Final = f'"root@${{CONTROL_PLANE:?}}:{_STAGING_DIR}/"'
-_TARGET_NOTE: Final = "Run the command once for each control plane, with its host name in the variable `CONTROL_PLANE`."
+_CLIENT_ARCHIVE: Final = "etcd-client.tar"
+_CA_ARCHIVE: Final = "etcd-ca.tar"
+_TARGET_NOTE: Final = "Repeat it with `CONTROL_PLANE` set to the USER@HOST of each one."
 
 
 def set_endpoints(change: Outline, manifest: str = API_SERVER_MANIFEST) -> list[Step]:
@@ -40,9 +39,8 @@ def renew_credentials(change: Outline) -> list[Step]:
     if change.control_planes:
         return []
     return [
-        *_create_staging_directory("The API servers use a copy of a member's client certificate, which expires too."),
-        *_copy_from_member(change),
-        *_move_into_place(_CLIENT_FILES, note="kube-apiserver reads them for each connection, and needs no restart."),
+        *_send_from_member(change),
+        *_install_files([_CLIENT_ARCHIVE], _CLIENT_FILES, note="The API server needs no restart."),
     ]
 
 
@@ -51,23 +49,22 @@ def replace_ca(change: Outline) -> list[Step]:
     if change.control_planes:
         return []
     names = ("ca.crt", *(_CLIENT_FILES if change.has_plain_keys else ()))
-    sources = " ".join(f"{layout.CONTROL_PLANE_DIR}/{name}" for name in names)
+    archives = [_CA_ARCHIVE] if change.has_plain_keys else [_CA_ARCHIVE, _CLIENT_ARCHIVE]
     deadline = {
         "1": "before the second round",
         "now": "immediately",
         "renewal": "before the previous CA certificate expires",
     }[change.ca_round]
     return [
-        *_create_staging_directory(f"The API servers need the new CA certificate and a client certificate {deadline}."),
         *do_at(
             "workstation",
-            "Copy the API servers' new files to each control plane.",
-            f"scp -p {sources} {_STAGING_TARGET}",
+            "Send the API servers' new files to the control planes, if Kubernetes uses this cluster.",
+            _format_send_command(layout.CONTROL_PLANE_DIR, names, _CA_ARCHIVE),
             kind="copy-credentials",
-            note=_TARGET_NOTE,
+            note=f"{_TARGET_NOTE} They need the new CA certificate and a client certificate {deadline}.",
         ),
-        *([] if change.has_plain_keys else _copy_from_member(change)),
-        *_move_into_place((*_CLIENT_FILES, "etcd/ca.crt")),
+        *([] if change.has_plain_keys else _send_from_member(change)),
+        *_install_files(archives, (*_CLIENT_FILES, "etcd/ca.crt")),
         *do_at(
             "control-planes",
             "Restart the API servers one at a time, because they read the CA certificate only at startup.",
@@ -77,24 +74,33 @@ def replace_ca(change: Outline) -> list[Step]:
     ]
 
 
-def _create_staging_directory(note: str) -> list[Step]:
-    description = "Create a staging directory on the control planes, if Kubernetes uses this cluster."
-    command = f"mkdir -pm 0700 {_STAGING_DIR}"
-    return do_at("control-planes", description, command, kind="copy-credentials", note=note, parallel=True)
+def _format_send_command(directory: str, names: Sequence[str], archive: str) -> str:
+    """Return the command that leaves files in an archive that only the SSH user can read, who need not be root."""
+    # With :?, the shell reports a variable that is not set.
+    return f"tar -C {directory} -cf - {' '.join(names)} | ssh \"${{CONTROL_PLANE:?}}\" 'umask 077; cat > {archive}'"
 
 
-def _copy_from_member(change: Outline) -> list[Step]:
+def _send_from_member(change: Outline) -> list[Step]:
+    """Return the step on the last member, where the operator already is."""
     return do_on_hosts(
-        change.hosts[:1],
-        "Copy the client certificate and key to each control plane.",
-        f"scp -p {' '.join(map(layout.pki_path, _CLIENT_FILES))} {_STAGING_TARGET}",
+        change.hosts[-1:],
+        "Send the new client certificate and key to the control planes, if Kubernetes uses this cluster.",
+        _format_send_command(layout.PKI_DIR, _CLIENT_FILES, _CLIENT_ARCHIVE),
         kind="copy-credentials",
         note=_TARGET_NOTE,
     )
 
 
-def _move_into_place(files: Sequence[str], note: str = "") -> list[Step]:
-    """Return the step that replaces each file atomically."""
-    moves = "".join(f" && mv -f new/{file.rpartition('/')[2]} {file}" for file in files)
-    command = f"cd {layout.PKI_DIR}{moves} && rmdir new"
-    return do_at("control-planes", "Move the files into place.", command, kind="copy-credentials", note=note)
+def _install_files(archives: Sequence[str], files: Sequence[str], note: str = "") -> list[Step]:
+    """Return the step that unpacks the archives, and then replaces each file atomically."""
+    staging = f"{layout.PKI_DIR}/new"
+    commands = (
+        f"mkdir -pm 0700 {staging}",
+        *(f"tar -C {staging} -xof {archive}" for archive in archives),
+        f"rm {' '.join(archives)}",
+        f"cd {layout.PKI_DIR}",
+        *(f"mv -f new/{file.rpartition('/')[2]} {file.rpartition('/')[0] or '.'}/" for file in files),
+        "rmdir new",
+    )
+    description = "Install the files, starting in that user's home directory."
+    return do_at("control-planes", description, " && ".join(commands), kind="copy-credentials", note=note)

@@ -27,9 +27,10 @@ class VerbatimText(str):
 
 
 class Paragraph(NamedTuple):
-    """A paragraph of text."""
+    """A paragraph of text. A warning stands out from the rest."""
 
     text: str
+    is_warning: bool = False
 
 
 class Heading(NamedTuple):

@@ -40,7 +40,8 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
         DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
         DocumentSection("versions", "Versions", _build_versions(change)),
     ]
-    return Document(f"Change “{change.change}” for etcd cluster {change.cluster}", tuple(sections))
+    subject = "the etcd cluster" if change.cluster == "etcd" else f"etcd cluster {change.cluster}"
+    return Document(f"Change “{change.change}” for {subject}", tuple(sections))
 
 
 def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
@@ -50,19 +51,22 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     duration = f"Allow {narrative.minutes_per_host * len(change.hosts)} minutes{per_host}, excluding file transfer."
     verification = (
         "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
-        f"At the end, `{layout.HEALTH_COMMAND} --cluster` must report that the cluster is healthy."
+        f"At the end, `{layout.HEALTH_COMMAND} --cluster` can confirm that the cluster is healthy."
     )
     has_plain_rollback = change.procedure.rollback and not change.moves_in
     bundle_rollback = "Use each bundle's `rollback` command." if has_plain_rollback else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
+    etcd_tag = change.etcd_image.partition("@")[0].rpartition(":")[2]
     rows = (
         ("Reason", make_verbatim(ticket.reason) or BLANK_FIELD),
         ("Ticket", make_verbatim(ticket.id) or BLANK_FIELD),
         ("Requested by", make_verbatim(ticket.requester) or BLANK_FIELD),
         ("Approver and date", BLANK_FIELD),
+        ("Approved checksum", f"{BLANK_FIELD} (`sha256sum {layout.CHECKSUMS_FILE}`)"),
         ("Change window", make_verbatim(ticket.window) or BLANK_FIELD),
         ("Duration", duration),
         ("Hosts", ", ".join(host.name for host in change.hosts)),
+        ("Versions", f"etcd {etcd_tag}, for Kubernetes {change.kubernetes_version}"),
         ("Risk", narrative.risk),
         ("Version warnings", versions.summarize_version_warnings(change)),
         ("Downtime", narrative.downtime),
@@ -82,6 +86,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     return (
         Paragraph(narrative.summary),
         *([BulletList(spec_edits)] if spec_edits else []),
+        *private_keys.warn_about_plain_keys(change),
         Table("Change details", ("Item", "Details"), tuple((label, value) for label, value in rows if value)),
     )
 

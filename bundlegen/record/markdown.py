@@ -51,7 +51,7 @@ def _escape(text: str) -> str:
 def _render_block(block: Block) -> Iterator[str]:
     """Yield the Markdown of a block as chunks that the caller separates with blank lines."""
     if isinstance(block, Paragraph):
-        yield _render_inline(block.text)
+        yield f"**{_render_inline(block.text)}**" if block.is_warning else _render_inline(block.text)
     elif isinstance(block, Heading):
         yield f"### {_render_inline(block.text)}"
     elif isinstance(block, BulletList):

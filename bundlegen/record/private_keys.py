@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from bundlegen import layout
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
-from bundlegen.record.blocks import Block, Table, render_blocks
+from bundlegen.record.blocks import Block, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import join_with_and
 from bundlegen.record.schema import ChangeRecord
 
 _MAX_NAMED_BUNDLES = 7
 """Above this number, the approval summary counts the bundles instead of naming them."""
+
+
+def warn_about_plain_keys(change: ChangeRecord) -> list[Paragraph]:
+    """Return the warning of the approval summary if anyone who has a bundle can read its keys."""
+    if change.sealed or change.has_host_keys:
+        return []
+    text = "WARNING: The bundles contain unencrypted private keys. Do not attach them to a ticket."
+    return [Paragraph(text, is_warning=True)]
 
 
 def summarize_private_keys(change: ChangeRecord) -> str:

@@ -39,6 +39,9 @@ StepKind: TypeAlias = Literal[
     "restart-runtime",
     "copy-credentials",
     "restart-kubelet",
+    # After the change.
+    "import-receipts",
+    "back-up-store",
     # A step that no reader treats specially.
     "other",
 ]
@@ -82,6 +85,7 @@ class Step(RecordModel):
     note: str = Field(default="", description="what else to know; code is between backticks")
     actions: tuple[Action, ...] = Field(min_length=1, description="one for each host, in order")
     parallel: bool = Field(default=False, description="whether the actions may run at the same time")
+    optional: bool = Field(default=False, description="whether the step is a check that the bundles also make")
     point_of_no_return: bool = Field(default=False, description="whether a rollback after this step loses writes")
     bundle_verb: str = Field(default="", description="the verb if each command runs the host's bundle, or empty")
     bundle_options: tuple[str, ...] = Field(default=(), description="the arguments that follow that verb")
@@ -113,11 +117,17 @@ class Procedure(RecordModel):
     rehearsal: tuple[Step, ...] = Field(default=(), description="optional steps that try the change")
     implementation: tuple[Step, ...] = Field(default=(), description="the steps that make the change")
     verification: tuple[Step, ...] = Field(default=(), description="the steps that check the result")
+    completion: tuple[Step, ...] = Field(default=(), description="the last steps, which update and back up the store")
     rollback: tuple[Step, ...] = Field(
         default=(), description="the steps that revert the change; each description says when it applies"
     )
 
     @property
     def steps(self) -> tuple[Step, ...]:
-        """The steps that carry out the change, without the rehearsal and the rollback."""
+        """The steps that carry out the change, without the rehearsal, the completion and the rollback."""
         return (*self.preparation, *self.implementation, *self.verification)
+
+    @property
+    def required_steps(self) -> tuple[Step, ...]:
+        """The steps that only the operator can do. The terminal, ``plan`` and the record number these."""
+        return tuple(step for step in (*self.steps, *self.completion) if not step.optional)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import count
 
 from bundlegen.record import bundle_commands
 from bundlegen.record.blocks import (
@@ -25,14 +26,20 @@ from bundlegen.system import text
 
 _KINDS_WITH_FILES = ("join-parts", "verify-checksums", "bundle")
 """The steps whose commands work only in the directory that contains the bundle."""
+_INSTRUCTIONS = {
+    "copy-files": "Any other way to the hosts works too, such as scp.",
+    "import-receipts": "On the workstation, run `bundlegen reconcile cluster.yaml DIRECTORY` with the drive, or with "
+    "another directory that contains the receipts.",
+    "back-up-store": "The store is in `pki/`, and contains the CA key. See `bundlegen help backups`.",
+}
+"""What the record says in place of the commands that depend on the workstation's paths."""
 
 
 def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[DocumentSection]:
     """Yield a section for each part of the procedure. The steps have the same numbers as on the terminal."""
     procedure = change.procedure
-    implementation_start = 1 + len(procedure.preparation)
-    verification_start = implementation_start + len(procedure.implementation)
-    preparation = (*_introduce_preparation(change, narrative), *_format_steps(procedure.preparation, 1))
+    numbers = count(1)
+    preparation = (*_introduce_preparation(change, narrative), *_format_steps(procedure.preparation, numbers))
     yield DocumentSection("before", "Pre-change checks", preparation)
     if procedure.rehearsal:
         yield DocumentSection(
@@ -40,12 +47,13 @@ def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[Docum
         )
     implementation = (
         *_introduce_implementation(change, narrative),
-        *_format_steps(procedure.implementation, implementation_start),
+        *_format_steps(procedure.implementation, numbers),
     )
     yield DocumentSection("execution", "Implementation plan", implementation)
     verification = (
-        *_format_steps(procedure.verification, verification_start),
+        *_format_steps(procedure.verification, numbers),
         *narrative.closing_notes,
+        *_format_steps(procedure.completion, numbers),
         *render_blocks("receipts", change=change),
     )
     yield DocumentSection("after", "Post-change verification", verification)
@@ -100,12 +108,17 @@ def _introduce_implementation(change: ChangeRecord, narrative: Narrative) -> Ite
     yield Table("Hosts in order of execution", ("Order", "Host", "Address", "Bundle", "Action"), rows)
 
 
-def _format_steps(steps: Sequence[Step], first_number: int | None = None) -> Iterator[Block]:
-    """Yield the blocks of each step. Without ``first_number``, the steps are not numbered."""
-    for number, step in enumerate(steps, start=first_number or 0):
-        yield Heading(f"{number}. {step.description}" if first_number else step.description)
+def _format_steps(steps: Sequence[Step], numbers: Iterator[int] | None = None) -> Iterator[Block]:
+    """Yield the blocks of each step. The required ones take their numbers from ``numbers``, if it is given."""
+    for step in steps:
+        if step.optional:
+            yield Heading(f"Optional: {step.description}")
+        else:
+            yield Heading(step.description if numbers is None else f"{next(numbers)}. {step.description}")
         if step.note:
             yield Paragraph(step.note)
+        if step.kind in _INSTRUCTIONS:
+            yield Paragraph(_INSTRUCTIONS[step.kind])
         yield from _format_actions(step)
 
 

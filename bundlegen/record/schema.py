@@ -195,8 +195,11 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     has_verifier: bool = Field(
         default=False, description="whether a receipt shows that the host has the command that verifies signatures"
     )
+    has_enrolled_verifier: bool = Field(
+        default=False, description="whether the enrollment that this change uses shows that the host can verify it"
+    )
     host_images: tuple[str, ...] = Field(
-        default=(), description="the images that the host must have or pull, because its bundle does not name them"
+        default=(), description="the images that the host must already have, because its bundle does not name them"
     )
 
 

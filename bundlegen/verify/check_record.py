@@ -325,7 +325,11 @@ def _rebuild_host(
         key_fingerprint=builder.fingerprint_host_keys(plan, bundle.content),
     )
     # Only the store knows the earlier bundles, keys and receipts.
-    fields = ("earlier_payload_digests", *(() if creates_cluster else ("key_reuse", "has_verifier")))
+    fields = (
+        "earlier_payload_digests",
+        "has_enrolled_verifier",
+        *(() if creates_cluster else ("key_reuse", "has_verifier")),
+    )
     return host.model_copy(update={name: getattr(recorded_host, name) for name in fields})
 
 

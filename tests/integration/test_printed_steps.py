@@ -7,41 +7,32 @@ import json
 import re
 import shlex
 import subprocess
+import tarfile
 from pathlib import Path
 
 import pytest
 
 from bundlegen import layout
+from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.system import clock
 from bundlegen.system.text import format_timestamp
 from tests.support import records
-from tests.support.builds import TIMEOUT, make_environment, make_spec_data, write_spec
+from tests.support.builds import BUNDLEGEN_ARGV, TIMEOUT, make_environment, make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.prerequisites import require_command
 
 # The spaces, brackets and colon would break a command that is not quoted properly.
 DIRECTORIES = ("--output", "site:1 [out]", "--pki", "my pki")
 INTERACTIVE_SHELLS = {"bash": ["bash", "--norc", "-i"], "zsh": ["zsh", "-f", "-i"]}
-STUBBED_COMMANDS = (
-    "scp",
-    "sh",
-    "bash",
-    "mv",
-    "pkill",
-    "systemctl",
-    "packer",
-    "bundlegen",
-    "less",
-    layout.HEALTH_COMMAND,
-)
+STUBBED_COMMANDS = ("sudo", "bash", "packer", "bundlegen")
 
 
 def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
     """Paste the indented lines after the first step into an interactive shell, and return the stubs' argument lists."""
     require_command(shell)
     commands = [line for line in output[output.index("\n1. ") :].splitlines() if line.startswith("  ")]
-    # test_record_build.py runs the checks of the checksums, which need the directory of each host.
-    commands = [line for line in commands if not line.startswith("  grep ")]
+    commands = [line.replace(MOUNT_POINT, "drive") for line in commands]
+    (directory / "drive").mkdir(exist_ok=True)
     log = directory / "calls"
     log.write_text("")
     record_call = f"printf '%s\\037' \"$@\" >> {shlex.quote(str(log))}; echo >> {shlex.quote(str(log))}"
@@ -129,21 +120,71 @@ def test_plan_prints_one_line_if_nothing_changes(tmp_path: Path, options: tuple[
 
 
 @pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)
-def test_build_steps_copy_the_checksums_and_cover_every_host(tmp_path: Path, shell: str) -> None:
+def test_build_steps_visit_each_host_once_and_end_with_the_receipts_and_the_backup(tmp_path: Path, shell: str) -> None:
     hosts = [{"name": f"infra{index}", "address": f"fd00::{index}"} for index in range(1, 10)]
     write_spec(tmp_path, make_spec_data() | {"hosts": hosts})
     calls = paste_steps(shell, tmp_path, run_bundlegen(tmp_path, "build", "cluster.yaml", *DIRECTORIES).stdout)
-    change = "./site:1 [out]/prod/create"
     assert calls == [
-        *(
-            ["scp", f"{change}/{host['name']}.run", f"{change}/SHA256SUMS", f"root@[{host['address']}]:"]
-            for host in hosts
-        ),
-        *(["sh", f"{host['name']}.run", "--", "preflight"] for host in hosts),
-        *(["sh", f"{host['name']}.run"] for host in hosts),
-        [layout.HEALTH_COMMAND, "--cluster", "--wait", "60"],
-        ["less", f"{change}/CHANGE.md"],
+        *(["sudo", "sh", f"drive/prod-create/{host['name']}.run", "--", "--write-back"] for host in hosts),
+        [
+            "bundlegen",
+            "reconcile",
+            "cluster.yaml",
+            "drive/prod-create",
+            "--output",
+            "./site:1 [out]",
+            "--pki",
+            "my pki",
+        ],
     ]
+    assert (tmp_path / "drive/prod-create/infra9.run").is_file()
+    backup = tmp_path / "prod-create-backup.tar.gz"
+    assert backup.stat().st_mode & 0o077 == 0
+    with tarfile.open(backup) as archive:
+        assert {"cluster.yaml", "my pki/prod/ca/ca.key"} <= set(archive.getnames())
+
+
+def test_build_and_renewal_print_about_30_lines_and_then_their_warnings(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data())
+    for command in ("build", "renew"):
+        argv = [*BUNDLEGEN_ARGV, command]
+        output = subprocess.check_output(
+            argv, cwd=tmp_path, env=make_environment(), stderr=subprocess.STDOUT, text=True
+        )
+        before, _, warnings = output.partition("bundlegen: warning: ")
+        assert len(before.splitlines()) <= 33
+        assert ("CHANGE.md" in before, "end of life" in warnings) == (True, True)
+
+
+@pytest.mark.parametrize("words", [("renew",), ("rotate-ca",), ("rotate-ca", "--seal")], ids=" ".join)
+def test_unlisted_control_plane_gets_its_files_without_ssh_as_root(tmp_path: Path, words: tuple[str, ...]) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    run_bundlegen(tmp_path, "build")
+    *sends, install = re.findall(
+        r"^  (.* etcd-\w+\.tar.*)$", run_bundlegen(tmp_path, *words, "cluster.yaml").stdout, re.MULTILINE
+    )
+    script = [
+        "mkdir -p member plane/etcd; touch member/apiserver-etcd-client.{crt,key}; home=$PWD CONTROL_PLANE=me@cp0",
+        'sudo() { env "$@"; }; ssh() { [[ $1 == me@cp0 ]] && cd "$home" && sh -c "$2"; }',
+        *(send.replace(layout.PKI_DIR, "member") for send in sends),
+        install.replace(layout.PKI_DIR, "plane"),
+    ]
+    assert all(send.startswith(("sudo tar ", "(cd ")) for send in sends)
+    subprocess.run(["bash", "-ec", "\n".join(script)], cwd=tmp_path, check=True)
+    assert len(list(tmp_path.glob("plane/apiserver-etcd-client.*"))) == 2
+    assert (tmp_path / "plane/etcd/ca.crt").exists() == (words[0] == "rotate-ca")
+    assert list(tmp_path.glob("*.tar")) == []
+
+
+@pytest.mark.parametrize("options", [(), ("--seal",)])
+def test_approval_summary_names_the_etcd_version_and_warns_of_plain_keys(
+    tmp_path: Path, options: tuple[str, ...]
+) -> None:
+    write_spec(tmp_path, make_spec_data(1, etcd={"imageTag": "3.6.17-0"}))
+    run_bundlegen(tmp_path, "build", *options)
+    for name, mark in (("change.txt", "\nWARNING"), ("CHANGE.md", "**WARNING"), ("change.html", '<p class="warning">')):
+        assert (mark in (tmp_path / "out/prod/create" / name).read_text()) == (not options)
+    assert "etcd 3.6.17" in (tmp_path / "out/prod/create/change.txt").read_text()
 
 
 @pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)
@@ -157,19 +198,20 @@ def test_restore_steps_copy_the_snapshot_and_stop_all_members_first(tmp_path: Pa
     output = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", "last night.bak").stdout
     remote_name = f"restore-{hashlib.sha256(snapshot).hexdigest()[:12]}.db"
     calls = paste_steps(shell, tmp_path, output)
-    assert calls[2:4] == [["scp", "last night.bak", f"root@10.0.0.{last}:{remote_name}"] for last in (6, 7)]
-    runs = [call[1:] for call in calls if call[0] in ("sh", "bash") and call[-1] != "prepare"]
-    assert runs[:2] == [[f"infra{index}.run", "--", "stop"] for index in (0, 1)]
+    drive = "drive/prod-2-restore"
+    assert (tmp_path / drive / remote_name).read_bytes() == snapshot
+    runs = [call[2:] for call in calls if call[1] in ("sh", "bash") and call[2] != "-c" and call[-1] != "prepare"]
+    assert runs[:2] == [[f"{drive}/infra{index}.run", "--", "stop"] for index in (0, 1)]
     assert runs[2][1:] == ["uninstall", "--no-etcd"]
-    assert runs[3:] == [[f"infra{index}.run"] for index in (0, 1)]
-    assert [call[0] for call in calls[-4:]] == ["pkill", "systemctl", "systemctl", "less"]
+    assert runs[3:] == [[f"{drive}/infra{index}.run", "--", "--write-back"] for index in (0, 1)]
+    assert calls[-2] == ["sudo", "systemctl", "restart", "kubelet"]
 
 
 def test_restore_steps_name_a_snapshot_that_is_already_on_the_hosts(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(1))
     run_bundlegen(tmp_path, "build", "cluster.yaml")
     output = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", f"sha256:{'5' * 64}").stdout
-    assert output.index("5" * 64) < output.index("  sh infra0.run -- stop\n") < output.index("  sh infra0.run\n")
+    assert output.index("5" * 64) < output.index("infra0.run -- stop\n") < output.index("infra0.run -- --write-back\n")
 
 
 @pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)

@@ -66,17 +66,15 @@ def test_trust_section_installs_signers_on_hosts_and_images(directory: Path) -> 
 def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     write_trust_spec(directory)
     result = run(directory, "build", "cluster.yaml", "--sign-key", "key")
-    assert f"On infra0, as root:\n  sh {SIGNED_RUNNER} infra0.run\n" in result.stdout
+    assert f"sh {SIGNED_RUNNER} infra0.run -- --write-back" in result.stdout
     write_spec(directory, {**yaml.safe_load((directory / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
     result = run(directory, "build", "cluster.yaml")
     assert SIGNER in result.stderr
-    assert (result.returncode, "--sign-key KEY" in result.stdout, "scp " in result.stdout) == (0, True, False)
+    assert (result.returncode, "--sign-key KEY" in result.stdout, "cp -rT " in result.stdout) == (0, True, False)
     result = run(directory, "build", "cluster.yaml", "--replace", "--sign-key", "key")
     assert (result.returncode, SIGNER in result.stderr) == (0, False), result.stderr
     change = directory / "out/prod/2-configure"
-    files = " ".join(f"out/prod/2-configure/{name}" for name in ("infra0.run", "SHA256SUMS", "SHA256SUMS.sig"))
-    assert f"  scp {files} root@10.0.0.6:\n" in result.stdout
-    assert f"On infra0, as root:\n  {layout.APPLY_COMMAND} infra0.run\n" in result.stdout
+    assert f"  sudo {layout.APPLY_COMMAND} /mnt/usb/prod-2-configure/infra0.run -- --write-back\n" in result.stdout
     for name in ("CHANGE.md", "change.html"):
         text = re.sub(r"</?(wbr|span)[^>]*>", "", (change / name).read_text())
         assert f"{layout.APPLY_COMMAND} infra0.run" in text
@@ -88,14 +86,14 @@ def test_steps_use_ssh_keygen_on_replaced_or_moved_host(directory: Path) -> None
     write_trust_spec(directory)
     assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
     result = run(directory, "replace", "cluster.yaml", "infra1", "--sign-key", "key")
-    assert f"On infra1, as root:\n  sh {SIGNED_RUNNER} infra1.run\n" in result.stdout, result.stderr
+    assert f"sh {SIGNED_RUNNER} infra1.run -- --write-back" in result.stdout, result.stderr
     database = bytes(4096)
     (directory / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
     moved = (directory / "cluster.yaml").read_text().replace("10.0.0.6", "10.0.0.16")
     (directory / "cluster.yaml").write_text(moved)
     result = run(directory, "restore", "cluster.yaml", "--snapshot", "snap.db", "--sign-key", "key")
-    assert f"On infra0, as root:\n  sh {SIGNED_RUNNER} infra0.run\n" in result.stdout, result.stderr
-    assert f"On infra1, as root:\n  {layout.APPLY_COMMAND} infra1.run\n" in result.stdout
+    assert f"sh {SIGNED_RUNNER} infra0.run -- --write-back" in result.stdout, result.stderr
+    assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-3-restore/infra1.run -- --write-back" in result.stdout
     text = (directory / "out/prod/3-restore/CHANGE.md").read_text()
     assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop`" in text
 
@@ -165,12 +163,10 @@ def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_k
 
 def run_host_steps(output: str, files: Path, home: Path) -> bool:
     """Paste the printed commands for infra0 into a shell in ``files``, and return whether they start the bundle."""
-    commands = re.findall(
-        r"^  (printf .*|(?:ssh-keygen .* )?sh .*(?:infra0|enroll|report)\.run)$", output, re.MULTILINE
-    )
+    commands = re.findall(r"^  (sudo .*)$", re.sub(r"/mnt/usb/[\w-]+", str(files), output), re.MULTILINE)
     (home / "sh").write_text('#!/bin/bash\n[[ $1 == *.run ]] && echo started || exec /bin/sh "$@"\n')
     (home / "sh").chmod(0o755)
-    script = "\n".join([f"PATH={home}:$PATH", *commands])
+    script = "\n".join([f"PATH={home}:$PATH HOME={home}", 'sudo() { "$@"; }', *commands])
     script = script.replace(SIGNERS_FILE, str(home / "signers")).replace(SIGNED_RUNNER, str(home / "runner"))
     result = subprocess.run(["bash", "-c", script], cwd=files, capture_output=True, text=True, check=False)
     return result.stdout.endswith("started\n")
@@ -180,14 +176,11 @@ def run_host_steps(output: str, files: Path, home: Path) -> bool:
     ("command", "name"),
     [("build", "create/infra0.run"), ("enroll", "enroll/enroll.run"), ("report", "report/report.run")],
 )
-def test_printed_steps_of_a_new_host_start_only_a_signed_and_intact_file(
-    command: str, name: str, directory: Path
-) -> None:
+def test_printed_steps_of_a_new_host_start_only_an_authentic_file(command: str, name: str, directory: Path) -> None:
     pki = {"encryptionAlgorithm": "ECDSA-P256", "keys": "host" if command == "enroll" else "workstation"}
     write_spec(directory, make_spec_data(1, pki=pki, trust={"signer": SIGNER, "allowedSigners": "allowed"}))
     file = directory / "out/prod" / name
     output = run(directory, command, "cluster.yaml", "--sign-key", "key").stdout
-    assert re.search(r"SHA256SUMS.sig (root@10.0.0.6:|to every member)", output)
     assert not re.search("bundlegen enroll .*--sign-key", output)
     assert run_host_steps(output, file.parent, directory)
     file.write_bytes(file.read_bytes() + b"x")
@@ -196,7 +189,8 @@ def test_printed_steps_of_a_new_host_start_only_a_signed_and_intact_file(
     unsigned = run(directory, command, "cluster.yaml", *(["--replace"] if command == "build" else []))
     assert "is not signed" in unsigned.stderr
     assert re.search("deleted .*SHA256SUMS.sig", unsigned.stderr)
-    assert not run_host_steps(unsigned.stdout, file.parent, directory)
+    # The operator brings the checksum of a script, which therefore needs no signature.
+    assert run_host_steps(unsigned.stdout, file.parent, directory) == (command != "build")
 
 
 def test_no_command_starts_a_bundle_unverified_and_any_receipt_shows_the_apply_command(directory: Path) -> None:
@@ -207,7 +201,11 @@ def test_no_command_starts_a_bundle_unverified_and_any_receipt_shows_the_apply_c
     enrollment.write_receipt(directory / "cp0.json", directory / "out/prod/create", "cp0")
     run(directory, "reconcile", "out/prod/create", "cp0.json", "--pki", "pki")
     outputs.append(run(directory, "rotate-ca", "cluster.yaml", "--sign-key", "key").stdout)
-    assert [f"{layout.APPLY_COMMAND} cp0.run" in output for output in outputs] == [False, False, True]
+    assert [bool(re.search(rf"{layout.APPLY_COMMAND} \S+/cp0.run", output)) for output in outputs] == [
+        False,
+        False,
+        True,
+    ]
     for text in (*outputs, *(path.read_text() for path in directory.glob("out/prod/*/CHANGE.md"))):
         assert not re.search(r"(?<!\| sha256sum -c &&)[ `\n]sh \S+\.run", text)
 

@@ -77,7 +77,7 @@ def test_first_round_writes_files_for_control_planes(workdir: Path) -> None:
     checksums = (workdir / "out/prod/4-rotate-ca/SHA256SUMS").read_text()
     assert all(f"  control-plane/{name}\n" in checksums for name in CONTROL_PLANE_FILES)
     record = (workdir / "out/prod/4-rotate-ca/CHANGE.md").read_text()
-    assert "control-plane/ca.crt" in record
+    assert "tar -C control-plane -cf - ca.crt " in record
 
 
 def test_sealed_rotation_contains_no_plaintext_key(workdir: Path) -> None:

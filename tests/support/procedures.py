@@ -6,6 +6,7 @@ import json
 import re
 import shlex
 import subprocess
+from itertools import cycle
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,12 +16,12 @@ from tests.support.e2e.record_commands import parse_record_commands
 from tests.support.site_choices import PLAIN_SITE
 from tests.support.sites import Site
 
-# These stubs fail if a local file is missing. The last argument of scp is its target. A move-in takes final.db.
+# The stub of cp fails if its source is missing.
 _WORKSTATION_STUBS = """
-scp() { for file in "${@:1:$#-1}"; do [[ $file == @(-p|root@*) || -f $file ]] || return; done; }
-less() { test -f "$1"; }
+set -o pipefail
+cp() { test -e "${@: -2:1}"; }
+ssh() { cat > /dev/null; }
 CONTROL_PLANE=cp
-touch final.db
 """
 
 
@@ -38,7 +39,7 @@ def list_stored_steps(procedure: Procedure) -> list[ShownStep]:
             f"{number}. {step.description}",
             [(PLACE_NAMES.get(step.place, action.host), action.command) for action in step.actions if action.command],
         )
-        for number, step in enumerate(procedure.steps, start=1)
+        for number, step in enumerate(procedure.required_steps, start=1)
     ]
 
 
@@ -56,15 +57,25 @@ def parse_record_steps(change: Path) -> list[ShownStep]:
 
 
 def parse_terminal_steps(output: str) -> list[ShownStep]:
-    """Return the steps that a build prints, without the commands that only the workstation's files allow it to add."""
+    """Return the steps that a build prints, without the commands that only the workstation's files allow it to add.
+
+    A heading is the entire text of its step. The commands are for root in the bundle's directory, as in the record.
+    """
     steps = []
-    for heading, body in re.findall(r"^\n(\d+\. .*)\n((?:.+\n)*)", output, re.MULTILINE):
+    for body in re.split(r"^(?=\d{1,2}\. )", output, flags=re.MULTILINE)[1:]:
         commands = [("", command) for command in re.findall(r"^  \(cd .*? && (.*)\)$", body, re.MULTILINE)]
-        for hosts, command in re.findall(r"^On (.*), as root:\n  (.*)$", body, re.MULTILINE):
-            if not command.endswith("> /root/allowed_signers"):
-                commands += [(host, command) for host in hosts.split(", ")]
-        steps.append(ShownStep(heading, commands))
+        for names, lines in re.findall(r"^On (.*?)(?:, one at a time.*)?:\n((?:  .*\n)+)", body, re.MULTILINE):
+            for host, line in zip(names.split(", "), cycle(lines.splitlines())):
+                if not (command := _remove_sudo_and_drive(line)).endswith("> /root/allowed_signers"):
+                    commands.append((host, command))
+        steps.append(ShownStep(" ".join(body.split()), commands))
     return steps
+
+
+def _remove_sudo_and_drive(line: str) -> str:
+    assert line.startswith("  sudo ")
+    command = shlex.split(line)[3] if line.startswith("  sudo sh -c ") else line.removeprefix("  sudo ")
+    return re.sub(r"^cd /mnt/usb/\S+ && |/mnt/usb/\S+/|( --)? --write-back", "", command)
 
 
 def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
@@ -83,7 +94,8 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
 
     steps = list_stored_steps(Procedure.model_validate(record["procedure"]))
     assert parse_record_steps(change) == steps
-    assert parse_terminal_steps(result.stdout) == steps
+    for shown, step in zip(parse_terminal_steps(result.stdout), steps, strict=True):
+        assert (shown.heading[: len(step.heading)], shown.commands) == step
     _run_workstation_commands(site, result.stdout)
     for text in re.findall(r"`bundlegen (\S+ cluster\.yaml[^`]*)`", (change / "CHANGE.md").read_text()):
         assert parse_command_line(shlex.split(text)), text
@@ -93,13 +105,13 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
 def _run_workstation_commands(site: Site, output: str) -> None:
     """Run each printed command that is not for a host, as it is."""
     script = ["set -e", _WORKSTATION_STUBS]
-    for line in re.findall(r"(?<!, as root:)\n  ((?:bundlegen|scp|less|\(cd) .*)", output):
+    for line in re.findall(r"\n  ((?:bundlegen|cp|\(cd) .*)", output):
         words = shlex.split(line)
         if words[0] == "bundlegen":
             assert parse_command_line(words[1:]), line
         else:
             script.append(line)
-    assert len(script) > 4
+    assert len(script) > 2
     argv = ["bash", "-c", "\n".join(script)]
     result = subprocess.run(argv, cwd=site.directory, capture_output=True, text=True, check=False)
     assert result.returncode == 0, f"{output}{result.stderr}"

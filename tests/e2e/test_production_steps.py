@@ -1,0 +1,109 @@
+"""A production cluster and its renewal, by a user with sudo who follows only the printed steps and carries a drive."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import yaml
+
+from bundlegen import layout
+from bundlegen.commands.drive import MOUNT_POINT
+from tests.e2e.rig.host import Host
+from tests.support.builds import BUNDLEGEN_ARGV, make_environment
+from tests.support.e2e.host_keys import only_write_spec
+
+USER = "operator1"
+# These steps state conditions that do not apply: the hosts have packages, and Kubernetes does not use the cluster.
+NEEDLESS = re.compile(r"download\.sh|etcd-client\.tar")
+
+
+@dataclass
+class Operator:
+    """Someone who types each printed command, and then those that it prints."""
+
+    workstation: Path
+    hosts: dict[str, Host]
+    exports: str = ""
+    command_count: int = 0
+    visits: Counter[str] = field(default_factory=Counter)
+
+    def follow(self, output: str) -> None:
+        for command in re.findall(r"^  (?!renew )(\S.*)$", output, re.MULTILINE):
+            if NEEDLESS.search(command):
+                continue
+            if command.startswith("sudo "):
+                for name in [name for name in self.hosts if f"/{name}.run" in command] or self.hosts:
+                    self.visit(self.hosts[name], command)
+            else:
+                self.follow(self.type(command))
+
+    def type(self, command: str) -> str:
+        """Run a command on the workstation. The passphrases are given without a prompt."""
+        self.command_count += 1
+        if command.startswith("export "):
+            self.exports += f"{command}\n"
+        command = command.replace(MOUNT_POINT, "drive").replace("ssh-keygen ", "ssh-keygen -N '' ")
+        script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{self.exports}{command}'
+        env = make_environment(HOME=str(self.workstation), BUNDLEGEN_CA_PASSPHRASE_FILE="passphrase")
+        result = subprocess.run(
+            ["bash", "-ec", script], cwd=self.workstation, env=env, capture_output=True, text=True, check=False
+        )
+        assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
+        return result.stdout
+
+    def visit(self, host: Host, command: str) -> None:
+        """Take the drive to a host, run one command in a login shell, and take the drive away again."""
+        self.command_count += 1
+        self.visits[host.name] += 1
+        shutil.move(self.workstation / "drive", host.path(MOUNT_POINT))
+        result = host.exec(["runuser", "--login", USER, "--command", command], check=False, timeout=400)
+        assert result.returncode == 0, f"{host.name}: {command}\n{result.stdout}{result.stderr}"
+        shutil.move(host.path(MOUNT_POINT), self.workstation / "drive")
+
+
+def read_public_keys(hosts):
+    command = ["openssl", "x509", "-noout", "-pubkey", "-in", layout.pki_path("etcd/peer.crt")]
+    return {host.exec(command).stdout for host in hosts}
+
+
+def test_printed_steps_create_and_renew_a_production_cluster(make_cluster, boot, kubernetes_version, tmp_path):
+    machines = make_cluster("prod", built_by=only_write_spec)
+    hosts = boot(machines)
+    for host in hosts:
+        host.exec(["useradd", "--create-home", USER])
+        host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+    (tmp_path / "drive").mkdir()
+    (tmp_path / "passphrase").touch(0o600)
+    (tmp_path / "passphrase").write_text("correct horse battery staple\n")
+    operator = Operator(tmp_path, {host.name: host for host in hosts})
+
+    operands = " ".join(f"{host.name}={host.address}" for host in machines.hosts)
+    steps = operator.type(
+        f"bundlegen init {operands} --name prod --kubernetes-version {kubernetes_version} --production "
+        "--file cluster.yaml"
+    )
+    # The test hosts have only kubeadm's default etcd image, and may need kubelet settings.
+    spec, rig_spec = (yaml.safe_load((path / "cluster.yaml").read_text()) for path in (tmp_path, machines.directory))
+    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec | rig_spec | {"etcd": {}}))
+    operator.follow(steps)
+    assert (list(operator.visits.values()), operator.command_count) == ([2, 2, 2], 17)
+    [ca_key] = tmp_path.glob("pki/**/*.key")
+    assert ca_key.read_text().splitlines()[0] == "-----BEGIN ENCRYPTED PRIVATE KEY-----"
+    for timer in ("health", "maintain", "snapshot"):
+        hosts[0].exec(["systemctl", "is-active", f"bundlegen-{timer}.timer"])
+
+    first_keys = read_public_keys(hosts)
+    operator.follow(operator.type("bundlegen renew"))
+    assert list(operator.visits.values()) == [3, 3, 3]
+    assert len(first_keys | read_public_keys(hosts)) == 6
+    hosts[0].exec([layout.HEALTH_COMMAND, "--cluster"])
+    status = json.loads(operator.type("bundlegen status cluster.yaml --json"))
+    assert [host["ran"] for host in status["clusters"][0]["hosts"]] == ["2-renew"] * 3
+    assert "pki/prod/ca/ca.key" in operator.type("tar -tzf prod-2-renew-backup.tar.gz")

@@ -1,0 +1,159 @@
+"""Runs from a USB drive: the results that a host leaves on it, and the signer that an enrollment establishes."""
+
+import json
+import re
+import shutil
+
+import pytest
+
+from bundlegen import layout
+from bundlegen.commands.drive import MOUNT_POINT
+from bundlegen.record.bundle_commands import SIGNED_RUNNER
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
+from tests.support.shell.signing import SIGNER
+
+DRIVE = "/media/my drive"
+INSTALL = f"sh '{DRIVE}/infra0.run' -- --write-back"
+RECEIPTS = "/var/lib/bundlegen/prod/receipts"
+SANDBOX_FIELDS = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
+OWNER = 1234
+
+
+def run(host, command, expect=0):
+    env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/run"}
+    result = host.execute("/bin/bash", "-c", f'sudo() {{ "$@"; }}; {command}', env=env)
+    assert result.returncode == expect, result.stdout + result.stderr
+    return result.stdout + result.stderr
+
+
+@pytest.fixture
+def site(host, tmp_path):
+    host.path("/var/run").symlink_to("/run")
+    (tmp_path / "site").mkdir()
+    return tmp_path / "site"
+
+
+@pytest.fixture
+def drive(host, site):
+    """Mount a small drive that has the first change of a single host."""
+    write_spec(site, make_spec_data(1, **SANDBOX_FIELDS))
+    run_bundlegen(site, "build")
+    run(host, f"mkdir '{DRIVE}' && mount -t tmpfs -o size=2m,uid={OWNER} drive '{DRIVE}'")
+    return shutil.copytree(site / "out/prod/create", host.path(DRIVE), dirs_exist_ok=True)
+
+
+def reconcile(site, drive, expect):
+    result = json.loads(run_bundlegen(site, "reconcile", "cluster.yaml", str(drive), "--json", expect=expect).stdout)
+    assert result["refused"] == []
+    return result["hosts"][0]["state"]
+
+
+def test_drive_gets_the_receipts_of_every_outcome_but_only_on_request(host, site, drive):
+    other_pod = host.write("/etc/kubernetes/manifests/other.yaml")
+    run(host, INSTALL, expect=11)
+    assert not host.path("/var/lib/bundlegen").exists()
+    assert reconcile(site, drive, 6) == "failed"
+
+    other_pod.unlink()
+    before = set(drive.rglob("*"))
+    run(host, f"cd '{DRIVE}' && sh infra0.run")
+    assert set(drive.rglob("*")) == before
+
+    assert "Already installed" in run(host, INSTALL)
+    assert reconcile(site, drive, 0) == "installed"
+    assert {path.stat().st_uid for path in (drive / "receipts", *drive.glob("receipts/*"))} == {OWNER}
+    run_bundlegen(site, "verify", str(drive))
+
+
+def test_install_that_was_rolled_back_leaves_its_receipt(host, site, drive):
+    host.write("/usr/local/sbin/chown", "#!/bin/sh\nexit 1\n").chmod(0o755)
+    run(host, INSTALL, expect=13)
+    assert [json.loads(file.read_text())["outcome"] for file in drive.glob("receipts/*")] == ["rolled-back"]
+    assert reconcile(site, drive, 6) == "failed"
+
+
+def test_unusable_drive_does_not_fail_the_install(host, drive):
+    for fault, repair in (
+        ("mount -o remount,ro .", "mount -o remount,rw ."),
+        ("ln -s /etc receipts", "rm receipts"),
+        ("! cat /dev/zero > filler", "rm filler"),
+    ):
+        output = run(host, f"cd '{DRIVE}' && {fault} && {INSTALL} && {repair}")
+        assert f"The receipts are in {RECEIPTS}" in output, fault
+        assert [*drive.glob("receipts/*"), *host.path("/etc").glob("*-install.json")] == []
+
+
+@pytest.mark.parametrize("shell", ["sh", pytest.param("bash", marks=pytest.mark.long("sh is the same case"))])
+def test_drive_that_is_pulled_out_affects_neither_the_status_nor_the_cleanup(host, drive, shell):
+    # The shell that runs the bundle can no longer read it, as after an I/O error.
+    pull = f"if [ -f '{DRIVE}/infra0.run' ]; then : > '{DRIVE}/infra0.run'; umount -l '{DRIVE}'; fi"
+    host.write("/usr/local/sbin/flock", f'#!/bin/sh\n{pull}\nexec /usr/bin/flock "$@"\n').chmod(0o755)
+    assert f"The receipts are in {RECEIPTS}" in run(host, INSTALL.replace("sh", shell, 1))
+    assert [*drive.iterdir(), *host.path("/run").glob("bundlegen-unpack.*")] == []
+
+
+def write_production_spec(site, keys, signer=SIGNER):
+    trust = {"signer": signer, "signers": [keys.allowed.decode().splitlines()[0].replace(SIGNER, signer)]}
+    pki = {"keys": "host", "encryptionAlgorithm": "ECDSA-P256"}
+    write_spec(site, make_spec_data(1, pki=pki, trust=trust, **SANDBOX_FIELDS))
+
+
+def carry(host, site, *words):
+    """Run a command on the workstation, copy its result as it says, and return its commands for the host."""
+    output = run_bundlegen(site, *words).stdout.replace(MOUNT_POINT, "/media")
+    [(source, target)] = re.findall(r"^  cp -rT (\S+) (\S+)$", output, re.MULTILINE)
+    shutil.copytree(site / source, host.path(target), dirs_exist_ok=True)
+    return re.findall(r"^  (sudo .*)$", output, re.MULTILINE)
+
+
+def enroll(host, site):
+    run(host, *carry(host, site, "enroll"))
+    run_bundlegen(site, "enroll", "cluster.yaml", str(host.path("/media/prod-enroll")))
+
+
+def test_script_that_was_replaced_on_the_drive_does_not_run(host, site, keys):
+    write_production_spec(site, keys)
+    [command] = carry(host, site, "enroll")
+    host.write("/media/prod-enroll/enroll.run", "echo replaced\n")
+    assert run(host, command, expect=1) == ""
+
+
+def test_enrollment_establishes_the_signer_of_a_new_host_but_not_of_an_installed_one(host, site, keys):
+    write_production_spec(site, keys)
+    enroll(host, site)
+    [command] = carry(host, site, "build", "--sign-key", str(keys.good))
+    assert f"Signed by {SIGNER}" in run(host, command)
+    write_production_spec(site, keys, "someone-else")
+    enroll(host, site)
+    for path in (layout.ALLOWED_SIGNERS, layout.APPLY_COMMAND):
+        assert "someone-else" not in host.path(path).read_text()
+
+
+@pytest.mark.long("integration/test_required_signatures.py runs the same steps")
+def test_steps_do_not_rely_on_a_signer_that_was_edited_after_the_enrollment(host, site, keys):
+    write_production_spec(site, keys, "someone-else")
+    enroll(host, site)
+    write_production_spec(site, keys)
+    commands = carry(host, site, "build", "--sign-key", str(keys.good))
+    assert SIGNED_RUNNER in commands[-1]
+    run(host, " && ".join(commands).replace("/root/", "/run/"))
+
+
+@pytest.mark.long("test_bake.py bakes the same bundle")
+def test_image_of_a_production_cluster_is_baked_before_its_hosts_enroll(host, site, keys):
+    write_production_spec(site, keys)
+    words = re.findall(r"^  bundlegen (.*)$", run_bundlegen(site, "packer").stdout, re.MULTILINE)[0].split()
+    run_bundlegen(site, *words)
+    shutil.copy(site / "out/prod/packer/base/base.run", host.path("/media"))
+    run(host, "sh /media/base.run -- bake")
+    enroll(host, site)
+    [command] = carry(host, site, "build", "--sign-key", str(keys.good))
+    assert f"Signed by {SIGNER}" in run(host, command)
+
+
+def test_report_travels_on_the_drive(host, site):
+    write_spec(site, make_spec_data(1, **SANDBOX_FIELDS))
+    [command] = carry(host, site, "report")
+    run(host, f"chown {OWNER} /media/prod-report && {command}")
+    assert host.path("/media/prod-report/infra0.report.txt").stat().st_uid == OWNER
