@@ -161,7 +161,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
         for kind, text in manual.read_code_blocks(page):
             if kind == "sh host":
                 host = hosts["infra1" in text]
-                commands = text.replace("prod-etcd", cluster.name)
+                commands = manual.adapt_host_block(text, ".").replace("prod-etcd", cluster.name)
                 host.exec(["bash", "-euc", f"cd {shlex.quote(str(Path(bundle_path).parent))}\n{commands}"], timeout=400)
     leader_host, follower_id = find_leader_and_follower(hosts)
     for command in manual.inline_commands_for("etcdctl"):

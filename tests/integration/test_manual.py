@@ -22,12 +22,14 @@ import pytest
 import yaml
 
 from bundlegen.commands import definitions
+from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.host_files.documents import REPORT_TITLE
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from bundlegen.system import clock
 from tests.support import records
 from tests.support.builds import (
     BUNDLEGEN_ARGV,
+    ROOT,
     build_cluster_in_process,
     make_environment,
     make_spec_data,
@@ -61,7 +63,7 @@ def list_inline_commands(name: str) -> list[str]:
         f"bundlegen {page.command}"
         for page in definitions.COMMAND_DEFINITIONS.values()
         # diagnose needs reports. diagnose_lost_host provides them for the page that explains it.
-        if definitions.list_required_operands(page) or page.command == "diagnose"
+        if definitions.list_required_operands(page) or page.command in ("diagnose", "init")
     }
     # Only the cluster of air-gap.md has a payload, so its commands are not repeated for the pages that quote them.
     payload_commands = {text.strip() for _, text in read_code_blocks("air-gap.md", "Give a host what it lacks")}
@@ -106,10 +108,7 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
     tutorial_versions = {"kubernetesVersion": KUBERNETES_VERSION, "etcd": {"imageTag": ETCD_TAG}}
     write_spec(directory, make_spec_data(name="prod-etcd", **tutorial_versions))
     build_cluster_in_process(directory)
-    record = json.loads((directory / "out/prod-etcd/create/change.json").read_text())
-    (directory / "receipts").mkdir()
-    for host in range(3):
-        (directory / f"receipts/{host}.json").write_bytes(records.make_receipt_json(record, host, **RECEIPT_TIMES))
+    write_receipts(directory / "out/prod-etcd/create", directory / "receipts")
     result = run_cli_in_process(directory, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
     assert result.returncode == 0, result.stdout
     for name in ("ca.crt", "ca.key"):
@@ -121,6 +120,7 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
         "existing.yaml",
     )
     write_spec(directory, make_spec_data(name="moved"), "moved.yaml")
+    shutil.copy(ROOT / "tests/fixtures/kubeadmcfg.yaml", directory)
     return directory
 
 
@@ -150,6 +150,13 @@ def test_workstation_commands_of_page_succeed(
             run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(text))))
     for command in list_inline_commands(name):
         run_commands(build_cluster_with_host_keys(tmp_path) if "--stolen" in command else directory, command)
+
+
+def write_receipts(change: Path, directory: Path) -> None:
+    record = json.loads((change / "change.json").read_text())
+    directory.mkdir(exist_ok=True)
+    for host in range(3):
+        (directory / f"{host}.json").write_bytes(records.make_receipt_json(record, host, **RECEIPT_TIMES))
 
 
 def mask_numbers(text: str) -> str:
@@ -233,6 +240,10 @@ def run_pipeline(directory: Path, commands: list[str]) -> None:
 
 def run_commands(directory: Path, text: str) -> str:
     """Require the commands to succeed, and return the final output. Plain bundlegen calls run in-process for speed."""
+    (directory / "drive").mkdir(exist_ok=True)
+    text = text.replace(MOUNT_POINT, "drive")
+    if reconciled := re.match(r"bundlegen reconcile .*(drive\S*)", text):
+        write_receipts(next(directory.glob("out/*/create")), directory / reconciled[1] / "receipts")
     if all(re.fullmatch(r"bundlegen [^~|&;<>$*]*", line) for line in text.splitlines()):
         for line in text.splitlines():
             result = run_cli_in_process(directory, *shlex.split(line, comments=True)[1:])

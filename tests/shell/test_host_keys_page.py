@@ -2,12 +2,12 @@
 
 import json
 import shlex
-import shutil
 import subprocess
 
 import pytest
 import yaml
 
+from bundlegen.commands.drive import MOUNT_POINT
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, write_spec
 from tests.support.manual import HOST_KEY_PAGES, read_code_blocks
 
@@ -16,29 +16,23 @@ SANDBOX_FIELDS = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": 
 
 
 def run_on_workstation(workstation, drive, commands):
-    """Run the commands, and copy the newest files for the host to its drive."""
+    """Run the commands with the host's drive."""
+    commands = commands.replace(MOUNT_POINT, str(drive))
     script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{commands}'
     env = make_environment(HOME=str(workstation))
     result = subprocess.run(
         ["bash", "-euc", script], cwd=workstation, env=env, capture_output=True, text=True, check=False
     )
     assert result.returncode == 0, f"{commands}\n{result.stdout}{result.stderr}"
-    files = (
-        path for name in ("allowed_signers", "out/*/*/*.run", "out/*/*/SHA256SUMS*") for path in workstation.glob(name)
-    )
-    for file in sorted(files, key=lambda path: path.stat().st_mtime_ns):
-        shutil.copy(file, drive)
 
 
 def run_on_host(host, workstation, commands):
-    """Run the commands, copy the host's enrollment file and receipts to the workstation, and return the output."""
-    env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"}
-    result = host.execute("/bin/bash", "-euc", f"cd {USB_DIR}\n{commands}", env=env)
+    """Run the commands as root, with the checksum from the workstation, and return the output."""
+    checksum = (workstation / "out/prod-etcd/enroll/SHA256SUMS").read_text()[:32]
+    commands = commands.replace(MOUNT_POINT, USB_DIR).replace("sudo ", "").replace("CHECKSUM", checksum)
+    env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/run"}
+    result = host.execute("/bin/bash", "-euc", commands, env=env)
     assert result.returncode == 0, f"{commands}\n{result.stdout}{result.stderr}"
-    for destination in (workstation, workstation / "out/prod-etcd/enroll"):
-        shutil.copy(host.path(USB_DIR) / "infra0.enroll.json", destination)
-    if (receipts := host.path("/var/lib/bundlegen/prod-etcd/receipts")).exists():
-        shutil.copytree(receipts, workstation / "receipts", dirs_exist_ok=True)
     return result.stdout + result.stderr
 
 

@@ -6,7 +6,14 @@ import shutil
 import pytest
 
 from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
-from tests.support.manual import NEW_MEMBER_PAGES, PAGES, SANDBOX_PAGES, inline_commands_for, read_code_blocks
+from tests.support.manual import (
+    NEW_MEMBER_PAGES,
+    PAGES,
+    SANDBOX_PAGES,
+    adapt_host_block,
+    inline_commands_for,
+    read_code_blocks,
+)
 from tests.support.shell.etcd_responses import snapshot_response
 from tests.support.shell.signing import SIGNER
 
@@ -31,7 +38,7 @@ def build_onto_usb_drive(host, directory, *options, **fields):
 
 def run_command(host, command):
     env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"}
-    result = host.execute("/bin/bash", "-euc", f"cd {USB_DIR}\n{command}", env=env)
+    result = host.execute("/bin/bash", "-euc", f"cd {USB_DIR}\n{adapt_host_block(command, USB_DIR)}", env=env)
     assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
 
 
@@ -74,12 +81,11 @@ def test_inline_commands_succeed(host, tmp_path):
 
 @pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
 def test_commands_for_signed_and_sealed_bundles_succeed(host, keys, tmp_path):
-    verify, apply, unseal = read_host_blocks("signing.md")
+    apply, unseal = read_host_blocks("signing.md")
     (tmp_path / "allowed_signers").write_bytes(keys.allowed)
     trust = {"signer": SIGNER, "allowedSigners": "../allowed_signers"}
     build_onto_usb_drive(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)
-    shutil.copy(tmp_path / "allowed_signers", host.path(USB_DIR))
-    for command in (verify, "sh infra0.run", apply):
+    for command in ("sh infra0.run", apply):
         run_command(host, command)
     build_onto_usb_drive(host, tmp_path / "sealed", "--seal")
     run_cli_in_process(

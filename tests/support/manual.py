@@ -23,10 +23,10 @@ BLOCK_KINDS = {"sh", "sh host", "sh printed", "sh online", "sh checkout", "sh sc
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
+NEW_MEMBER_PAGES = ("README.md", "getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
 SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
 # tests/e2e/test_air_gap_guide.py
-E2E_PAGES = {"README.md", "air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md"}
+E2E_PAGES = {"air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 # tests/shell/test_host_keys_page.py also runs the workstation blocks of these pages.
 HOST_KEY_PAGES = ("production.md",)
@@ -63,6 +63,11 @@ def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
         page = re.split(rf"\n##+ {re.escape(section)}\n", page)[1].partition("\n##")[0]
     for indent, language, qualifier, text in _FENCE.findall(page):
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
+
+
+def adapt_host_block(text: str, directory: str) -> str:
+    """Return a block's commands for root, with ``directory`` in place of any directory on the USB drive."""
+    return re.sub(r"/mnt/usb/[\w-]+", directory, text.replace("sudo ", ""))
 
 
 def read_inline_commands(name: str) -> Iterator[str]:
