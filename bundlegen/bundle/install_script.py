@@ -73,6 +73,7 @@ SHARED_PARTS: Final = (
     "core/log.sh",
     "core/numbers.sh",
     "core/patterns.sh",
+    "core/problems.sh",
     "core/retry.sh",
     "core/run.sh",
     "core/time_limits.sh",

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from typing import Final
 
 from bundlegen.recovery import evidence, remedies, sources
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition
-from bundlegen.recovery.report import Check, Report
+from bundlegen.recovery.report import Check, Report, quote_host_word
 from bundlegen.recovery.result import Finding, GivenUpData
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.survey import Survey
@@ -75,20 +74,18 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         yield Finding(name, "missed-change", f"{name} does not have {names} installed.")
     if report.installed and not report.has_payload:
         problem = "the report could not find all binaries and images"
-        if any(check.name == "runtime" and check.verdict != "ok" for check in report.checks):
+        if report.find_problem("runtime"):
             problem = "the container runtime does not answer"
         yield Finding(name, "payload", f"On {name}, {problem}.")
-    damage = [
-        check for check in report.checks if check.verdict == "failed" and check.name in remedies.REPAIRABLE_CHECKS
-    ]
+    damage = remedies.list_damage(report)
     is_failing = not report.etcd.has_leader or remedies.has_unusable_client_port(report)
     if remedies.has_foreign_certificates(report) or (report.data and is_failing):
-        damage += [check for check in report.checks if check not in damage and check.edited_files]
+        damage += [check for check in report.checks if check not in damage and check.edited_paths]
     damage += filter(None, [remedies.find_peer_error(report)])
     damage += [check for check in remedies.list_api_server_obstacles(report) if check not in damage]
     for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
         # The member's own finding quotes the error with which etcd has exited.
-        if check.name != "diagnosis" or not report.etcd.fatal_error:
+        if check.name != "diagnosis" or not report.etcd.error_class:
             yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".')
 
 
@@ -138,8 +135,8 @@ def list_failed_runs(survey: Survey) -> Iterator[Finding]:
     """Yield the last run that has failed on each machine."""
     for report in survey.reports:
         # A member that has a leader has recovered since its last failure.
-        if report.failed_runs and not report.etcd.has_leader:
-            run = report.failed_runs[-1]
+        if report.current_failures and not report.etcd.has_leader:
+            run = report.current_failures[-1]
             message = f"An earlier run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
             yield Finding(survey.find_target(report).name, "failed-run", message)
 
@@ -148,9 +145,7 @@ def list_side_notes(survey: Survey) -> Iterator[str]:
     """Yield the failed runs, and the remedies for the failed checks that the steps do not deal with."""
     yield from (finding.message for finding in list_failed_runs(survey))
     for name, report in survey.assignment.by_host.items():
-        for check in remedies.list_side_failures(report, survey.site.now):
-            if check.remedy and not check.remedy.startswith("Do not change anything"):
-                yield _quote(name, check)
+        yield from (_quote(name, check) for check in remedies.list_side_failures(report, survey.site.now))
 
 
 def list_unconfirmed_hosts(survey: Survey) -> Iterator[str]:
@@ -252,7 +247,7 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
     for data in report.other_data:
-        remedy = f" To save it, run there: {site.snapshot_command} --data-dir {shlex.quote(data.path)}"
+        remedy = f" To save it, run there: {site.snapshot_command} --data-dir {quote_host_word(data.path)}"
         yield (
             f"{name} has etcd data in another directory: {data.path} (cluster "
             f"{data.cluster_id}, up to Raft index {data.index:,}). Unless it is only a copy, it may have writes that "
@@ -265,5 +260,5 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     if report.unmounted and not remedies.needs_mount(report):
         state = "is serving" if report.etcd.has_leader else "has its files"
         yield f"{name} {state}, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
-    if remedies.find_authentication_warning(report) and report is next(iter(survey.serving_reports), None):
+    if report.find_problem("requests") and report is next(iter(survey.serving_reports), None):
         yield "etcd authentication is enabled, so the reports could neither read the alarms nor compare the data."

@@ -52,7 +52,7 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
             expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
             if check.name == "diagnosis":
                 description, expected = f"Remove the cause of this error: {check.quotation}", "The cause is gone."
-            if check.name == "diagnosis" and report.etcd.fatal_error:
+            if check.name == "diagnosis" and report.etcd.error_class:
                 description += (
                     f" Only if you cannot keep this member's data, give it up: run diagnose again with --lost "
                     f"{member.name}."
@@ -196,7 +196,7 @@ def start_kubelet(runbook: Runbook, machine: Machine, *, has_remedy: bool = Fals
 def suspend_authentication(runbook: Runbook) -> Iterator[None]:
     """Surround the steps of the block with those that switch etcd authentication off and on, if it is enabled."""
     reports = runbook.survey.serving_reports
-    found = ((report, check) for report in reports if (check := remedies.find_authentication_warning(report)))
+    found = ((report, check) for report in reports if (check := report.find_problem("requests")))
     report, check = next(found, (None, None))
     if report is None or check is None:
         yield

@@ -109,7 +109,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
         has_edited_files=_has_edited_files(report),
-        lacks_settings=any(run.error.startswith("configuration: ") for run in report.list_failed_runs("install")),
+        lacks_settings=any(run.code == "configuration" for run in report.list_failed_runs("install")),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
         has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),
@@ -136,9 +136,8 @@ def _has_edited_files(report: Report) -> bool:
     """Return whether a machine has edited files, or may have them."""
     # Before 0.6, the health check listed no edits if a file was also missing.
     lists_all = report.installed is not None and has_release(report.installed.version, 0, 6)
-    # edited_files omits modified binaries, but the host's remedy for them includes --ignore edits.
-    is_advised = any(check.name == "files" and "--ignore edits" in check.remedy for check in report.checks)
-    return bool(report.edited_files) or is_advised or (report.has_failed("files") and not lists_all)
+    is_edited = bool(report.edited_files) or report.has_code("damaged-binaries")
+    return is_edited or (report.has_failed("files") and not lists_all)
 
 
 def _describe_api_server(survey: Survey, target: Target, report: Report | None) -> ApiServerState | None:

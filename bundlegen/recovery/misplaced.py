@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from bundlegen.recovery import rescue, sources
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.report import Report, quote_host_word
 from bundlegen.recovery.result import Target
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.survey import Survey
@@ -45,11 +44,11 @@ def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
         yield _Return(
             f"Unmount {hidden.mount_point}, which hides this member's data up to Raft index {hidden.index:,}. If the "
             "next boot would mount it again, for example from /etc/fstab, disable that too.",
-            f"umount {shlex.quote(hidden.mount_point)}",
+            f"umount {quote_host_word(hidden.mount_point)}",
         )
     wal, wal_dir = report.misplaced_wal, etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal"
     if wal is not None and 0 < applied_index <= wal.index:
-        source, destination = shlex.quote(wal.path), shlex.quote(wal_dir)
+        source, destination = quote_host_word(wal.path), quote_host_word(wal_dir)
         # The directory that holds the segments may have other files, as /tmp does.
         yield _Return(
             f"Copy this member's WAL back to its data. It has the entries up to Raft index {wal.index:,}.",
@@ -57,7 +56,7 @@ def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
         )
     found = report.misplaced_database
     if found is not None and found.index > applied_index:
-        source, destination = shlex.quote(found.path), shlex.quote(f"{etcd.data_dir}/member/snap")
+        source, destination = quote_host_word(found.path), quote_host_word(f"{etcd.data_dir}/member/snap")
         yield _Return(
             f"Copy the database {found.path} into place. It lists this member, and has the entries up to Raft index "
             f"{found.index:,}. If a file is in its place, that is kept as db.~NUMBER~.",

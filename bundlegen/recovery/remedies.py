@@ -1,4 +1,4 @@
-"""The checks of a host, divided into those that the planner explains and those for which the host knows a remedy."""
+"""The problems that a host has classified, and what they mean for its machine."""
 
 from __future__ import annotations
 
@@ -10,39 +10,19 @@ from bundlegen import layout
 from bundlegen.recovery.report import Check, Report
 from bundlegen.recovery.timeline import has_expired_certificates
 
-REPAIRABLE_CHECKS: Final = ("files", "containers", "runtime")
-"""The checks whose failures a bundle repairs."""
-_SYMPTOMS: Final = frozenset({"container", "kubelet", "member", "members", "network", "alarms", "data", "data-mount"})
-"""The checks that fail whenever a member or the cluster is down, whatever the cause is."""
-_START_CONDITIONS: Final = frozenset(
-    {
-        "cgroup-driver",
-        "cgroup-version",
-        "clock",
-        "cri",
-        "destinations",
-        "drop-ins",
-        "hostname",
-        "kubelet-files",
-        "kubelet-flags",
-        "kubelet-host",
-        "leftovers",
-        "ports",
-        "source",
-        "swap",
-        "tools",
-        "trust",
-    }
-)
-"""The checks whose warnings do not affect a running etcd, but can block its next start or the next bundle."""
 _CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
-_API_SERVER_CAUSES: Final = frozenset({"files", "runtime", "diagnosis"})
-_STORAGE_CHECKS: Final = frozenset({"data-dir", "disk"})
+_CHECK_BY_ERROR_CLASS: Final = {"full-disk": "disk", "flag": "leftovers", "port": "ports", "": "containers"}
+"""The checks that have a more specific remedy than the check diagnosis, if they have found a problem too."""
+
+
+def list_damage(report: Report) -> list[Check]:
+    """Return the failures that the bundle repairs."""
+    return [check for check in report.checks if check.kind == "repairable" and check.verdict == "failed"]
 
 
 def needs_bundle(report: Report) -> bool:
     """Return whether files, binaries or images differ from those of the installed bundle."""
-    return not report.has_payload or report.has_failed(*REPAIRABLE_CHECKS) or has_foreign_certificates(report)
+    return not report.has_payload or bool(list_damage(report)) or has_foreign_certificates(report)
 
 
 def list_foreign_certificates(report: Report) -> list[str]:
@@ -57,81 +37,57 @@ def has_foreign_certificates(report: Report) -> bool:
     """
     has_failure = any(check.verdict == "failed" for check in report.checks)
     is_waiting = report.etcd.is_running and not report.etcd.has_leader
-    return bool(list_foreign_certificates(report)) and (has_failure or is_waiting or has_tls_error(report))
-
-
-def has_tls_error(report: Report) -> bool:
-    """Return whether a TLS handshake between a machine and a member has failed, according to OpenSSL's messages."""
-    texts = (check.text for check in report.checks if check.name in ("etcd", "member", "network"))
-    return any("verify error" in text or "SSL alert" in text for text in texts)
-
-
-def has_edited_files(report: Report) -> bool:
-    """Return whether installed files differ from those of the bundle, even if only in a way that is a warning."""
-    return any(check.name == "files" and check.verdict != "ok" for check in report.checks)
+    return bool(list_foreign_certificates(report)) and (has_failure or is_waiting or report.has_code("tls-error"))
 
 
 def is_file_damaged(report: Report, path: str) -> bool:
     """Return whether an installed file is missing or modified."""
-    return any(check.name == "files" and check.verdict != "ok" and path in check.text for check in report.checks)
+    return any(check.name == "files" and path in check.paths for check in report.checks)
 
 
 def list_obstacles(report: Report, now: datetime) -> list[Check]:
     """Return the problems that keep etcd from working on a machine, and that no bundle or new data repairs."""
-    is_out_of_space = "no space left on device" in report.etcd.fatal_error
-    problems = {check.name for check in report.checks if check.verdict != "ok"}
-    # The checks disk, data-dir and ports have a more specific remedy for these errors than the check diagnosis.
-    has_better_check = (is_out_of_space and "disk" in problems) or report.has_failed("data-dir")
-    # The error may be that of a Pod from another manifest.
-    has_better_check |= "leftovers" in problems and "flag" in report.etcd.fatal_error
-    has_better_check |= "containers" in problems and not report.etcd.fatal_error
-    has_better_check |= "address already in use" in report.etcd.fatal_error and "ports" in problems
+    obstacles: list[Check] = []
+    for check in report.checks:
+        is_blocking = check.kind == "obstacle" and (check.verdict == "failed" or not report.etcd.has_leader)
+        # A lack of inodes is only a note, until etcd exits because of it.
+        is_blocking |= check.name == "disk" and report.etcd.error_class == "full-disk"
+        is_repeated = any(check.paths and (check.code, check.paths) == (other.code, other.paths) for other in obstacles)
+        if is_blocking and not is_repeated and not _has_other_remedy(report, check, now):
+            obstacles.append(check)
+    return obstacles
 
-    def is_obstacle(check: Check) -> bool:
-        if check.name == "source" and report.installed and report.installed.address not in report.machine.addresses:
-            # The member gets a certificate for its new address.
-            return False
-        if check.name in _START_CONDITIONS or "is mounted with noexec" in check.text:
-            return check.verdict != "ok" and not report.etcd.has_leader
-        if check.name == "containers" and check.verdict == "warning":
-            # If the runtime is the host's own, a failed trial container counts only while etcd does not start either.
-            return not report.etcd.is_running and not report.etcd.fatal_error and not report.has_failed("files")
-        if check.name == "runtime" and "; it has logged: " in check.text:
-            # A bundle repairs the runtime's files and its database. Any other cause would make the bundle fail too.
-            return not report.etcd.has_leader and problems.isdisjoint({"files", "containers"})
-        if check.name == "disk" and is_out_of_space:
-            # A lack of inodes is only a warning, but causes the same error.
-            return check.verdict != "ok"
-        if check.verdict != "failed":
-            return False
-        if check.name == "expiry":
-            # The workstation's clock says that the certificates are valid, so that of the host is wrong.
-            return not needs_bundle(report) and not has_expired_certificates(report, now)
-        if check.name == "diagnosis":
-            is_explained = needs_bundle(report) or has_edited_files(report) or report.has_failed("data")
-            return bool(check.remedy) and not (is_explained or has_better_check or report.etcd.is_data_damaged)
-        return check.name in _STORAGE_CHECKS
 
-    # Several checks may find the same cause.
-    by_remedy = {check.remedy or check.text: check for check in reversed(report.checks) if is_obstacle(check)}
-    return list(reversed(by_remedy.values()))
+def _has_other_remedy(report: Report, check: Check, now: datetime) -> bool:
+    """Return whether an obstacle may be the consequence of a problem that another step deals with."""
+    match check.code:
+        case "source":
+            return report.installed is not None and report.installed.address not in report.machine.addresses
+        case "containers":
+            # A failed trial container counts only while etcd does not start either.
+            return report.etcd.is_running or bool(report.etcd.error_class) or report.has_failed("files")
+        case "runtime-error":
+            return any(map(report.find_problem, ("files", "containers")))
+        case "expiry":
+            # If the certificates are valid by the workstation's clock, that of the host is wrong.
+            return needs_bundle(report) or has_expired_certificates(report, now)
+        case "diagnosis":
+            has_cause = any(map(report.find_problem, ("files", _CHECK_BY_ERROR_CLASS.get(report.etcd.error_class, ""))))
+            has_cause |= needs_bundle(report) or report.has_failed("data", "data-dir") or report.etcd.is_data_damaged
+            return has_cause or check.verdict != "failed"
+    return False
 
 
 def list_future_obstacles(report: Report) -> list[Check]:
     """Return the problems of a serving member that may keep its etcd from starting the next time."""
     warnings = (check for check in report.checks if check.verdict == "warning" and report.etcd.has_leader)
-    return [check for check in warnings if check.name in (*_START_CONDITIONS, "data-dir") or check.edited_files]
+    return [check for check in warnings if check.kind == "obstacle" or check.name == "data-dir" or check.edited_paths]
 
 
 def list_side_failures(report: Report, now: datetime) -> list[Check]:
-    """Return the problems that are neither an obstacle, nor a symptom, nor repaired by a step.
-
-    Warnings count on a machine without a leader, because any of them may name the cause.
-    """
-    covered = {*_SYMPTOMS, *REPAIRABLE_CHECKS, "diagnosis", "expiry"}
-    covered |= {check.name for check in list_obstacles(report, now)}
-    verdicts = ("failed",) if report.etcd.has_leader else ("failed", "warning")
-    return [check for check in report.checks if check.verdict in verdicts and check.name not in covered]
+    """Return the problems that no step deals with. Without a leader, even a warning may name the cause."""
+    notes = (check for check in report.checks if check.kind == "note" and check not in list_obstacles(report, now))
+    return [check for check in notes if check.verdict == "failed" or not report.etcd.has_leader]
 
 
 def has_unusable_client_port(report: Report) -> bool:
@@ -152,8 +108,8 @@ def list_api_server_obstacles(report: Report) -> list[Check]:
     """
     if not report.has_failed("api-server"):
         return []
-    warnings = (check for check in report.checks if check.name in _API_SERVER_CAUSES and check.verdict == "warning")
-    return [check for check in warnings if not check.edited_files and not check.remedy.startswith("No action")]
+    causes = (check for check in report.checks if check.kind == "repairable" or check.code == "diagnosis")
+    return [check for check in causes if check.verdict == "warning" and not check.edited_paths]
 
 
 def needs_mount(report: Report) -> bool:
@@ -171,23 +127,17 @@ def has_outdated_diagnosis(report: Report) -> bool:
 
     kubelet restarts etcd at any time. Only a new report can show whether that start has lasted.
     """
-    was_down = any(check.name == "member" and "etcd is not responding" in check.text for check in report.checks)
     has_answered = report.etcd.has_leader or bool(report.etcd.members)
-    return was_down and has_answered and report.has_failed("diagnosis")
+    return report.has_code("not-responding") and has_answered and report.has_failed("diagnosis")
 
 
 def find_broken_tools(report: Report) -> Check | None:
     """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
     if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):
         return None
-    return next((check for check in report.checks if check.name == "tools" and check.verdict != "ok"), None)
+    return report.find_problem("tools")
 
 
 def find_peer_error(report: Report) -> Check | None:
     """Return the check that quotes an error of etcd's connections to the other members."""
-    return next((check for check in report.checks if check.name == "diagnosis" and check.verdict == "warning"), None)
-
-
-def find_authentication_warning(report: Report) -> Check | None:
-    """Return the check that shows that etcd authentication refuses the installer's requests."""
-    return next((check for check in report.checks if check.name == "requests" and check.verdict != "ok"), None)
+    return next((check for check in report.checks if check.code == "peer-error"), None)

@@ -100,7 +100,7 @@ def rejoin_in_turn(runbook: Runbook) -> None:
 
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
     description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
-    guard = f"{layout.HEALTH_COMMAND} --cluster | grep -E '^ +ok +hash '"
+    guard = f"""{layout.HEALTH_COMMAND} --cluster --json | grep -o '"name": "hash", "verdict": "ok"'"""
     runbook.add_host_step(machine, description, f"{guard} && {layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
     runbook.mark_changed(machine)
 
@@ -164,7 +164,7 @@ def _shuts_out_intact_member(survey: Survey, member: Member) -> bool:
         return False
     intact = [other for other in survey.members if survey.has_current_installation(other)]
     is_left_out = bool(intact) and all(other.condition is Condition.WAITING for other in intact)
-    return is_left_out and remedies.has_tls_error(report)
+    return is_left_out and report.has_code("tls-error")
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
@@ -286,7 +286,7 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
         hosts.start_kubelet(runbook, machine, has_remedy=True)
     elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
         description = "Bring the member back with its own data."
-        if member.report and member.report.etcd.fatal_error and runbook.survey.has_current_installation(member):
+        if member.report and member.report.etcd.error_class and runbook.survey.has_current_installation(member):
             description += " Its files are intact, so first fix any cause on this host that etcd's error names."
         _install_newest_bundle(runbook, machine, description)
     elif machine.open_change and can_start and can_catch_up_later:

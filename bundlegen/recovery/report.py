@@ -3,21 +3,41 @@
 from __future__ import annotations
 
 import re
+import shlex
+from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Annotated, Final, Literal, TypeAlias
 
-from pydantic import AfterValidator, AwareDatetime, Field
+from pydantic import AfterValidator, AwareDatetime, BeforeValidator, Field
 
+from bundlegen.recovery import legacy
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
 REPORT_FORMAT: Final = 1
 _MAX_ITEMS: Final = 2000
 _EXIT_REFUSED: Final = 11
-_DIAGNOSE_POINTER: Final = re.compile(
-    r"(To find out what to do|Otherwise|If [^,.]*), write a report for `bundlegen diagnose`: .*?\breport\b"
-)
-_EDITED_FILES: Final = re.compile(r"modified since the install:((?: /[A-Za-z0-9._@+/-]+)+)")
+_DATA_ERRORS: Final = ("wal", "database", "removed", "foreign", "inconsistent", "outdated")
+
+
+def _decode_path(path: str) -> str:
+    r"""Undo the host's escapes of the form \xHH, unless the path has a backslash or cannot be printed."""
+    raw = re.sub(rb"\\x([0-9a-f]{2})", lambda match: bytes([int(match[1], 16)]), path.encode())
+    decoded = raw.decode(errors="backslashreplace")
+    return decoded if decoded.isprintable() and "\\" not in decoded else sanitize_line(path)
+
+
+def quote_host_word(word: str) -> str:
+    """Quote a word for Bash, which undoes the escapes that are left in a path from a report."""
+    return "$'" + re.sub(r"'|\\(?!x)", r"\\\g<0>", word) + "'" if "\\" in word else shlex.quote(word)
+
+
+def _adapt(key: str, classify: Callable[[legacy.Facts], legacy.Facts]) -> BeforeValidator:
+    """Classify the objects that lack ``key``. A report can mix releases, because it runs the installed checks."""
+    return BeforeValidator(
+        lambda item: {**item, **classify(item)} if isinstance(item, dict) and key not in item else item
+    )
+
 
 _Name: TypeAlias = Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Address: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+$"), AfterValidator(lambda a: str(ip_address(a)))]
@@ -26,8 +46,11 @@ _Count: TypeAlias = Annotated[int, Field(ge=0, lt=2**64)]
 _Seconds: TypeAlias = Annotated[int, Field(ge=0, lt=2**34)]
 _Version: TypeAlias = Annotated[str, Field(pattern=r"^([0-9]{1,4}\.[0-9]{1,4}[0-9A-Za-z.+-]{0,40})?$")]
 _Path: TypeAlias = Annotated[str, Field(pattern=r"^(/[A-Za-z0-9._@+/-]{0,1000})?$")]
-_FoundPath: TypeAlias = Annotated[str, Field(pattern=r"^/[A-Za-z0-9._@+/#:=, -]{1,1000}$")]
-"""A path that someone else has chosen, such as /lost+found/#1234. Commands must quote it."""
+_AnyPath: TypeAlias = Annotated[str, Field(max_length=16384), AfterValidator(_decode_path)]
+"""A path that someone else has chosen, such as /lost+found/#1234. Commands must use :func:`quote_host_word`."""
+_FoundPath: TypeAlias = Annotated[
+    str, Field(pattern=r"^/[A-Za-z0-9._@+/#:=, \\-]+$", max_length=16384), AfterValidator(_decode_path)
+]
 _Text: TypeAlias = Annotated[str, AfterValidator(lambda text: sanitize_line(text[:1000]))]
 
 
@@ -81,7 +104,7 @@ class MemberData(JsonModel):
     term: _Count = 0
     index: _Count = 0
     commit: _Count = 0
-    path: _Text = ""
+    path: _AnyPath = ""
     is_wal_damaged: bool = False
     is_set_aside: bool = False
     database_bytes: _Count = 0
@@ -154,7 +177,7 @@ class EtcdProcess(JsonModel):
 
     Attributes:
         fatal_error: The message with which etcd last exited, if it does not respond.
-        is_data_damaged: Whether that message means that the data cannot be used again.
+        error_class: The meaning of that message, from ``facts/etcd_errors.sh``. Empty if there is no message.
     """
 
     is_running: bool = False
@@ -162,12 +185,17 @@ class EtcdProcess(JsonModel):
     members: tuple[ListedMember, ...] = Field(default=(), max_length=_MAX_ITEMS)
     alarms: tuple[Alarm, ...] = Field(default=(), max_length=_MAX_ITEMS)
     fatal_error: _Text = ""
-    is_data_damaged: bool = False
+    error_class: _Name = ""
+
+    @property
+    def is_data_damaged(self) -> bool:
+        """Whether etcd has exited because it cannot use its data again."""
+        return self.error_class in _DATA_ERRORS
 
     @property
     def is_silent(self) -> bool:
         """Whether it runs without a fatal error, but has not answered the report's requests."""
-        return self.is_running and not (self.has_leader or self.members or self.fatal_error)
+        return self.is_running and not (self.has_leader or self.members or self.error_class)
 
 
 class Peer(JsonModel):
@@ -222,34 +250,37 @@ class Move(JsonModel):
 
 
 class Check(JsonModel):
-    """A verdict of bundlegen-health."""
+    """A verdict of bundlegen-health. ``core/problems.sh`` defines its classification. Its texts are only quoted."""
 
     name: _Name
     verdict: Literal["ok", "warning", "failed"]
+    code: _Name
+    kind: _Name
+    paths: tuple[_Text, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    edited_paths: tuple[_Text, ...] = Field(default=(), max_length=_MAX_ITEMS)
     text: _Text = ""
     hint: _Text = ""
 
     @property
-    def remedy(self) -> str:
-        """The host's own remedy, if it knows one."""
-        return _extract_remedy(self.hint)
-
-    @property
-    def edited_files(self) -> list[str]:
-        """The files that the check ``files`` reports as modified. All releases list them in the same way."""
-        listing = _EDITED_FILES.search(self.text) if self.name == "files" else None
-        return listing[1].split() if listing else []
-
-    @property
     def quotation(self) -> str:
-        """The text and the remedy, as one or two sentences."""
-        return _quote(self.text, self.remedy)
+        """The text and the hint, as one or two sentences."""
+        return _quote(self.text, self.hint)
 
 
 class FailedRun(JsonModel):
-    """A run of the installer that has failed since the last one that succeeded."""
+    """A run of the installer that has failed since the last one that succeeded.
+
+    Attributes:
+        code: The code of the check that has refused it, ``etcd-crashed``, ``unreadable-data`` or ``unknown``.
+        error_id: A value that is the same for runs with the same error.
+        has_served_since: Whether the member was seen serving afterward.
+    """
 
     verb: _Name
+    code: _Name = "unknown"
+    error_id: _Hex = ""
+    has_remedy: bool = False
+    has_served_since: bool = False
     change: _Name = ""
     exit_code: Annotated[int, Field(ge=0, le=255)] = 0
     error: _Text = ""
@@ -261,29 +292,17 @@ class FailedRun(JsonModel):
         return self.exit_code == _EXIT_REFUSED
 
     @property
-    def has_etcd_crashed(self) -> bool:
-        """Whether etcd itself has exited. No other failure is evidence against its data."""
-        return re.search("etcd keeps crashing: |; it exited with: ", self.error) is not None
-
-    @property
-    def remedy(self) -> str:
-        """The host's own remedy, if it knows one."""
-        return _extract_remedy(self.hint)
-
-    @property
     def quotation(self) -> str:
         """The error and the remedy, as one or two sentences."""
-        return _quote(self.error or f"exit status {self.exit_code}", self.remedy)
+        return _quote(self.error or f"exit status {self.exit_code}", self.hint)
 
 
-def _extract_remedy(hint: str) -> str:
-    """Return a hint without the sentence that leads to a diagnosis, because this is one."""
-    return " ".join(_DIAGNOSE_POINTER.sub("", hint).split())
+def _quote(text: str, hint: str) -> str:
+    return f'"{text}". The host advises: "{hint}"' if hint else f'"{text}".'
 
 
-def _quote(text: str, remedy: str) -> str:
-    verb = "adds" if remedy.startswith("Last lines of") else "advises"
-    return f'"{text}". The host {verb}: "{remedy}"' if remedy else f'"{text}".'
+AnyCheck: TypeAlias = Annotated[Check, _adapt("code", legacy.classify_check)]
+AnyFailedRun: TypeAlias = Annotated[FailedRun, _adapt("code", legacy.classify_run)]
 
 
 class Report(JsonModel):
@@ -339,15 +358,15 @@ class Report(JsonModel):
     misplaced_wal: MisplacedPart | None = None
     misplaced_database: MisplacedPart | None = None
     hidden_data: HiddenData | None = None
-    etcd: EtcdProcess = Field(default_factory=EtcdProcess)
+    etcd: Annotated[EtcdProcess, _adapt("errorClass", legacy.classify_exit)] = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
     other_snapshot: Snapshot | None = None
     archives: tuple[UnreadFile, ...] = Field(default=(), max_length=_MAX_ITEMS)
     api_server: ApiServer | None = None
     move: Move | None = None
-    checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    failed_runs: tuple[FailedRun, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    checks: tuple[AnyCheck, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    failed_runs: tuple[AnyFailedRun, ...] = Field(default=(), max_length=_MAX_ITEMS)
 
     @property
     def label(self) -> str:
@@ -372,12 +391,12 @@ class Report(JsonModel):
         """Whether etcd runs on files that were deleted or replaced, so that its data is gone once it exits."""
         if self.data is None:
             return self.etcd.has_leader or (self.etcd.is_running and bool(self.etcd.members and self.recorded_data))
-        return any(check.name == "data" and "replaced while etcd is running" in check.text for check in self.checks)
+        return self.has_code("replaced-data")
 
     @property
     def disagrees_with_peer(self) -> bool:
         """Whether etcd has exited because its hash differs from another member's. Either may have the wrong data."""
-        return "data inconsistency" in self.etcd.fatal_error
+        return self.etcd.error_class == "inconsistent"
 
     @property
     def is_behind_record(self) -> bool:
@@ -390,7 +409,7 @@ class Report(JsonModel):
     @property
     def edited_files(self) -> list[str]:
         """The installed files that the health check reports as modified."""
-        return [path for check in self.checks for path in check.edited_files]
+        return [path for check in self.checks for path in check.edited_paths]
 
     @property
     def unmounted(self) -> list[str]:
@@ -398,9 +417,22 @@ class Report(JsonModel):
         data_disk = [self.missing_mount] if self.data is None else []
         return sorted({*self.missing_mounts, *data_disk} - {""})
 
+    @property
+    def current_failures(self) -> list[FailedRun]:
+        """The failed runs, except those from before a time of service that has ended. They had another cause."""
+        return [run for run in self.failed_runs if self.etcd.has_leader or not run.has_served_since]
+
+    def has_code(self, code: str) -> bool:
+        """Return whether a check has found the problem with this code."""
+        return any(check.code == code for check in self.checks)
+
+    def find_problem(self, name: str) -> Check | None:
+        """Return the first warning or failure of the named check."""
+        return next((check for check in self.checks if check.name == name and check.verdict != "ok"), None)
+
     def list_failed_runs(self, verb: str, operation: str = "") -> list[FailedRun]:
         """Return the failed runs of ``verb``, with any bundle or only with those of one operation."""
-        runs = (run for run in self.failed_runs if run.verb == verb)
+        runs = (run for run in self.current_failures if run.verb == verb)
         return [run for run in runs if operation in ("", run.change.lstrip("0123456789-"))]
 
     def has_tried(self, verb: str, operation: str = "") -> bool:

@@ -6,13 +6,12 @@ They need no bundle: the installed copy of the installer runs them, or else repo
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.report import MemberData
+from bundlegen.recovery.report import MemberData, quote_host_word
 from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 
@@ -30,7 +29,6 @@ def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts
 
 def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     """Stop etcd on a machine, uninstall it and move its data aside, without any request to the cluster."""
-    runbook.require_untried(machine, "uninstall")
     if machine.report is not None and machine.report.etcd.has_leader and not machine.was_stopped:
         stop_member(runbook, machine, "Stop the member, if the others can do without it.")
     runbook.move_foreign_certificates_aside(machine)
@@ -110,14 +108,15 @@ def run_verb(
     exit_codes: tuple[int, ...] = (0,),
 ) -> None:
     """Add a step that runs the installed copy of the installer if that can do the job, and otherwise report.run."""
+    arguments = " ".join(map(quote_host_word, words))
     if machine.has_rescue_commands and machine.has_payload:
-        command = shlex.join(["bash", layout.installed_script_path(runbook.site.cluster.name), *words])
+        command = f"bash {layout.installed_script_path(runbook.site.cluster.name)} {arguments}"
         runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch, exit_codes=exit_codes)
         return
     runbook.run_file(
         machine,
         runbook.provide_report_script(),
-        shlex.join(words),
+        arguments,
         description=description,
         expected=expected,
         copy=copy,

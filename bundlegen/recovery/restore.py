@@ -11,7 +11,7 @@ from bundlegen.recovery.following import Follower
 from bundlegen.recovery.forecast import make_placeholder_digest
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.report import Report, quote_host_word
 from bundlegen.recovery.result import Fetch, Target
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
 from bundlegen.recovery.site import Change
@@ -136,7 +136,7 @@ def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -
     machine = runbook.get_reporting_machine(report)
     if source.snapshot is not None:
         path, description = f"{HOST_DIR}/{file.name}", f"Take the snapshot to the workstation. {_CAUTION}"
-        command = f"install -m 600 {quote_path(source.snapshot.path)} {path}"
+        command = f"install -m 600 {quote_host_word(source.snapshot.path)} {path}"
         runbook.add_host_step(machine, description, command, "No output.", fetch=[Fetch(path, file)])
         machine.files[file.name] = file
     elif source.other_data is not None:
@@ -155,7 +155,7 @@ def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -
 def _stop_for_saving(runbook: Runbook, report: Report) -> Machine:
     """Add a step that stops the reporting machine's etcd if it may be running, and return the machine."""
     machine = runbook.get_reporting_machine(report)
-    may_run = report.etcd.is_running or (report.is_kubelet_active and report.etcd.fatal_error)
+    may_run = report.etcd.is_running or (report.is_kubelet_active and report.etcd.error_class)
     if may_run and not machine.was_stopped:
         rescue.stop_member(runbook, machine, "Stop the member, so that its data does not change while it is saved.")
     return machine

@@ -15,7 +15,7 @@ from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.plan.model import Plan
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
-from bundlegen.recovery import remedies
+from bundlegen.recovery import legacy, remedies
 from bundlegen.recovery.forecast import Forecast
 from bundlegen.recovery.machine_state import Machine, describe_machine
 from bundlegen.recovery.members import Member
@@ -210,11 +210,11 @@ class Runbook:
             return
         failure = failures[-1]
         has_other_circumstances = machine.target in self._attended or bool(self._changed - {machine.target})
-        is_recurring = any(not run.is_refusal and run.error == failure.error for run in failures[:-1])
+        is_recurring = any(not run.is_refusal and run.error_id == failure.error_id for run in failures[:-1])
         if has_other_circumstances and len(failures) < _MAX_ATTEMPTS and not is_recurring:
             return
         is_harmless = failure.is_refusal or verb == "snapshot"
-        if is_harmless and failure.remedy and len(failures) == 1:
+        if is_harmless and failure.has_remedy and len(failures) == 1:
             description = f"Remove the cause for which the next step has failed before: {failure.quotation}"
             self.add_manual_step(machine, description, "The cause is gone.")
             return
@@ -415,7 +415,8 @@ class Runbook:
             paths, suffix = machine.foreign_certificates, f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
             # The host confirms the edits first, because someone may have repaired them since the report.
             filters = "".join(f" | grep -F {path}" for path in paths)
-            guard = f"{layout.HEALTH_COMMAND} | grep 'modified since the install'{filters}"
+            edits = f"""'("editedPaths"|{legacy.EDITS_MARKER}): [^]}}]*'"""
+            guard = f"{layout.HEALTH_COMMAND} --json | grep -oE {edits}{filters}"
             self.add_host_step(
                 machine,
                 "Move the modified certificates and keys aside, because no bundle overwrites them.",

@@ -82,10 +82,10 @@ def _find_later_wal(survey: Survey, source: Source) -> Report | None:
 def _get_wal_without_database(report: Report) -> MemberData | None:
     """Return a machine's WAL if it appears intact but its database is damaged or missing."""
     wal = report.lone_wal or report.data
-    if wal is None or wal.is_wal_damaged or wal.is_set_aside or "wal" in report.etcd.fatal_error.lower():
+    if wal is None or wal.is_wal_damaged or wal.is_set_aside or report.etcd.error_class == "wal":
         return None
     # A member that was removed refuses to start, although its database is intact.
-    is_removed = "permanently removed" in report.etcd.fatal_error
+    is_removed = report.etcd.error_class == "removed"
     return None if has_usable_wal(report) or report.has_outdated_wal or is_removed else wal
 
 
@@ -175,7 +175,7 @@ def _is_database_ahead(report: Report, best: Report) -> bool:
 
 def has_damaged_wal(report: Report) -> bool:
     """Return whether it is the WAL, and not the database, that keeps a member's data from being used."""
-    is_named = "wal" in report.etcd.fatal_error.lower() or bool(report.list_failed_runs("snapshot"))
+    is_named = report.etcd.error_class == "wal" or bool(report.list_failed_runs("snapshot"))
     return is_named or (report.data is not None and report.data.is_wal_damaged)
 
 
@@ -185,7 +185,7 @@ def has_usable_wal(report: Report) -> bool:
     if report.data is None or report.data.is_wal_damaged or is_damaged or report.has_outdated_wal:
         return False
     # A snapshot can also fail for other reasons, such as a full disk. Only a WAL error suggests --without-wal.
-    return not any("--without-wal" in run.hint for run in report.list_failed_runs("snapshot"))
+    return not any(run.code == "unreadable-data" for run in report.list_failed_runs("snapshot"))
 
 
 def find_newest_snapshot(survey: Survey, *, is_last_resort: bool = True) -> Source | None:

@@ -235,7 +235,7 @@ class Survey:
         """Return the check of a control plane that reaches no member although one serves, unless TLS is the cause."""
         observers = (other for other in self.serving_reports if not is_from_earlier_round(other, report, self.site.now))
         is_served = any(peer.is_healthy for other in observers for peer in other.peers)
-        if not is_served or remedies.has_tls_error(report):
+        if not is_served or report.has_code("tls-error"):
             return None
         return next((check for check in report.checks if check.name == "etcd" and check.verdict == "failed"), None)
 
@@ -341,9 +341,7 @@ class Survey:
         if report is None or report.installed is None or change is None or self.timeline.needs_adoption:
             return False
         is_current = (report.installed.host, report.installed.change) == (member.name, change.name)
-        is_intact = not (
-            remedies.needs_bundle(report) or remedies.has_edited_files(report) or report.interrupted_change
-        )
+        is_intact = not (remedies.needs_bundle(report) or report.find_problem("files") or report.interrupted_change)
         is_intact |= report.is_rejoining and report.has_payload
         has_address = member.address in report.machine.addresses
         return is_current and is_intact and has_address and not has_expired_certificates(report, self.site.now)
@@ -383,11 +381,11 @@ class Survey:
         runs = report.list_failed_runs("install", "" if self.timeline.needs_adoption else change.operation)
         # The steps build a renewal if that bundle is unusable.
         runs += report.list_failed_runs("install", "renew")
-        return any(run.has_etcd_crashed for run in runs) and not remedies.list_obstacles(report, self.site.now)
+        return any(run.code == "etcd-crashed" for run in runs) and not remedies.list_obstacles(report, self.site.now)
 
     def _crashes_without_cause(self, member: Member) -> bool:
         report = member.report
-        if member.condition is not Condition.DOWN or report is None or not report.etcd.fatal_error:
+        if member.condition is not Condition.DOWN or report is None or not report.etcd.error_class:
             return False
         if not report.has_failed("diagnosis"):
             # etcd has crashed after the checks ran, so the host has not looked for the cause.
@@ -422,7 +420,7 @@ class Survey:
             state = "is serving" if report.etcd.has_leader else "runs"
             return Condition.NO_DATA, f"{state}, but the report did not find its current data in the data directory"
         if report.data is None:
-            if any(check.name == "data-mount" and check.verdict != "ok" for check in report.checks):
+            if report.find_problem("data-mount"):
                 return Condition.NO_DATA, "shows no data in the directory that its edited Pod manifest names"
             if report.database is None or report.database.is_set_aside:
                 record = "" if report.installed else ", and no record of a bundle"
@@ -523,11 +521,11 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
         return Condition.WAITING, "has a leader, but its files were edited, and its own host's requests fail"
     if report.etcd.has_leader:
         return Condition.SERVING, ""
-    if report.etcd.is_running and not report.etcd.fatal_error:
+    if report.etcd.is_running and not report.etcd.error_class:
         problem = "has no leader" if report.etcd.members else "a request from its own host has failed"
         return Condition.WAITING, f"runs, but {problem}"
     is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
-    has_crashed = bool(report.etcd.fatal_error) or report.has_failed("diagnosis")
+    has_crashed = bool(report.etcd.error_class) or report.has_failed("diagnosis")
     is_port_open = any(peer.is_reachable and peer.address in report.machine.addresses for peer in report.peers)
     occupied = "has no etcd on its data directory, but another process has its peer port" if is_port_open else ""
     if is_complete and not report.is_kubelet_active and not has_crashed:

@@ -135,7 +135,7 @@ def is_unproven(change: str, reports: Sequence[Report]) -> bool:
         for report in reports
         if report.installed and report.data and report not in interrupted
     ]
-    is_down = not any(report.etcd.is_running and not report.etcd.fatal_error for report in interrupted)
+    is_down = not any(report.etcd.is_running and not report.etcd.error_class for report in interrupted)
     return is_down and bool(numbers) and max(numbers) < (layout.parse_change_number(change) or 0)
 
 

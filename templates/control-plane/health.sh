@@ -74,11 +74,13 @@ report_etcd_connectivity() {
     failures+=" ${name}: ${MEMBER_ERRORS[${name}]};"
   done
   if ((METRIC_VALUES[members_healthy] == 0)); then
-    record_verdict etcd failed "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
+    PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd failed \
+      "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
       "If no other check shows a cause on this host, run this on one of the members: ${CONF[HEALTH_COMMAND]}
 If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIENT_PORT]} from this host to them."
   elif [[ -n ${failures} ]]; then
-    record_verdict etcd warning "no response from${failures%;}" \
+    PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd warning \
+      "no response from${failures%;}" \
       "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default etcd "every member accepts this host's client certificate"

@@ -30,9 +30,8 @@ print_other_snapshot_facts() {
   local modified_at file taken_at
   # A snapshot consists of whole pages and a checksum.
   while read -r modified_at _ file; do
-    if [[ ${file} =~ ^/[A-Za-z0-9._@+/#:=,\ -]{1,1000}$ ]] && parse_number taken_at "${modified_at%.*}" \
-      && is_snapshot_intact "${file}"; then
-      printf '{"path": "%s", "takenAt": %d}' "${file}" "${taken_at}"
+    if parse_number taken_at "${modified_at%.*}" && is_snapshot_intact "${file}"; then
+      printf '{"path": %s, "takenAt": %d}' "$(print_path_json "${file}")" "${taken_at}"
       return 0
     fi
   done < <(find_local_files -size +15k | awk '$2 % 4096 == 32' | sort -rn)

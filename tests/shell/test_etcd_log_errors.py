@@ -50,7 +50,7 @@ CASES = {
 
 
 def last_etcd_error(log):
-    sources = "; ".join(f'source "$2/{name}"' for name in ("json.sh", "pod_logs.sh", "etcd.sh"))
+    sources = "; ".join(f'source "$2/{name}"' for name in ("json.sh", "pod_logs.sh", "etcd_errors.sh"))
     script = f'set -Eeuo pipefail; LC_ALL=C; {sources}; last_etcd_error "$1"'
     result = subprocess.run(["/bin/bash", "-c", script, "_", str(log), str(FACTS)], capture_output=True, check=False)
     return result.stdout.decode()

@@ -265,7 +265,7 @@ def test_resource_limit_is_not_blamed_on_the_data(error):
     assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == ["limit"]
 
 
-@pytest.mark.parametrize(("cause", "expected"), [("no locks available", "disk"), ("mmap too large", "other")])
+@pytest.mark.parametrize(("cause", "expected"), [("no locks available", "disk"), ("mmap too large", "unknown")])
 def test_failed_system_call_is_not_blamed_on_the_data(cause, expected):
     error = f"failed to open database: {cause}"
     assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == [expected]
@@ -394,7 +394,7 @@ def test_checksum_is_correct_if_openssl_is_broken():
 def test_running_member_whose_requests_fail_gets_advice_on_the_network(check):
     script = r"""
         CONF[ADDRESS]=10.0.0.6 CONF[CLIENT_PORT]=2379 MEMBERS=() HEALTHY_MEMBER_COUNT=0 HEALTH_LEVEL=down
-        HEALTH_REASON='etcd is running, but a TLS request to 10.0.0.6:2379 failed: Connection refused'
+        FAILED_PROBE=client
         for name in has_no_alarm has_alarm_request_timed_out print_diagnose_hint; do eval "${name}() { :; }"; done
         record_verdict() { [[ $2 != failed ]] || echo "$4"; }
         "$1"

@@ -82,7 +82,7 @@ def test_report_describes_the_data_and_its_database(member):
 
 def test_data_outside_the_data_directory_is_reported_unless_a_bundle_has_moved_it_aside(member):
     write_member_data(member, index=70)
-    for directory in ("/var/lib/docker/member", "/var/lib/etcd/member.bundlegen-1", "/srv/$(id)/member"):
+    for directory in ("/var/lib/docker/member", "/var/lib/etcd/member.bundlegen-1"):
         shutil.copytree(member.path(MEMBER_DIR), member.path(directory))
     (other,) = list_items(member, "list_other_data_facts")
     assert (other["path"], other["index"]) == ("/var/lib/docker/member", 70)
@@ -189,16 +189,17 @@ def test_snapshots_are_verified_until_the_newest_intact_one_by_time_and_by_revis
 @pytest.mark.parametrize(
     ("hint", "remedy"),
     [
-        ("Check this host's clock. If it is correct", "Check this host's clock. "),
-        ("Run: mount /a.b\nOtherwise", "Run: mount /a.b "),
+        ("Check this host's clock. If it is correct", "Check this host's clock."),
+        ("Run: mount /a.b\nOtherwise", "Run: mount /a.b"),
         ("If the problem remains", ""),
     ],
 )
 @pytest.mark.long("wording")
-def test_pointer_to_diagnose_is_a_fixed_last_sentence(host, hint, remedy):
+def test_pointer_to_diagnose_is_left_out(host, hint, remedy):
     pointer = ", write a report for `bundlegen diagnose`: sh infra0.run -- report"
     host.write("/root/hint", hint + pointer)
-    assert call(host, 'join_hint_lines "$(cat /root/hint)"') == f"{remedy}To find out what to do{pointer}"
+    facts = json.loads("{" + call(host, 'print_hint_fields "$(cat /root/hint)"')[1:] + "}")
+    assert facts == {"hint": remedy, "hasRemedy": bool(remedy)}
 
 
 def test_missing_mount_is_found_through_links_and_a_mounted_link_is_not_missing(host):
@@ -229,7 +230,7 @@ def test_install_that_was_rolled_back_is_listed_once_and_survives_a_reboot(host)
     host.expect_exit(13, Payload(), "--wait", "0")
     (run,) = list_items(host, "list_failed_run_facts")
     host.path("/run/bundlegen-failed-runs.test").unlink()
-    assert list_items(host, "list_failed_run_facts") == [run | {"hint": ""}]
+    assert list_items(host, "list_failed_run_facts") == [run | {"hint": "", "hasRemedy": False}]
 
 
 @pytest.mark.long("a regression would only repeat or skip a step that changes nothing")

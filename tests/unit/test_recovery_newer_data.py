@@ -2,9 +2,16 @@
 
 import pytest
 
-from bundlegen.recovery.report import ApiServer, Check, EtcdProcess, MisplacedPart, Snapshot, UnreadFile
+from bundlegen.recovery.report import ApiServer, EtcdProcess, MisplacedPart, Snapshot, UnreadFile
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
-from tests.support.recovery.broken_sites import break_site, edit_report, find_saving_step, list_commands, list_kinds
+from tests.support.recovery.broken_sites import (
+    break_site,
+    edit_report,
+    find_saving_step,
+    list_commands,
+    list_kinds,
+    read_old_check,
+)
 from tests.support.site_choices import FULL_SITE
 
 REVERTS = ["all_data_exchanged_for_older_copies", "all_disks_reverted_to_before_a_snapshot"]
@@ -92,7 +99,9 @@ def test_misplaced_part_is_put_back_before_a_restore_if_it_adds_to_the_data_in_p
 @pytest.mark.parametrize("lost", [(), ("db2",)])
 def test_no_step_is_planned_while_etcd_uses_another_data_directory(lost):
     rehearsal = break_site("all_members_stopped", lost=lost)
-    edit_report(rehearsal, "db2", checks=(Check(name="data-mount", verdict="warning", text="it is in /srv/restored"),))
+    edit_report(
+        rehearsal, "db2", checks=(read_old_check(name="data-mount", verdict="warning", text="it is in /srv/restored"),)
+    )
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.steps) == ("needs-input", ())
     assert "/srv/restored" in recovery.findings[-1].message
@@ -105,7 +114,7 @@ def test_restore_of_a_snapshot_names_the_newer_data_that_was_given_up():
 
 
 def replace_files(rehearsal, *hosts):
-    check = Check(name="data", verdict="warning", text="db was deleted or replaced while etcd is running")
+    check = read_old_check(name="data", verdict="warning", text="db was deleted or replaced while etcd is running")
     for host in hosts:
         edit_report(rehearsal, host, checks=(check,))
 
@@ -172,7 +181,7 @@ def test_lower_revision_of_one_member_is_a_loss_only_if_the_others_share_its_dat
     rehearsal = break_site()
     *others, own = find_report(rehearsal, "db3").peers
     peers = (*(peer.model_copy(update={"hash": other_hash}) for peer in others), own)
-    edit_report(rehearsal, "db3", peers=peers, checks=(Check(name="past", verdict="failed"),))
+    edit_report(rehearsal, "db3", peers=peers, checks=(read_old_check(name="past", verdict="failed"),))
     assert type(rehearsal.diagnose().loss) is claim
 
 
@@ -199,7 +208,7 @@ def test_members_with_reports_of_an_earlier_round_are_not_said_to_have_lost_writ
 def test_operator_decides_between_the_last_two_members_if_their_data_differs(given_up, source):
     rehearsal = break_site("all_members_stopped", "data_deleted db2")
     error = "checkInitialHashKV failed: found data inconsistency with peers"
-    edit_report(rehearsal, "db3", etcd=EtcdProcess(fatal_error=error, is_data_damaged=True))
+    edit_report(rehearsal, "db3", etcd=EtcdProcess(fatal_error=error, error_class="inconsistent"))
     assert list_kinds(rehearsal.diagnose())[-1] == "disputed-data"
     rehearsal.model.lost.add(given_up)
     step = find_saving_step(rehearsal.diagnose())
@@ -287,7 +296,7 @@ def test_database_that_is_ahead_of_every_wal_is_not_said_to_lack_their_entries()
 
 def test_newer_database_is_restored_if_only_etcd_has_noticed_that_its_wal_is_damaged():
     rehearsal = break_site("member_stopped db3", "snapshot_taken db1", "all_members_stopped")
-    crash = EtcdProcess(fatal_error="discovery failed: wal: crc mismatch", is_data_damaged=True)
+    crash = EtcdProcess(fatal_error="discovery failed: wal: crc mismatch", error_class="wal")
     for host in ("db1", "db2"):
         edit_report(rehearsal, host, etcd=crash, snapshots=())
     step = find_saving_step(rehearsal.diagnose())

@@ -6,13 +6,15 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Alarm, Check, EtcdProcess, FailedRun, MachineIdentity
+from bundlegen.recovery.report import Alarm, EtcdProcess, MachineIdentity
 from bundlegen.recovery.site import CaState
 from tests.support.recovery.broken_sites import (
     break_site,
     edit_report,
     edit_reports,
     list_commands,
+    read_old_check,
+    read_old_run,
 )
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY
@@ -40,7 +42,7 @@ def test_api_server_that_is_older_than_its_ca_file_is_restarted_only_if_it_fails
     rehearsal = break_site(choices=FULL_SITE)
     (api_server,) = (report.api_server for report in rehearsal.reports if report.host == "cp1")
     api_server = api_server.model_copy(update={"has_outdated_ca": True})
-    edit_report(rehearsal, "cp1", api_server=api_server, checks=(Check(name="api-server", verdict=verdict),))
+    edit_report(rehearsal, "cp1", api_server=api_server, checks=(read_old_check(name="api-server", verdict=verdict),))
     assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == (verdict == "failed")
 
 
@@ -63,7 +65,7 @@ def test_replacement_of_the_ca_names_the_files_that_would_avoid_it():
 @pytest.mark.parametrize(("withdrawn", "outcome"), [(set(), "needs-input"), ({"7-create"}, "recoverable")])
 def test_failed_run_of_a_change_no_longer_blocks_the_plan_once_that_is_withdrawn(withdrawn, outcome):
     rehearsal = break_site("member_stopped db2")
-    run = FailedRun(verb="install", change="7-create", exit_code=13, error="etcd is not responding")
+    run = read_old_run(verb="install", change="7-create", exit_code=13, error="etcd is not responding")
     edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
     site = replace(describe_site(rehearsal.model), withdrawn=frozenset(withdrawn))
     assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
@@ -83,7 +85,7 @@ def test_wal_of_a_damaged_database_is_applied_to_that_of_a_member_that_is_behind
 def test_wal_without_a_database_is_applied_to_the_backup_or_else_named(has_failed):
     wal = next(report.data for report in break_site("snapshot_taken db1").reports if report.host == "db2")
     rehearsal = break_site("snapshot_taken db1", "data_deleted db1", "data_deleted db2", "data_deleted db3")
-    runs = (FailedRun(verb="snapshot-onto", exit_code=14),) if has_failed else ()
+    runs = (read_old_run(verb="snapshot-onto", exit_code=14),) if has_failed else ()
     edit_report(rehearsal, "db2", lone_wal=wal, failed_runs=runs)
     recovery = rehearsal.diagnose()
     assert any("--onto" in command for command in list_commands(recovery)) != has_failed
@@ -108,7 +110,7 @@ def test_control_plane_that_kubeadm_has_reset_is_set_up_again():
     rehearsal = break_site(choices=FULL_SITE._replace(control_planes=1))
     edit_report(rehearsal, "cp1", api_server=None)
     assert rehearsal.diagnose().has_warnings
-    edit_report(rehearsal, "cp1", checks=(Check(name="files", verdict="failed", text="missing files"),))
+    edit_report(rehearsal, "cp1", checks=(read_old_check(name="files", verdict="failed", text="missing files"),))
     assert any(command.startswith("kubeadm init --config") for command in list_commands(rehearsal.diagnose()))
 
 
@@ -124,7 +126,7 @@ def test_majority_whose_wal_ends_before_its_database_is_stopped_and_its_database
 def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
     rehearsal = break_site()
     assert not rehearsal.diagnose().has_warnings
-    edit_report(rehearsal, "db2", checks=(Check(name="backup", verdict="warning", text="it is 99 h old"),))
+    edit_report(rehearsal, "db2", checks=(read_old_check(name="backup", verdict="warning", text="it is 99 h old"),))
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.has_warnings, "99 h old" in str(recovery.notes)) == ("healthy", True, True)
 
@@ -132,7 +134,7 @@ def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
 def test_edited_members_without_a_quorum_all_stop_before_the_first_one_is_repaired():
     members = break_site().reports[0].etcd.members
     rehearsal = break_site("all_members_stopped")
-    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    edit = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(edit,))
     *commands, _ = list_commands(rehearsal.diagnose())
     assert ["stop --local --expect-data" in command for command in commands] == [True] * 3 + [False] * 3
@@ -150,7 +152,9 @@ def test_restore_ends_an_api_server_that_no_kubelet_would_stop():
 
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
-    tools = Check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
+    tools = read_old_check(
+        name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils."
+    )
     edit_report(rehearsal, "db2", checks=(tools,))
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.missing_reports, recovery.loss) == ("needs-input", ("db2",), None)
@@ -160,7 +164,7 @@ def test_report_that_was_written_with_broken_tools_decides_nothing():
 def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_the_outage():
     members = break_site().reports[0].etcd.members
     rehearsal = break_site("all_members_stopped")
-    error = Check(name="diagnosis", verdict="warning", text="etcd has logged: tls: bad certificate")
+    error = read_old_check(name="diagnosis", verdict="warning", text="etcd has logged: tls: bad certificate")
     peers = tuple(peer.model_copy(update={"is_reachable": True}) for peer in rehearsal.reports[0].peers)
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
     *remedies, _ = rehearsal.diagnose().steps
@@ -170,7 +174,7 @@ def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_t
 def test_network_is_not_blamed_for_the_errors_about_a_member_that_hangs():
     members = break_site().reports[0].etcd.members
     rehearsal = break_site("all_members_stopped", "data_deleted db3")
-    error = Check(name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout")
+    error = read_old_check(name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout")
     edit_report(rehearsal, "db1", etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=())
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), peers=(), was_restart_tried=True)
     edit_report(rehearsal, "db3", peers=())
@@ -182,7 +186,9 @@ def test_network_is_not_blamed_for_the_errors_about_a_member_that_hangs():
 @pytest.mark.parametrize("is_serving", [False, True])
 def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_with_it(is_serving):
     rehearsal = break_site("all_members_stopped")
-    edit = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt")
+    edit = read_old_check(
+        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt"
+    )
     for report in list(rehearsal.reports):
         installed = report.installed.model_copy(update={"ca_fingerprint": "ff"})
         etcd = EtcdProcess(is_running=True, has_leader=is_serving)
@@ -194,14 +200,18 @@ def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_w
 
 def test_every_remedy_of_a_member_that_is_down_is_passed_on():
     rehearsal = break_site("member_stopped db2")
-    edit_report(rehearsal, "db2", checks=(Check(name="profile", verdict="warning", hint="Edit zzz.conf."),))
+    edit_report(rehearsal, "db2", checks=(read_old_check(name="profile", verdict="warning", hint="Edit zzz.conf."),))
     assert "Edit zzz.conf." in str(rehearsal.diagnose().notes)
 
 
-@pytest.mark.parametrize("repairable", [(), (Check(name="containers", verdict="failed"),)], ids=["host", "bundle"])
+@pytest.mark.parametrize(
+    "repairable", [(), (read_old_check(name="containers", verdict="failed"),)], ids=["host", "bundle"]
+)
 def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(repairable):
     rehearsal = break_site("member_stopped db2", choices=FULL_SITE)
-    check = Check(name="runtime", verdict="warning", text="no socket; it has logged: read-only", hint="Fix that.")
+    check = read_old_check(
+        name="runtime", verdict="warning", text="no socket; it has logged: read-only", hint="Fix that."
+    )
     edit_report(rehearsal, "db2", has_payload=False, checks=(check, *repairable))
     first = next(step for step in rehearsal.diagnose().steps if step.place == "host")
     assert (check.quotation in first.description) == (not repairable)
@@ -210,7 +220,7 @@ def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(
 @pytest.mark.parametrize("stopped", [["db1"], ["db1", "db2"]])
 def test_api_server_that_fails_is_checked_after_the_repair(stopped):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    edit_report(rehearsal, "cp1", checks=(Check(name="api-server", verdict="failed"),))
+    edit_report(rehearsal, "cp1", checks=(read_old_check(name="api-server", verdict="failed"),))
     assert rehearsal.diagnose().steps[-1].description.startswith("Wait for the API server.")
 
 
@@ -218,8 +228,8 @@ def test_api_server_that_fails_is_checked_after_the_repair(stopped):
 @pytest.mark.parametrize("check", ["files", "runtime", "diagnosis"])
 def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped, check):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    warning = Check(name=check, verdict="warning", text="something is in the way", hint="Move it.")
-    edit_report(rehearsal, "cp1", checks=(warning, Check(name="api-server", verdict="failed")))
+    warning = read_old_check(name=check, verdict="warning", text="something is in the way", hint="Move it.")
+    edit_report(rehearsal, "cp1", checks=(warning, read_old_check(name="api-server", verdict="failed")))
     remedy, wait = (step for step in rehearsal.diagnose().steps if step.target.name == "cp1")
     assert "Move it." in remedy.description
     assert wait.description.startswith("Wait for the API server.")
@@ -227,8 +237,12 @@ def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped,
 
 def test_remedy_that_no_bundle_replaces_precedes_the_bundle_of_a_control_plane():
     rehearsal = break_site(choices=FULL_SITE)
-    noexec = Check(name="containers", verdict="warning", text="/opt is mounted with noexec", hint="Remount it.")
-    edit_report(rehearsal, "cp1", has_payload=False, checks=(noexec, Check(name="api-server", verdict="failed")))
+    noexec = read_old_check(
+        name="containers", verdict="warning", text="/opt is mounted with noexec", hint="Remount it."
+    )
+    edit_report(
+        rehearsal, "cp1", has_payload=False, checks=(noexec, read_old_check(name="api-server", verdict="failed"))
+    )
     remedy, bundle, *_ = (step for step in rehearsal.diagnose().steps if step.target and step.target.name == "cp1")
     assert ("Remount it." in remedy.description, "cp1.run" in bundle.command) == (True, True)
 
@@ -244,21 +258,21 @@ def test_running_machine_gets_a_mount_only_if_it_lacks_files(host, has_payload):
 @pytest.mark.parametrize(("stopped", "has_step"), [([], True), (["db3"], True), (["db2", "db3"], False)])
 def test_network_of_a_control_plane_is_repaired_only_if_a_member_serves_others(stopped, has_step):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    edit_report(rehearsal, "cp1", checks=(Check(name="etcd", verdict="failed", text="cannot connect"),))
+    edit_report(rehearsal, "cp1", checks=(read_old_check(name="etcd", verdict="failed", text="cannot connect"),))
     steps = (step for step in rehearsal.diagnose().steps if step.target and step.target.name == "cp1")
     assert any("ip neigh" in step.description for step in steps) == has_step
 
 
 def test_member_that_came_up_during_its_report_leads_to_new_reports():
     rehearsal = break_site()
-    edit_report(rehearsal, "db2", checks=(Check(name="container", verdict="failed"),))
+    edit_report(rehearsal, "db2", checks=(read_old_check(name="container", verdict="failed"),))
     assert "write new reports first" in rehearsal.diagnose().findings[-1].message
 
 
 @pytest.mark.parametrize("edited", [("db1",), ("db1", "db2")])
 def test_edit_on_the_last_running_member_is_undone_only_together_with_that_of_another(edited):
     rehearsal = break_site("member_stopped db2", "member_stopped db3")
-    check = Check(name="files", verdict="warning", text="modified since the install: /etc/etcd.yaml")
+    check = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/etcd.yaml")
     for host in edited:
         edit_report(rehearsal, host, checks=(check,), is_kubelet_active=True)
     assert ("sh db1.run -- --ignore edits" in list_commands(rehearsal.diagnose())) == ("db2" in edited)
@@ -281,8 +295,12 @@ def test_machine_that_also_has_the_address_of_another_member_gives_it_up():
 
 def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_the_intact_member():
     rehearsal = break_site("member_cut_off db1")
-    files = Check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt")
-    network = Check(name="network", verdict="warning", text="requests from this host fail: SSL alert number 48")
+    files = read_old_check(
+        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt"
+    )
+    network = read_old_check(
+        name="network", verdict="warning", text="requests from this host fail: SSL alert number 48"
+    )
     for host in ("db2", "db3"):
         edit_report(rehearsal, host, checks=(files, network))
     commands = [command for command in list_commands(rehearsal.diagnose()) if ".run" in command]
@@ -292,7 +310,7 @@ def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_t
 def test_steps_do_not_run_a_wrapper_command_that_was_modified():
     rehearsal = break_site("member_stopped db2")
     text = "modified since the install: /usr/local/sbin/bundlegen-health"
-    edit_reports(rehearsal, checks=(Check(name="files", verdict="warning", text=text),))
+    edit_reports(rehearsal, checks=(read_old_check(name="files", verdict="warning", text=text),))
     assert "install.sh health --cluster" in list_commands(rehearsal.diagnose())[-1]
 
 
@@ -320,13 +338,13 @@ def test_refuted_alarm_is_cleared_before_a_member_starts():
     ("attempt", "reason"),
     [
         ({"was_restart_tried": True}, "etcd on db2 was already stopped within the last hour"),
-        ({"failed_runs": (FailedRun(verb="stop", exit_code=13, error="still running"),)}, '"still running"'),
+        ({"failed_runs": (read_old_run(verb="stop", exit_code=13, error="still running"),)}, '"still running"'),
     ],
 )
 def test_restart_that_has_failed_or_not_helped_is_not_advised_again(attempt, reason):
     rehearsal = break_site("member_cut_off db2")
     edit_reports(rehearsal, peers=())
-    edit_report(rehearsal, "db1", checks=(Check(name="disk-latency", verdict="warning", text="slow flushes"),))
+    edit_report(rehearsal, "db1", checks=(read_old_check(name="disk-latency", verdict="warning", text="slow flushes"),))
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), checks=())
     assert " stop --local" in list_commands(rehearsal.diagnose())[0]
     edit_report(rehearsal, "db2", **attempt)
@@ -355,8 +373,10 @@ def test_new_store_restarts_an_api_server_only_if_its_certificate_has_expired(ha
 
 
 CHECKS_AFTER_A_CRASH = (
-    Check(name="member", verdict="failed", text="etcd is not responding on http://127.0.0.1:2381"),
-    Check(name="diagnosis", verdict="failed", text="etcd exited with: tocommit(9) is out of range", hint="Rejoin."),
+    read_old_check(name="member", verdict="failed", text="etcd is not responding on http://127.0.0.1:2381"),
+    read_old_check(
+        name="diagnosis", verdict="failed", text="etcd exited with: tocommit(9) is out of range", hint="Rejoin."
+    ),
 )
 
 
@@ -380,7 +400,9 @@ def test_member_that_has_started_during_its_report_can_be_given_up():
 
 def test_lasting_problem_of_a_member_that_answers_gets_its_remedy():
     rehearsal = break_site()
-    symptom = Check(name="member", verdict="failed", text="etcd is running, but a TLS request failed")
-    cause = Check(name="diagnosis", verdict="failed", text="etcd does not see its certificates", hint="Stop etcd.")
+    symptom = read_old_check(name="member", verdict="failed", text="etcd is running, but a TLS request failed")
+    cause = read_old_check(
+        name="diagnosis", verdict="failed", text="etcd does not see its certificates", hint="Stop etcd."
+    )
     edit_report(rehearsal, "db2", checks=(symptom, cause))
     assert cause.hint in rehearsal.diagnose().steps[0].description

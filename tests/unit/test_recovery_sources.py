@@ -97,7 +97,7 @@ def make_failed_snapshot(hint):
         (make_failed_snapshot("Free up disk space."), "db2"),
         (make_failed_snapshot("Add --without-wal."), "db1"),
         (DAMAGED_WAL, "db1"),
-        ({"etcd": {"is_data_damaged": True}}, "db1"),
+        ({"etcd": {"errorClass": "database"}}, "db1"),
         ({"etcd": {"alarms": [{"type": "CORRUPT", "member_id": get_ids("db2")["member_id"]}]}}, "db1"),
         ({"etcd": {"alarms": [{"type": "NOSPACE", "member_id": get_ids("db2")["member_id"]}]}}, "db2"),
         ({"data": {"term": 1}}, "db1"),
@@ -301,7 +301,7 @@ def test_member_keeps_its_data_unless_it_is_damaged_or_foreign(edits, condition)
 
 def test_crashing_member_is_recreated_only_if_the_others_have_a_quorum():
     crashing = {
-        "etcd": {"fatal_error": "panic"},
+        "etcd": {"errorClass": "unknown"},
         "is_kubelet_active": True,
         "checks": [{"name": "diagnosis", "verdict": "failed"}],
     }

@@ -158,7 +158,7 @@ report_containers() {
   fi
   # The host's own containerd may use another snapshotter than ctr, so the trial proves less there.
   if [[ ${IS_STORE_DAMAGED} == yes ]] && has_managed_binaries; then
-    record_verdict containers failed "${RUNTIME_FAULT}" "${hint}"
+    PROBLEM_CODE=damaged-image-store record_verdict containers failed "${RUNTIME_FAULT}" "${hint}"
   elif [[ -n ${RUNTIME_FAULT} ]]; then
     record_verdict containers "${NEXT_START_VERDICT}" "${RUNTIME_FAULT}" "${hint}"
   elif ! kube_ctr images list --quiet > /dev/null 2>&1; then

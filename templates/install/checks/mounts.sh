@@ -41,7 +41,8 @@ report_noexec_mount() {
     mount=${mount##*$'\n'}
     mount_point=${mount% *}
     if [[ ,${mount#* }, == *,noexec,* ]]; then
-      fail_check "${path} cannot run, because ${mount_point} is mounted with noexec" \
+      PROBLEM_CODE=noexec PROBLEM_PATHS=${mount_point} fail_check \
+        "${path} cannot run, because ${mount_point} is mounted with noexec" \
         "Remove that option from /etc/fstab, and run: mount -o remount,exec ${mount_point}"
       return 0
     fi

@@ -13,7 +13,7 @@
 #     keys        It uses the bundle's private keys, so it is skipped while they are sealed.
 #     binaries    It runs kubelet, kubeadm or ctr, so it is skipped if the bundle's binaries cannot be used.
 #     advisory    bundlegen-health reports a failure as a warning, because the problem does not affect a running etcd.
-#                 With --before-reboot, it stays a failure.
+#                 With --before-reboot, it stays a failure. For `bundlegen diagnose`, it is an obstacle.
 #
 # The health checks that query etcd depend on each other, and are listed in run_health_checks instead.
 readonly CHECK_TABLE='
@@ -62,6 +62,7 @@ node               -                           preflight mandatory tree
 edits              -                           preflight tree
 certificate-names  -                           preflight tree
 quota              -                           preflight mandatory tree
+disk-sync          -                           preflight
 member-data        -                           preflight mandatory
 history            -                           preflight tree
 unfinished         -                           preflight mandatory tree

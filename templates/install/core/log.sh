@@ -61,9 +61,10 @@ warn() {
 
 # Prints an error on standard error, with the hints indented below it.
 # Arguments: message, then any number of hints, each of which may have several lines.
-# Globals: sets FIRST_ERROR and FIRST_HINT unless they are already set.
+# Globals: sets FIRST_ERROR, FIRST_HINT and FAILURE_CODE, for the first error only.
 log_error() {
   local message=$1 hint line
+  note_failure_code "${PROBLEM_CODE}"
   if [[ -z ${FIRST_ERROR} ]]; then
     FIRST_ERROR=${message}
     printf -v FIRST_HINT '%s\n' "${@:2}"

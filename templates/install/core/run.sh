@@ -119,7 +119,7 @@ on_error() {
 on_signal() {
   local signal
   parse_number signal "$1" || true
-  die "$((128 + signal))" "interrupted by signal ${signal}"
+  PROBLEM_CODE=interrupted die "$((128 + signal))" "interrupted by signal ${signal}"
 }
 
 # Tests whether the installer operates on the running system, as opposed to a directory tree given with --root.

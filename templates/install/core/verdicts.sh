@@ -9,6 +9,7 @@ NEXT_START_VERDICT=warning
 
 # These parallel arrays have one element per verdict. A check may record several verdicts.
 CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
+CHECK_CODE=() CHECK_KIND=() CHECK_PATHS=() CHECK_EDITED_PATHS=()
 FAILED_CHECK_COUNT=0     # the number of `failed` verdicts
 CHECKS_WITH_PROBLEMS=' ' # the checks that have a verdict other than `ok`, each name surrounded by spaces
 
@@ -16,6 +17,7 @@ CHECKS_WITH_PROBLEMS=' ' # the checks that have a verdict other than `ok`, each 
 # Globals: resets the CHECK_* arrays, FAILED_CHECK_COUNT and CHECKS_WITH_PROBLEMS.
 clear_verdicts() {
   CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
+  CHECK_CODE=() CHECK_KIND=() CHECK_PATHS=() CHECK_EDITED_PATHS=()
   FAILED_CHECK_COUNT=0
   CHECKS_WITH_PROBLEMS=' '
 }
@@ -24,7 +26,7 @@ clear_verdicts() {
 # Arguments: check name, verdict (ok, warning or failed), message, optional hint.
 # Globals: updates the CHECK_* arrays, FAILED_CHECK_COUNT and CHECKS_WITH_PROBLEMS.
 record_verdict() {
-  local name=$1 verdict=$2 message=$3 hint=${4-}
+  local name=$1 verdict=$2 message=$3 hint=${4-} code=${PROBLEM_CODE:-$1}
   if [[ ${verdict} == failed && " ${IGNORED_CHECKS[*]-} " == *" ${name} "* ]]; then
     verdict=warning
     message+=" (ignored because of --ignore)"
@@ -39,6 +41,10 @@ record_verdict() {
   CHECK_VERDICT+=("${verdict}")
   CHECK_TEXT+=("${message}")
   CHECK_HINT+=("${hint}")
+  CHECK_CODE+=("${code}")
+  CHECK_KIND+=("${PROBLEM_KINDS[${code:-none}]-${DEFAULT_PROBLEM_KIND}}")
+  CHECK_PATHS+=("${PROBLEM_PATHS}")
+  CHECK_EDITED_PATHS+=("${PROBLEM_EDITED_PATHS}")
 }
 
 # Runs checks by calling check_NAME for each name. A check that records no verdict passes.
@@ -125,7 +131,9 @@ print_check_problems() {
   local index
   for index in "${!CHECK_NAME[@]}"; do
     case ${CHECK_VERDICT[index]} in
-      failed) log_error "${CHECK_NAME[index]}: ${CHECK_TEXT[index]}" "${CHECK_HINT[index]}" ;;
+      failed)
+        PROBLEM_CODE=${CHECK_CODE[index]} log_error "${CHECK_NAME[index]}: ${CHECK_TEXT[index]}" "${CHECK_HINT[index]}"
+        ;;
       warning) warn "${CHECK_NAME[index]}: ${CHECK_TEXT[index]}" "${CHECK_HINT[index]}" ;;
       *) ;;
     esac
@@ -137,11 +145,28 @@ verdicts_json() {
   local index separator=''
   printf '['
   for index in "${!CHECK_NAME[@]}"; do
-    json_printf "${separator}"'{"name": %s, "verdict": %s, "text": %s, "hint": %s}' \
+    json_printf "${separator}"'{"name": %s, "verdict": %s, "text": %s, "hint": %s' \
       "${CHECK_NAME[index]}" "${CHECK_VERDICT[index]}" "${CHECK_TEXT[index]}" "${CHECK_HINT[index]}"
+    if [[ ${VERB} == health && ${CHECK_VERDICT[index]} != ok ]]; then
+      print_classification_fields "${index}"
+    fi
+    printf '}'
     separator=', '
   done
   printf ']'
+}
+
+# Prints the classification of a verdict as further JSON fields, if it has one.
+# Arguments: the index of the verdict.
+print_classification_fields() {
+  local index
+  local -a paths edited_paths
+  parse_number index "$1"
+  [[ -n ${CHECK_CODE[index]} ]] || return 0
+  read -r -a paths <<< "${CHECK_PATHS[index]}"
+  read -r -a edited_paths <<< "${CHECK_EDITED_PATHS[index]}"
+  json_printf ', "code": %s, "kind": %s' "${CHECK_CODE[index]}" "${CHECK_KIND[index]}"
+  printf ', "paths": %s, "editedPaths": %s' "$(json_list "${paths[@]}")" "$(json_list "${edited_paths[@]}")"
 }
 
 # Prints the recorded verdicts as the JSON document of `preflight --json`.

@@ -30,13 +30,28 @@ note_run_outcome() {
     done < <(tail -n "${FAILED_RUN_COUNT}" -- "${file}")
   fi
   if ((RUN_EXIT_STATUS != 0 && RUN_EXIT_STATUS != EXIT_USAGE && RUN_EXIT_STATUS != EXIT_LOCKED)) \
-    && [[ ${WATCHED_VERB} != uninstall && ${FIRST_ERROR} != 'interrupted by signal '* ]]; then
+    && [[ ${WATCHED_VERB} != uninstall && ${FAILURE_CODE} != interrupted ]]; then
     notes+=$(describe_failed_run)$'\n'
   fi
   if [[ -n ${notes} ]]; then
     printf '%s' "${notes}" 2> /dev/null > "${file}"
   elif [[ -f ${file} ]]; then
     rm -f -- "${file}"
+  fi
+  if ((RUN_EXIT_STATUS == 0)) && [[ ${WATCHED_VERB} == @(install|uninstall) ]]; then
+    resolve_failed_receipts
+  fi
+}
+
+# Records that a run has succeeded after the failures in the receipts. One with nothing to change writes no receipt.
+resolve_failed_receipts() {
+  local file=${HOST_STATE_DIR}/${RESOLVED_RECEIPT_FILE}
+  if [[ ${WATCHED_VERB} == uninstall ]]; then
+    if [[ -f ${file} ]]; then
+      rm -f -- "${file}"
+    fi
+  elif grep -q -s '"exitCode": [1-9]' -- "${HOST_STATE_DIR}"/receipts/*.json && [[ -n $(list_failed_receipts) ]]; then
+    write_state_file "${file}" "$(newest_receipt)"
   fi
 }
 
@@ -50,6 +65,7 @@ describe_failed_run() {
     sanitize_line "${line}"
     printf '\t%s' "${SANITIZED_LINE}"
   done <<< "${FIRST_HINT}"
+  printf '\tcode=%s' "${FAILURE_CODE:-unknown}"
 }
 
 # Records a restart attempt, so that `bundlegen diagnose` does not advise it again.

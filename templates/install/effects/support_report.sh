@@ -24,5 +24,5 @@ write_support_report() {
 # Arguments: the installed copy of the installer.
 run_installed_health_check() {
   local installer=$1
-  /bin/bash -p "${installer}" health 2>&1 < /dev/null 9>&-
+  /bin/bash -p "${installer}" health --json 2>&1 < /dev/null 9>&-
 }

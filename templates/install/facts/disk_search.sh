@@ -4,7 +4,7 @@
 readonly SEARCH_TIME_LIMIT=20 SEARCH_DEPTH=9 REPORT_ARCHIVE_COUNT=3
 
 # Prints the modification time, the size and the path of the files that pass a test. It skips what a bundle has moved
-# aside.
+# aside. A line break in a path is printed as the byte 1.
 # Arguments: the test, as arguments of find.
 find_local_files() {
   local dir
@@ -13,7 +13,24 @@ find_local_files() {
     skipped+=(-o -path "${dir}")
   done
   timeout "${SEARCH_TIME_LIMIT}" find / -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
-    -o "$@" -type f -printf '%T@ %s %p\n' 2> /dev/null
+    -o "$@" -type f -printf '%T@ %s %p\0' 2> /dev/null | tr '\n\0' '\001\n'
+}
+
+# Prints a path with \xHH in place of each unusual byte, so that a report can name any file exactly.
+# Arguments: the path.
+escape_path() {
+  local rest=$1
+  while [[ ${rest} =~ ^([A-Za-z0-9._@+/#:=,\ -]*)([^A-Za-z0-9._@+/#:=,\ -])(.*)$ ]]; do
+    printf '%s\\x%02x' "${BASH_REMATCH[1]}" "'${BASH_REMATCH[2]}"
+    rest=${BASH_REMATCH[3]}
+  done
+  printf '%s' "${rest}"
+}
+
+# Prints an escaped path as a JSON string.
+# Arguments: the path.
+print_path_json() {
+  json_printf %s "$(escape_path "$1")"
 }
 
 # Prints one line of JSON for each of the newest files that may hold etcd data in a form that a report cannot read.
@@ -26,9 +43,8 @@ list_archive_facts() {
   get_uptime_seconds now
   deadline=$((now + 2 * SEARCH_TIME_LIMIT))
   while read -r time _ file && ((count < REPORT_ARCHIVE_COUNT && now < deadline)); do
-    if [[ ${file} =~ ^/[A-Za-z0-9._@+/#:=,\ -]{1,1000}$ ]] && parse_number modified_at "${time%.*}" \
-      && may_hold_etcd_data "${file}"; then
-      printf '{"path": "%s", "modifiedAt": %d}\n' "${file}" "${modified_at}"
+    if parse_number modified_at "${time%.*}" && may_hold_etcd_data "${file}"; then
+      printf '{"path": %s, "modifiedAt": %d}\n' "$(print_path_json "${file}")" "${modified_at}"
       count=$((count + 1))
     fi
     get_uptime_seconds now

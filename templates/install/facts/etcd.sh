@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The local etcd process, which kubelet starts, and its log.
+# The local etcd process, which kubelet starts.
 
 ETCD_PIDS=() # the process IDs of this member's etcd
 
@@ -41,27 +41,4 @@ list_etcd_pids() {
   if ((${#ETCD_PIDS[@]} > 0)); then
     printf '%s\n' "${ETCD_PIDS[@]}"
   fi
-}
-
-# Prints the most likely reason why etcd exited: the last message of the highest severity in its log.
-# Arguments: log file.
-# Returns: 1 if the log is unreadable or empty.
-last_etcd_error() {
-  local log_file=$1 log_tail message='' pattern
-  local -a patterns_by_severity=(
-    '"level":"(fatal|panic)"|^panic:|^flag provided but not defined|^invalid value| C \| '
-    '"level":"error"| E \| '
-    '"error":"'
-    .
-  )
-  # Strip the time and stream that the runtime puts before each line, and the usage text that follows an invalid flag.
-  log_tail=$(tail -c 65536 -- "${log_file}" 2> /dev/null \
-    | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //; /^Usage:/,$d') || return 1
-  for pattern in "${patterns_by_severity[@]}"; do
-    if message=$(grep -a -E -e "${pattern}" <<< "${log_tail}" | tail -n 1); then
-      break
-    fi
-  done
-  [[ -n ${message} ]] || return 1
-  print_log_line_message "${message}"
 }

@@ -11,6 +11,7 @@
 
 HEALTH_LEVEL=down
 HEALTH_REASON=''        # A one-line description of the local member's state, for messages.
+FAILED_PROBE=''         # The port that did not answer the last probe, if any: metrics or client.
 ETCD_REPORTED_FAULT=''  # The fault that etcd reported in the last probe, such as an alarm. Empty if there was none.
 AVAILABLE_VOTER_COUNT=0 # At level "waiting": how many of VOTERS are available to form a quorum.
 DATABASE_WAS_FULL=no    # Whether the NOSPACE alarm was already active before this run changed anything.
@@ -19,11 +20,11 @@ readonly NOSPACE_FAULT='ALARM NOSPACE'
 readonly READ_TIMEOUT_FAULT='READ TIMEOUT' # etcd runs and knows a leader, but cannot complete a read.
 
 # Queries the local member's health on its metrics port.
-# Globals: HEALTH_REASON, ETCD_REPORTED_FAULT
+# Globals: HEALTH_REASON, ETCD_REPORTED_FAULT, FAILED_PROBE
 # Returns: 0 if it is serving, 1 if it has no leader, 2 if it reports an alarm or other fault, 3 if it does not respond.
 probe_local_member() {
   local MAX_RESPONSE_BYTES=1048576 fault url
-  ETCD_REPORTED_FAULT=''
+  ETCD_REPORTED_FAULT='' FAILED_PROBE=''
   if ! request_metrics_port /health; then
     fault=${READ_TIMEOUT_FAULT}
   elif is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
@@ -44,6 +45,7 @@ probe_local_member() {
   if [[ ${fault} == "${READ_TIMEOUT_FAULT}" && -z ${HTTP_STATUS} ]]; then
     get_metrics_url url
     HEALTH_REASON="etcd is not responding on ${url}"
+    FAILED_PROBE=metrics
     return 3
   elif [[ ${fault} == *'NO LEADER'* || ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]; then
     HEALTH_REASON='etcd is running and waiting for other members to elect a leader'
@@ -91,6 +93,7 @@ probe_cluster_health() {
     HEALTH_LEVEL=down
   elif [[ ${MEMBER_STATE[${CONF[HOST]}]} != healthy ]]; then
     format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
+    FAILED_PROBE=client
     HEALTH_REASON="etcd is running, but a TLS request to ${endpoint} failed: "
     HEALTH_REASON+=$(describe_connection_failure "${CONF[ADDRESS]}")
   elif ((HEALTHY_MEMBER_COUNT < ${#MEMBERS[@]})); then

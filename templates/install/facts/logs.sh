@@ -6,13 +6,6 @@ readonly STALLED_START_SECONDS=30
 # Matches etcd's reports of a failed connection (server/embed/config_logging.go, server/etcdserver/api/rafthttp).
 readonly PEER_ERROR_PATTERN='"msg":"(rejected connection|prober detected unhealthy status|request cluster ID mismatch)'
 
-# Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member and
-# invalid flags cause only a warning.
-readonly FATAL_LOG_PATTERNS=(
-  -e '"level":"(fatal|panic)"' -e '^panic:' -e '^fatal error:' -e ' C \| '
-  -e '^flag provided but not defined' -e '^invalid value' -e 'permanently removed' -e 'failed to verify flags'
-)
-
 # Prints why etcd last exited, according to its container logs. Call find_etcd_processes first.
 # Returns: 1 if etcd logged no fatal error.
 find_fatal_etcd_error() {
@@ -50,10 +43,22 @@ find_stalled_start() {
     return 1
   fi
   line=$(tail -n 1 -- "${newest}")
-  if [[ ${line} != *flocked* ]] && was_modified_within "${newest}" "${STALLED_START_SECONDS}"; then
+  if [[ ${line} != *'db file is flocked'* ]] && was_modified_within "${newest}" "${STALLED_START_SECONDS}"; then
     return 1
   fi
   print_log_line_message "${line#* std* [FP] }"
+}
+
+# Tests whether etcd itself holds the lock on its database. Call find_etcd_processes first.
+has_etcd_locked_database() {
+  local descriptor
+  while read -r descriptor _; do
+    if [[ ${descriptor} -ef ${CONF[DATA_DIR]}/member/snap/db ]] \
+      && grep -q -s -E '^lock:.* FLOCK ' -- "${descriptor%/fd/*}/fdinfo/${descriptor##*/}"; then
+      return 0
+    fi
+  done < <(list_open_files "${ETCD_PIDS[0]-}")
+  return 1
 }
 
 # Prints etcd's last log message if its container is in CrashLoopBackOff after at least three exits.
@@ -101,19 +106,4 @@ was_container_oom_killed() {
     fi
   done
   return 1
-}
-
-# Prints the first fatal message near the end of a container log. Later ones are usually consequences of it.
-# Arguments: the log file.
-# Returns: 1 if there is none.
-print_fatal_log_message() {
-  local log_file=$1 message
-  # The stack traces after a panic can be long. grep closes the pipe early, which the other commands would report.
-  message=$(
-    exec 2> /dev/null
-    tail -c 1048576 -- "${log_file}" | tr -d '\0' | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //' \
-      | grep -a -m 1 -E "${FATAL_LOG_PATTERNS[@]}"
-  ) || true
-  [[ -n ${message} ]] || return 1
-  print_log_line_message "${message}"
 }

@@ -132,27 +132,28 @@ count_etcd_exits() {
 }
 
 # Tests whether etcd or kubelet has failed in a way that waiting cannot fix.
-# Globals: HEALTH_REASON (the explanation, if so)
+# Globals: HEALTH_REASON (the explanation, if so), FAILURE_CODE
 has_fatal_etcd_error() {
-  local last_error=''
+  local last_error='' error_class
   count_etcd_exits
   if ((ETCD_EXIT_COUNT > 0)); then
     last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='its log contains no error message'
   fi
-  # These patterns are messages of etcd and openssl.
-  case "${HEALTH_REASON} ${last_error}" in
-    *'certificate has expired'*) HEALTH_REASON="a certificate has expired (${HEALTH_REASON})" ;;
-    *'already been bootstrapped'*)
-      HEALTH_REASON="${CONF[HOST]} has already started in this cluster, but its data is missing"
-      ;;
-    *'permanently removed'*) HEALTH_REASON="${CONF[HOST]} was removed from the cluster" ;;
-    *'cluster ID mismatch'*)
-      HEALTH_REASON='the data on this host belongs to a different cluster (cluster ID mismatch)'
-      ;;
-    *'cannot fetch cluster info'*) HEALTH_REASON='this member has no data; check that its data disk is mounted' ;;
+  error_class=$(classify_etcd_error "${last_error}")
+  # This is a message of both etcd and OpenSSL.
+  if [[ "${HEALTH_REASON} ${last_error}" == *'certificate has expired'* ]]; then
+    error_class=expired
+  fi
+  case ${error_class} in
+    expired) HEALTH_REASON="a certificate has expired (${HEALTH_REASON})" ;;
+    bootstrapped) HEALTH_REASON="${CONF[HOST]} has already started in this cluster, but its data is missing" ;;
+    removed) HEALTH_REASON="${CONF[HOST]} was removed from the cluster" ;;
+    foreign) HEALTH_REASON='the data on this host belongs to a different cluster (cluster ID mismatch)' ;;
+    no-peers) HEALTH_REASON='this member has no data; check that its data disk is mounted' ;;
     *)
       # kubelet 1.22 starts a changed Pod while the old one still holds the ports, and retries a few seconds later.
-      if ((ETCD_EXIT_COUNT >= 2)) && [[ ${last_error} != *[Aa]'ddress already in use'* ]]; then
+      if ((ETCD_EXIT_COUNT >= 2)) && [[ ${error_class} != port ]]; then
+        note_failure_code etcd-crashed
         HEALTH_REASON="etcd keeps crashing: ${last_error}"
       elif is_kubelet_crash_looping; then
         HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"

@@ -49,7 +49,8 @@ format_member_groups() {
 record_divergence() {
   local check=$1 problem=$2
   HEALTH_LEVEL=diverged
-  record_verdict "${check}" failed "${problem}" "Do not change anything yet. $(print_diagnose_hint)"
+  PROBLEM_CODE=diverged record_verdict "${check}" failed "${problem}" \
+    "Do not change anything yet. $(print_diagnose_hint)"
 }
 
 # Records the "past" verdict, which fails if this member's revision or Raft index is lower than last recorded.

@@ -11,14 +11,15 @@ search_local_disks() {
 }
 
 # Prints the directories outside the data directory's `member` that have an etcd database and a WAL, newest first. What
-# the installer has moved aside is left out, because the operator has given it up.
+# the installer has moved aside is left out, because the operator has given it up. Each ends with a null byte.
 list_other_member_dirs() {
   local file dir data_dir
   data_dir=$(find_relocated_data_dir) || data_dir=${CONF[DATA_DIR]}
   while IFS= read -r file; do
+    file=${file//$'\1'/$'\n'}
     dir=${file%/snap/db}
-    if [[ ${dir} =~ ^${PATH_SHAPE}$ && -d ${dir}/wal && ! ${dir} -ef ${data_dir}/member ]]; then
-      printf '%s\n' "${dir}"
+    if [[ -d ${dir}/wal && ! ${dir} -ef ${data_dir}/member ]]; then
+      printf '%s\0' "${dir}"
     fi
   done < <(search_local_disks '*/snap/db')
 }
@@ -27,7 +28,7 @@ list_other_member_dirs() {
 # A serving member is searched too, because it may be serving an older copy that someone has restored by hand.
 list_other_data_facts() {
   local dir facts count=0
-  while ((count < REPORT_OTHER_DATA_COUNT)) && IFS= read -r dir; do
+  while ((count < REPORT_OTHER_DATA_COUNT)) && IFS= read -r -d '' dir; do
     if facts=$(DATA_DIR_OPTION=${dir} print_data_facts); then
       printf '%s\n' "${facts//$'\n'/}"
       count=$((count + 1))
@@ -43,12 +44,12 @@ print_misplaced_wal_facts() {
     return 1
   fi
   while IFS= read -r file; do
-    if [[ ! ${file} =~ ^[A-Za-z0-9._@+/#-]{1,1000}$ ]] || ! read_wal_identity "${file}" || is_wal_of_other_member; then
+    if ! read_wal_identity "${file}" || is_wal_of_other_member; then
       continue
     fi
     read -r _ index _ is_damaged <<< "$(print_wal_summary "${file%/*}")"
     if [[ ${is_damaged} == false ]] && parse_number index "${index}"; then
-      printf '{"path": "%s", "index": %d}' "${file%/*}" "${index}"
+      printf '{"path": %s, "index": %d}' "$(print_path_json "${file%/*}")" "${index}"
       return 0
     fi
   done < <(search_local_disks '*.wal')
@@ -67,8 +68,7 @@ list_member_databases() {
   deadline=$((now + 2 * SEARCH_TIME_LIMIT))
   # A database consists of whole pages, to which a snapshot adds a checksum. db.tmp is an unfinished defragmentation.
   while read -r _ _ file && ((now < deadline)); do
-    if [[ ${file} =~ ^[A-Za-z0-9._@+/#:=,\ -]{1,1000}$ ]] \
-      && find_database_value "${file}" members "${member_id}" > /dev/null; then
+    if find_database_value "${file}" members "${member_id}" > /dev/null; then
       printf '%s\n' "${file}"
     fi
     get_uptime_seconds now
@@ -92,7 +92,7 @@ print_misplaced_database_facts() {
     fi
   done
   [[ -n ${best_file} ]] || return 1
-  printf '{"path": "%s", "index": %d}' "${best_file}" "${best_index}"
+  printf '{"path": %s, "index": %d}' "$(print_path_json "${best_file}")" "${best_index}"
 }
 
 # Prints, as a JSON object, the data that the data directory would hold without the innermost file system that is

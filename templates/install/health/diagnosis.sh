@@ -14,17 +14,16 @@ Then run: systemctl start kubelet"
     return 0
   fi
   if [[ ${HEALTH_LEVEL} == @(outage|waiting) ]] && error=$(find_peer_connection_error); then
-    record_verdict diagnosis warning "etcd has logged: ${error}"
+    PROBLEM_CODE=peer-error record_verdict diagnosis warning "etcd has logged: ${error}"
   fi
   if [[ ${HEALTH_LEVEL} != down || -n ${ETCD_REPORTED_FAULT} ]] || is_stopped_for_restore; then
     return 0
   fi
-  if [[ ${HEALTH_REASON} == 'etcd is not responding'* ]] && error=$(find_fatal_etcd_error); then
+  if [[ ${FAILED_PROBE} == metrics ]] && error=$(find_fatal_etcd_error); then
     HEALTH_REASON+="; it exited with: ${error}"
-    record_verdict diagnosis failed "etcd exited with: ${error}" "$(print_crash_remedy "${error}")"
-  elif [[ ${HEALTH_REASON} == 'etcd is not responding'* ]] && error=$(find_stalled_start); then
-    record_verdict diagnosis failed "etcd has not finished its start; it last logged: ${error}" \
-      "$(print_stalled_start_remedy "${error}")"
+    report_crash "${error}"
+  elif [[ ${FAILED_PROBE} == metrics ]] && error=$(find_stalled_start); then
+    report_stalled_start "${error}"
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
     error=$(find_kubelet_exit_cause) || return 0
     error=${error:0:400}
@@ -56,14 +55,13 @@ has_outdated_certificate_mount() {
 report_silent_failure() {
   local error
   if was_container_oom_killed; then
-    record_verdict diagnosis failed "a container was killed because it ran out of memory" \
-      "$(print_crash_remedy 'out of memory')"
+    record_verdict diagnosis failed "a container was killed because it ran out of memory" "$(print_crash_remedy limit)"
   elif error=$(find_pod_start_error etcd 40); then
     record_verdict diagnosis failed "kubelet cannot start the etcd Pod: ${error}" \
       "$(print_pod_start_remedy "${error}")"
   elif error=$(find_message_before_repeated_exits); then
     record_verdict diagnosis failed "etcd has exited several times without a fatal error; it last logged: ${error}" \
-      "Something may be killing it, such as a watchdog, a timer, a lack of memory or kubelet's liveness probe.
+      "Something may be killing it, such as a watchdog, a timer, a lack of memory or, if it is slow, a kubelet probe.
 To look for it: journalctl -n 200; systemctl list-timers; ps -ef
 Stop it, then run: systemctl restart kubelet"
   fi
@@ -87,48 +85,47 @@ print_pod_start_remedy() {
   fi
 }
 
-# Prints the remedy for a start that has stalled, if its cause is on this host, and otherwise how to get a diagnosis.
+# Reports a start that has stalled. etcd logs that its database is locked whenever opening it takes ten seconds.
 # Arguments: etcd's last message.
-print_stalled_start_remedy() {
-  if [[ $1 == *flocked* ]]; then
-    printf 'Stop any other process that has locked %s/member/snap/db. To list the locks: lslocks' "${CONF[DATA_DIR]}"
+report_stalled_start() {
+  local message=$1 code=unexplained hint
+  hint="A slow start can be due to a lack of CPU time or a slow disk: top; vmstat 1 5; systemctl show kubepods.slice"
+  hint+=$'\n'"kubelet's startup probe kills an etcd that needs more than about four minutes."
+  if [[ ${message} != *'db file is flocked'* ]]; then
+    hint+=$'\n'$(print_diagnose_hint)
+  elif has_etcd_locked_database; then
+    code=slow-start
+    hint="etcd itself holds the lock, and is still opening its database."$'\n'${hint}
   else
-    print_diagnose_hint
+    code=diagnosis
+    hint="Stop any other process that has locked ${CONF[DATA_DIR]}/member/snap/db. To list the locks: lslocks
+${hint}"
   fi
+  PROBLEM_CODE=${code} record_verdict diagnosis failed "etcd has not finished its start; it last logged: ${message}" \
+    "${hint}"
 }
 
-# Prints the cause of a fatal etcd error: full-disk, disk, access, path, limit, conflict, address, flag, data or other.
-# Causes outside the data come first, because their messages also name the WAL or the database.
+# Reports the error with which etcd has exited.
 # Arguments: the error message.
-classify_etcd_error() {
-  case ${1,,} in
-    *'no space left'* | *'disk quota exceeded'*) printf full-disk ;;
-    *'read-only file system'* | *'input/output error'*) printf disk ;;
-    *'no such device'* | *'no locks available'* | *'stale '*'file handle'* | *'needs cleaning'*) printf disk ;;
-    *'permission denied'* | *'operation not permitted'*) printf access ;;
-    *'directory not empty'* | *': is a directory'* | *': not a directory'*) printf path ;;
-    *'levels of symbolic links'* | *': file exists'* | *'resource busy'*) printf path ;;
-    *'file descriptor limit'* | *'too many open files'* | *'file too large'*) printf limit ;;
-    *'out of memory'* | *'cannot allocate memory'* | *newosproc* | *pthread_create*) printf limit ;;
-    *'address already in use'* | *'file already locked'*) printf conflict ;;
-    *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*) printf flag ;;
-    *'cannot assign requested address'*) printf address ;;
-    *'mmap too large'* | *'function not implemented'* | *'operation not supported'*) printf other ;;
-    *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
-    *'permanently removed'* | *'cluster id mismatch'* | *'data inconsistency'*) printf data ;;
-    *tocommit* | *'fatal error: fault'*) printf data ;;
-    *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt*)
-      printf data
-      ;;
-    *) printf other ;;
-  esac
+report_crash() {
+  local error=$1 error_class code=diagnosis hint
+  error_class=$(classify_etcd_error "${error}")
+  if is_data_error_class "${error_class}"; then
+    code=data-error
+    hint="This error points to the member's data, which a restart does not repair."$'\n'$(print_rejoin_hint)
+  elif ! hint=$(print_crash_remedy "${error_class}"); then
+    code=unexplained
+    hint=$(print_diagnose_hint)
+  fi
+  PROBLEM_CODE=${code} record_verdict diagnosis failed "etcd exited with: ${error}" "${hint}"
 }
 
-# Prints the remedy for a fatal etcd error if its cause is on this host, and otherwise how to get a diagnosis.
-# Arguments: the error message.
+# Prints the remedy for a fatal etcd error whose cause is on this host.
+# Arguments: the class of the error.
+# Returns: 1 if no remedy is known.
 print_crash_remedy() {
   local restart='Then restart etcd without waiting for the back-off: systemctl restart kubelet'
-  case $(classify_etcd_error "$1") in
+  case $1 in
     full-disk)
       printf 'Free up space or inodes on that file system, but do not delete anything in %s/member.\n%s' \
         "${CONF[DATA_DIR]}" "${restart}"
@@ -153,7 +150,7 @@ print_crash_remedy() {
       printf 'Raise the limit in that unit or in /etc/systemd/system.conf*. For a limit of the runtime, reboot the '
       printf 'host, because its running shims keep the old value.\n%s' "${restart}"
       ;;
-    conflict)
+    port | lock)
       printf 'Find and stop any other process that uses an etcd port or locks the data: ss -ltnp; lslocks\n%s' \
         "${restart}"
       ;;
@@ -164,7 +161,7 @@ print_crash_remedy() {
           "$(print_runtime_unit)"
         printf 'After a change to the runtime, reboot the host.\n%s' "${restart}"
       else
-        print_diagnose_hint
+        return 1
       fi
       ;;
     flag)
@@ -173,11 +170,7 @@ print_crash_remedy() {
         "${POD_MANIFEST%/*}"
       printf 'If the flag is from etcd.extraArgs, restore what it refers to, on every member.\n%s' "${restart}"
       ;;
-    data)
-      printf '%s\n' "This error points to the member's data, which a restart does not repair."
-      print_rejoin_hint
-      ;;
-    *) print_diagnose_hint ;;
+    *) return 1 ;;
   esac
 }
 

@@ -49,14 +49,16 @@ report_installed_files() {
       modified+=" ${POD_MANIFEST}"
     fi
   fi
-  # `bundlegen diagnose` reads this list, so a worse problem must not hide it.
+  local PROBLEM_PATHS="${broken_binaries[*]}${missing}${exposed}${modified}${drifted}${linked}${reissued}"
+  local PROBLEM_EDITED_PATHS=${modified}
+  # A worse problem must not hide the edits.
   edits=${modified:+; modified since the install:${modified}}
   if has_interrupted_transaction; then
-    edits=''
+    edits='' PROBLEM_EDITED_PATHS=''
   fi
   if ((${#broken_binaries[@]} > 0)); then
-    record_verdict files failed "these binaries are missing or were modified: ${broken_binaries[*]}${edits}" \
-      "$(print_binary_repair_hint)"
+    PROBLEM_CODE=damaged-binaries record_verdict files failed \
+      "these binaries are missing or were modified: ${broken_binaries[*]}${edits}" "$(print_binary_repair_hint)"
   elif [[ "${missing} " == *" ${ALLOWED_SIGNERS} "* ]]; then
     # Without that file, bundlegen-apply refuses every bundle.
     record_verdict files failed "missing files:${missing}${edits}" "$(print_diagnose_hint)"
@@ -85,7 +87,8 @@ report_installed_files() {
     record_verdict files warning "these files are symbolic links:${linked}" \
       "A Pod cannot follow a link out of its mounts. Replace each link with the file that it points to."
   elif [[ -n ${reissued} ]]; then
-    record_verdict files warning "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
+    PROBLEM_CODE=reissued-certificates record_verdict files warning \
+      "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
   fi
   pass_check_by_default files "all of the bundle's files are in place"
@@ -156,7 +159,7 @@ report_certificate_expiry() {
     record_verdict expiry failed "${earliest_path} expired at ${expiry_date}, by this host's clock" \
       "Check this host's clock. $(print_diagnose_hint 'If it is correct')"
   elif ((earliest_expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
-    record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
+    PROBLEM_CODE=expires-soon record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
       "Renew the certificates before then: bundlegen renew cluster.yaml"
   fi
   pass_check_by_default expiry "the earliest certificate expiry is ${expiry_date}"

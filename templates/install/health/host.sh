@@ -94,13 +94,14 @@ report_data_dir() {
 Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a reboot."
       return 0
     elif [[ -d ${directory} && ! -w ${directory} ]]; then
-      fail_check "${directory} is read-only, so etcd cannot write its data" \
+      PROBLEM_CODE=unusable-data-dir fail_check "${directory} is read-only, so etcd cannot write its data" \
         "$(print_failed_disk_hint)"
       return 0
     fi
   done
   if link=$(find_link_out_of_data_dir); then
-    fail_check "${link} is a symbolic link that etcd cannot follow, because its container has only ${CONF[DATA_DIR]}" \
+    PROBLEM_CODE=unusable-data-dir fail_check \
+      "${link} is a symbolic link that etcd cannot follow, because its container has only ${CONF[DATA_DIR]}" \
       "Stop kubelet, and replace the link with the files that it points to: $(readlink -m -- "${link}")"
     return 0
   fi
@@ -164,9 +165,11 @@ report_disk_space() {
     hint="Free up space or enlarge the file system. Never delete files in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
     hint+=$'\n'"To find large files: du -axh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
-      fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
+      PROBLEM_CODE=disk-full fail_check \
+        "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
     elif [[ ${paths[index]} == /run ]] && ((free_kib < RUN_RESERVE_KIB)); then
-      fail_check "${problem}, which systemd and the container runtime need to start anything" "${hint}"
+      PROBLEM_CODE=disk-full fail_check \
+        "${problem}, which systemd and the container runtime need to start anything" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
       hint="Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
       hint+=$'\n'"To find them: du --inodes -x \$(stat -c %m ${paths[index]}) | sort -n | tail"
@@ -187,12 +190,16 @@ report_disk_space() {
 
 # Records the "data" verdict: whether the WAL exists and belongs to the recorded member.
 health_data() {
-  local reason
+  local reason path
   if reason=$(describe_data_loss); then
     record_verdict data failed "etcd must not start here: ${reason}" "$(print_data_loss_hint)"
-  elif has_wal && reason=$(describe_unusable_data_on_disk); then
-    record_verdict data "${NEXT_START_VERDICT}" "etcd would not start with all of its data again: ${reason}" \
-      "Do not restart etcd yet. First, save a snapshot: $(print_verb_command snapshot)"$'\n'"$(print_rejoin_hint)"
+  elif has_wal && find_replaced_data_file > /dev/null && sleep 1 && path=$(find_replaced_data_file); then
+    # A defragmentation replaces the database, so a single look can be wrong.
+    PROBLEM_CODE=replaced-data PROBLEM_PATHS=${path} report_unusable_data_on_disk \
+      "${path} was deleted or replaced while etcd is running"
+  elif [[ ${NEXT_START_VERDICT} == failed ]] && has_wal && [[ $(print_wal_summary "${LOCAL_WAL_DIR}") == *true ]]; then
+    # Reading the WAL takes seconds, so only --before-reboot does it.
+    report_unusable_data_on_disk "the WAL in ${LOCAL_WAL_DIR} is damaged"
   elif has_wal; then
     record_verdict data ok "etcd's WAL is present"
   else
@@ -201,18 +208,10 @@ health_data() {
   fi
 }
 
-# Prints why the files on disk are not what the running etcd needs for its next start.
-# Returns: 1 if no reason was found.
-describe_unusable_data_on_disk() {
-  local path is_damaged
-  # A defragmentation replaces the database, so a single look can be wrong.
-  if find_replaced_data_file > /dev/null && sleep 1 && path=$(find_replaced_data_file); then
-    printf '%s was deleted or replaced while etcd is running' "${path}"
-    return 0
-  fi
-  # Reading the WAL takes seconds, so only --before-reboot does it.
-  [[ ${NEXT_START_VERDICT} == failed ]] || return 1
-  read -r _ _ _ is_damaged <<< "$(print_wal_summary "${LOCAL_WAL_DIR}")"
-  [[ ${is_damaged} == true ]] || return 1
-  printf 'the WAL in %s is damaged' "${LOCAL_WAL_DIR}"
+# Reports that the files on disk are not what the running etcd needs for its next start.
+# Arguments: the reason.
+report_unusable_data_on_disk() {
+  local reason=$1
+  record_verdict data "${NEXT_START_VERDICT}" "etcd would not start with all of its data again: ${reason}" \
+    "Do not restart etcd yet. First, save a snapshot: $(print_verb_command snapshot)"$'\n'"$(print_rejoin_hint)"
 }

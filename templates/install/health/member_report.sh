@@ -64,7 +64,7 @@ print_data_facts() {
   parse_number modified_at "$(stat -L -c %Y -- "${SOURCE_DIR}/snap/db")" || true
   parse_number quota "$(read_quota)" || true
   json_printf '{"memberId": %s, "clusterId": %s, "path": %s,\n' \
-    "${DATA_POSITION[member_id]}" "${DATA_POSITION[cluster_id]}" "${SOURCE_DIR}"
+    "${DATA_POSITION[member_id]}" "${DATA_POSITION[cluster_id]}" "$(escape_path "${SOURCE_DIR}")"
   printf '  "term": %d, "index": %d, "commit": %d, "isWalDamaged": %s,\n' \
     "${DATA_POSITION[term]}" "${DATA_POSITION[index]}" "${DATA_POSITION[commit]}" "${DATA_POSITION[is_wal_damaged]}"
   printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d, "modifiedAt": %d}' \
@@ -110,16 +110,18 @@ is_set_aside_dir() {
 
 # Prints the state of the local etcd process as a JSON object.
 print_etcd_facts() {
-  local MAX_RESPONSE_BYTES=1048576 status=0 has_leader=false error='' id alarm
+  local MAX_RESPONSE_BYTES=1048576 status=0 has_leader=false error='' error_class='' id alarm
   probe_local_member || status=$?
   if ((status == 3)); then
-    error=$(find_fatal_etcd_error | redact_support_report) || true
+    if error=$(find_fatal_etcd_error); then
+      error_class=$(classify_etcd_error "${error}")
+    fi
   elif request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\netcd_server_has_leader 1'* ]]; then
     has_leader=true
   fi
   printf '{"isRunning": %s, "hasLeader": %s,\n' "$(print_json_boolean test "${#ETCD_PIDS[@]}" -gt 0)" "${has_leader}"
-  json_printf '  "fatalError": %s,\n' "${error}"
-  printf '  "isDataDamaged": %s,\n' "$(print_json_boolean test "$(classify_etcd_error "${error}")" = data)"
+  json_printf '  "fatalError": %s, "errorClass": %s,\n' "$(redact_support_report <<< "${error}")" "${error_class}"
+  printf '  "isDataDamaged": %s,\n' "$(print_json_boolean is_data_error_class "${error_class}")"
   # A copy of a member would get the answers of its original.
   if ((status != 3)) && has_address "${CONF[ADDRESS]}"; then
     fetch_member_list "${CONF[ADDRESS]}" peers || MEMBER_IDS=()
@@ -238,8 +240,8 @@ list_snapshot_facts() {
     if [[ ${is_intact} == true ]]; then
       intact_revision=$((revision))
     fi
-    printf -v 'facts[index]' '{"takenAt": %d, "path": "%s", "revision": %d, "isIntact": %s}\n' \
-      "${taken_at}" "${file}" "${revision}" "${is_intact}"
+    printf -v 'facts[index]' '{"takenAt": %d, "path": %s, "revision": %d, "isIntact": %s}\n' \
+      "${taken_at}" "$(print_path_json "${file}")" "${revision}" "${is_intact}"
   done
   printf '%s' "${facts[@]}"
 }

@@ -4,7 +4,7 @@
 # Records the "network" verdict, which reports how each unhealthy member reacts to connections from this host.
 # Call probe_cluster_health first.
 report_reachability() {
-  local member line fd connected_ids findings='' hint=''
+  local member line fd connected_ids code findings='' hint=''
   local -a fds=()
   if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
     record_verdict network failed "this member has no leader, but a majority of the members is serving" \
@@ -34,13 +34,14 @@ report_reachability() {
     fi
     exec {fd}<&-
   done
-  if [[ ${findings} == *'fail: '@(verify error|alert )* ]]; then
+  code=$(classify_connection_failure "${findings}")
+  if [[ ${code} == tls-error ]]; then
     hint="For a TLS error, check the certificates and the clocks of both hosts."$'\n'
   fi
   if [[ -n ${findings} ]]; then
     hint+="If etcd is running there, check that TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} are open "
     hint+="between all members, in both directions."$'\n'"$(print_network_hint)"
-    record_verdict network warning "${findings%; }" "${hint}"
+    PROBLEM_CODE=${code} record_verdict network warning "${findings%; }" "${hint}"
   fi
 }
 

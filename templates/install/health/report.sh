@@ -46,7 +46,7 @@ report_etcd_process() {
 # Records the "members" verdict: whether the other members are serving requests. Call probe_cluster_health first.
 # Globals: NEXT_STEP_HINT (cleared if this member has failed, so that it is printed only once)
 report_member_health() {
-  local endpoint summary severity=warning
+  local endpoint summary severity=warning code=''
   format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
   if [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != outage ]]; then
     severity=failed
@@ -55,11 +55,14 @@ report_member_health() {
     member | cluster) record_verdict member ok "this member is serving at https://${endpoint}" ;;
     waiting) record_verdict member warning "${HEALTH_REASON}" "${NEXT_STEP_HINT}" ;;
     *)
-      # etcd serves on the loopback address, so the fault may be on the way to the member's own address.
-      if [[ ${HEALTH_REASON} == 'etcd is running, but a TLS request'* ]]; then
+      if [[ ${FAILED_PROBE} == metrics ]]; then
+        code=not-responding
+      elif [[ ${FAILED_PROBE} == client ]]; then
+        # etcd serves on the loopback address, so the fault may be on the way to the member's own address.
         NEXT_STEP_HINT+=$'\n'$(print_network_hint)
+        code=$(classify_connection_failure "${HEALTH_REASON}")
       fi
-      record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
+      PROBLEM_CODE=${code} record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
       NEXT_STEP_HINT=''
       ;;
   esac
@@ -248,7 +251,7 @@ print_health_summary() {
 # Runs the checks that CHECK_TABLE selects for bundlegen-health.
 # Globals: sets CURRENT_CHECK.
 run_host_health_checks() {
-  local row handler FAILURE_VERDICT
+  local row handler FAILURE_VERDICT DEFAULT_PROBLEM_KIND
   local -a rows columns
   # The checks must judge the files on this host, not those in a bundle, and no images are about to be imported.
   local FILES_IN_PLACE=yes
@@ -259,9 +262,9 @@ run_host_health_checks() {
     read -r -a columns <<< "${row}"
     CURRENT_CHECK=${columns[0]}
     handler=${columns[1]}
-    FAILURE_VERDICT=failed
+    FAILURE_VERDICT=failed DEFAULT_PROBLEM_KIND=note
     if [[ "${row} " == *' advisory '* ]]; then
-      FAILURE_VERDICT=${NEXT_START_VERDICT}
+      FAILURE_VERDICT=${NEXT_START_VERDICT} DEFAULT_PROBLEM_KIND=obstacle
     fi
     "${handler}"
   done

@@ -4,9 +4,9 @@
 # These functions must work on a blank machine and on a host that any release has installed.
 
 # Prints the facts as a JSON object.
-# Arguments: the host that the machine is taken for, or an empty string; the redacted output of the health check.
+# Arguments: the host that the machine is taken for, or an empty string.
 print_report_facts() {
-  local host=$1 health=$2 now interrupted=''
+  local host=$1 now interrupted=''
   local -a addresses missing_mounts
   get_epoch_seconds now
   mapfile -t addresses < <(ip -oneline address show scope global | awk '{ split($4, parts, "/"); print parts[1] }')
@@ -30,7 +30,7 @@ print_report_facts() {
   printf '"missingMounts": %s,\n' "$(json_list "${missing_mounts[@]}")"
   printf '"failedRuns": [\n%s\n],\n' "$(list_failed_run_facts | join_json_items)"
   print_role_facts
-  printf '"checks": [\n%s\n]\n}\n' "$(list_check_facts <<< "${health}" | join_json_items)"
+  printf '"checks": [\n%s\n]\n}\n' "$(list_check_facts | join_json_items)"
 }
 
 # Prints when the workstation built report.run, as a JSON string.
@@ -52,33 +52,38 @@ list_masked_unit_facts() {
 
 # Prints one line of JSON for each run that has failed since the last successful one.
 list_failed_run_facts() {
-  local verb change status_text status error hint
-  while IFS=$'\t' read -r verb change status_text error hint; do
+  local has_served verb change status_text status error hint
+  while IFS=$'\t' read -r has_served verb change status_text error hint; do
     parse_number status "${status_text}" || continue
-    json_printf "{\"verb\": %s, \"change\": %s, \"exitCode\": ${status}, \"error\": %s, \"hint\": %s}\n" \
-      "${verb}" "${change}" "$(redact_support_report <<< "${error}")" \
-      "$(join_hint_lines "$(redact_support_report <<< "${hint//$'\t'/$'\n'}")")"
+    json_printf "{\"verb\": %s, \"change\": %s, \"exitCode\": ${status}, \"error\": %s" \
+      "${verb}" "${change}" "$(redact_support_report <<< "${error}")"
+    # The runs of 0.6 and earlier have no code.
+    if [[ ${hint##*$'\t'} == code=+([a-z0-9-]) ]]; then
+      json_printf ', "code": %s' "${hint##*=}"
+      hint=${hint%code=*}
+    fi
+    print_hint_fields "${hint//$'\t'/$'\n'}"
+    printf ', "errorId": "%.8s", "hasServedSince": %s}\n' "$(sha256sum <<< "${error}")" "${has_served}"
   done < <(list_failed_runs)
 }
 
-# Prints a hint as one line. The sentence of print_diagnose_hint, whose first words vary, gets its default wording and
-# comes last, so that `diagnose` can remove it and pass on the rest.
+# Prints a hint as further JSON fields, in one line and without the sentence that asks for a report.
 # Arguments: the hint.
-join_hint_lines() {
-  local hint=$1 line pointer='' pattern="^(.*[.] )?.*(, write a report for \`bundlegen diagnose\`: .*)$"
+print_hint_fields() {
+  local hint=$1 line pattern="^(.*[.] )?.*, write a report for \`bundlegen diagnose\`: "
   local -a parts=()
   while IFS= read -r line; do
     if [[ ${line} =~ ${pattern} ]]; then
-      line=${BASH_REMATCH[1]% } pointer="To find out what to do${BASH_REMATCH[2]}"
+      line=${BASH_REMATCH[1]% }
     fi
     # A line that ends with a command must not run into the next one.
     if [[ -n ${line} ]] && ((${#parts[@]} > 0)) && [[ ${parts[-1]} != *[.:,] ]]; then
       parts[-1]+=';'
     fi
     parts+=(${line:+"${line}"})
-  done <<< "${hint}"
-  parts+=(${pointer:+"${pointer}"})
-  printf '%s' "${parts[*]}"
+  done < <(redact_support_report <<< "${hint}")
+  json_printf ', "hint": %s' "${parts[*]}"
+  printf ', "hasRemedy": %s' "$(print_json_boolean test "${#parts[@]}" -gt 0)"
 }
 
 # Prints `true` if a command succeeds, and otherwise `false`.
@@ -149,21 +154,50 @@ list_held_key_ids() {
   done
 }
 
-# Converts the table that bundlegen-health prints to one JSON object per problem. All releases print the same table.
+# Replaces the recorded verdicts with those of `health --json`. Releases up to 0.6 do not classify them.
+# Arguments: the JSON document.
+# Globals: sets the CHECK_* arrays and JSON_FIELDS.
+# Returns: 1 if the document is invalid.
+load_verdicts() {
+  local index key text hint
+  parse_json "$1" || return 1
+  clear_verdicts
+  for ((index = 0; ; index++)); do
+    key=checks.${index}
+    [[ -n ${JSON_FIELDS[${key}.name]-} ]] || return 0
+    # json_printf writes no escape sequence that %b lacks, except for the quotation mark.
+    printf -v text %b "${JSON_FIELDS[${key}.text]//\\\"/\"}"
+    printf -v hint %b "${JSON_FIELDS[${key}.hint]//\\\"/\"}"
+    record_verdict "${JSON_FIELDS[${key}.name]}" "${JSON_FIELDS[${key}.verdict]}" "${text}" "${hint}"
+    CHECK_CODE[index]=${JSON_FIELDS[${key}.code]-}
+    if [[ -n ${CHECK_CODE[index]} ]]; then
+      CHECK_KIND[index]=${JSON_FIELDS[${key}.kind]}
+      CHECK_PATHS[index]=$(print_parsed_list "${key}.paths")
+      CHECK_EDITED_PATHS[index]=$(print_parsed_list "${key}.editedpaths")
+    fi
+  done
+}
+
+# Prints the items of an array in the last parsed JSON document, each followed by a space.
+# Arguments: the key of the array.
+print_parsed_list() {
+  local key=$1 index=0
+  while [[ -n ${JSON_FIELDS[${key}.${index}]-} ]]; do
+    printf '%s ' "${JSON_FIELDS[${key}.${index}]}"
+    index=$((index + 1))
+  done
+}
+
+# Prints one line of JSON for each recorded warning and failure.
 list_check_facts() {
-  local line name='' verdict text hint=''
-  while IFS= read -r line; do
-    if [[ ${line} =~ ^\ {20,}(.+)$ ]]; then
-      hint+=${BASH_REMATCH[1]}$'\n'
-      continue
-    fi
-    if [[ -n ${name} ]]; then
-      json_printf '{"name": %s, "verdict": %s, "text": %s, "hint": %s}\n' "${name}" "${verdict}" "${text}" \
-        "$(join_hint_lines "${hint}")"
-    fi
-    name='' hint=''
-    if [[ ${line} =~ ^\ \ (warning|failed)\ +([a-z0-9-]+)\ +(.*)$ ]]; then
-      verdict=${BASH_REMATCH[1]} name=${BASH_REMATCH[2]} text=${BASH_REMATCH[3]}
-    fi
-  done < <(cat && printf '\n')
+  local index
+  for index in "${!CHECK_NAME[@]}"; do
+    [[ ${CHECK_VERDICT[index]} != ok ]] || continue
+    sanitize_line "${CHECK_TEXT[index]}"
+    json_printf '{"name": %s, "verdict": %s, "text": %s' "${CHECK_NAME[index]}" "${CHECK_VERDICT[index]}" \
+      "$(redact_support_report <<< "${SANITIZED_LINE}")"
+    print_hint_fields "${CHECK_HINT[index]}"
+    print_classification_fields "${index}"
+    printf '}\n'
+  done
 }

@@ -1,5 +1,8 @@
 """Sites of the model with faults or edited reports, and the parts of their diagnoses that tests look at."""
 
+from pydantic import TypeAdapter
+
+from bundlegen.recovery.report import AnyCheck, AnyFailedRun
 from tests.support.recovery.model import Model
 from tests.support.recovery.rehearsal import Rehearsal
 from tests.support.site_choices import PLAIN_SITE
@@ -38,3 +41,12 @@ def edit_reports(rehearsal, **changes):
 def edit_report(rehearsal, host, **changes):
     reports = rehearsal.reports
     rehearsal.reports = [report.model_copy(update=changes) if report.host == host else report for report in reports]
+
+
+def read_old_check(**facts):
+    """Return a verdict of bundlegen 0.6, which has only its text, as the reader classifies it."""
+    return TypeAdapter(AnyCheck).validate_python(facts)
+
+
+def read_old_run(**facts):
+    return TypeAdapter(AnyFailedRun).validate_python(facts)

@@ -14,7 +14,6 @@ FIRST_HOST_LINE = 10
 MOUNT_POINTS = {"data": "/var/lib/etcd", "certificates": "/etc/kubernetes/pki"}
 PEER_KEY = "/etc/kubernetes/pki/etcd/peer.key"
 OTHER_DATA_DIR = "/mnt/old/member"
-_POINTER = "To find out what to do, write a report for `bundlegen diagnose`: sh db1.run -- report"
 _ERRORS = {
     "wal": "walpb: crc mismatch",
     "database": "freepages: failed to get all reachable pages",
@@ -31,7 +30,8 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
     if model.choices.keys == "host" and host:
         model.files[Path(f"reports/{machine.address}/{host}.enroll.json")] = (host, model.generate_keys(machine))
     lacks_files = machine.is_damaged or machine.is_rejoining or machine.unmounted == "certificates"
-    edits = f"modified since the install: {PEER_KEY}" if machine.has_foreign_key else ""
+    edits = [PEER_KEY] if machine.has_foreign_key else []
+    files = describe_check("files", "repairable", paths=edits, edited_paths=edits)
     facts = {
         "format": 1,
         "bundlegen_version": "0.6.0",
@@ -49,7 +49,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
         "is_kubelet_active": machine.is_started and not model.is_blocked(machine),
         "missing_mounts": [MOUNT_POINTS[machine.unmounted]] if machine.unmounted else [],
         "failed_runs": machine.failed_runs,
-        "checks": [{"name": "files", "verdict": "failed", "text": edits}] if lacks_files else [],
+        "checks": [files] if lacks_files else [],
         "snapshots": [
             {
                 "path": path,
@@ -76,13 +76,17 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
         facts["api_server"] = {"is_parked": machine.is_api_parked, "etcd_addresses": machine.api_endpoints}
         if installed and machine.api_ca != installed.ca and not machine.is_api_parked:
             facts["api_server"]["has_outdated_ca"] = True
-            facts["checks"].append({"name": "api-server", "verdict": "failed"})
+            facts["checks"].append(describe_check("api-server", "symptom"))
     if host not in model.control_planes:
         facts |= _describe_disk(machine)
         facts["etcd"] = _describe_etcd(model, machine, facts["checks"])
         members = installed.change.members.values() if installed else model.members.values()
         facts["peers"] = [_describe_peer(model, machine, address) for address in members]
     return Report.model_validate(facts)
+
+
+def describe_check(name: str, kind: str, **facts: object) -> dict[str, object]:
+    return {"name": name, "verdict": "failed", "code": name, "kind": kind, **facts}
 
 
 def _count_seconds(machine: Machine, moment: datetime) -> int:
@@ -123,17 +127,21 @@ def _describe_etcd(model: Model, machine: Machine, checks: list[dict[str, str]])
     if not model.is_running(machine):
         if not model.tries_to_run(machine) or not (machine.obstacle or machine.data.damage):
             return {}
-        error, hint = _ERRORS.get(machine.data.damage, "an error of a kind that nobody has seen"), _POINTER
+        error, hint = _ERRORS.get(machine.data.damage, "an error of a kind that nobody has seen"), ""
+        error_class, code, kind = "unknown", "unexplained", "symptom"
         if machine.obstacle == "known":
             error, hint = "open /var/lib/etcd/member/snap/db: operation not permitted", "Check its attributes (lsattr)."
-        checks.append({"name": "diagnosis", "verdict": "failed", "text": f"etcd exited with: {error}", "hint": hint})
-        return {"fatal_error": error, "is_data_damaged": error in (_ERRORS["wal"], _ERRORS["database"])}
+            error_class, code, kind = "access", "diagnosis", "obstacle"
+        elif machine.data.damage in ("wal", "database"):
+            error_class, code, kind = machine.data.damage, "data-error", "data"
+        checks.append(describe_check("diagnosis", kind, code=code, text=f"etcd exited with: {error}", hint=hint))
+        return {"fatalError": error, "errorClass": error_class}
     is_serving = machine in model.list_serving()
     facts = {"is_running": True, "has_leader": is_serving}
     if model.has_member_data(machine) and not model.has_expired(machine):
         facts["members"] = [{"id": key, "address": address} for address, key in model.listed.items()]
     if is_serving and model.has_authentication:
-        checks.append({"name": "requests", "verdict": "warning", "hint": "To disable it: etcdctl auth disable"})
+        checks.append(describe_check("requests", "note", verdict="warning", hint="To disable it: etcdctl auth disable"))
     if is_serving and machine.data.is_full:
         facts["alarms"] = [{"type": "NOSPACE"}]
     return facts
