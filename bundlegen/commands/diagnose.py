@@ -14,7 +14,7 @@ from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.host_files import report_files
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
-from bundlegen.recovery.result import Finding, Recovery, SetAsideFile
+from bundlegen.recovery.result import Answer, Finding, Recovery, SetAsideFile
 from bundlegen.recovery.site import Site
 from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
@@ -119,7 +119,11 @@ def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
         "Afterward, give the hosts a new key: bundlegen help signing"
     )
     findings = (*recovery.findings, Finding("", "signing-key", message))
-    return replace(recovery, outcome="needs-input", findings=findings, steps=(), loss=None, given_up=())
+    risk = Answer(recovery.overview.data_at_risk.value) if recovery.loss else recovery.overview.data_at_risk
+    overview = recovery.overview._replace(downtime=Answer(recovery.overview.downtime.value), data_at_risk=risk)
+    return replace(
+        recovery, outcome="needs-input", overview=overview, findings=findings, steps=(), loss=None, given_up=()
+    )
 
 
 def _builds_files(recovery: Recovery) -> bool:

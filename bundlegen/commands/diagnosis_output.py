@@ -11,7 +11,19 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen.addresses import format_url_host
-from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, Outcome, Place, Recovery, RecoveryStep, Strategy
+from bundlegen.commands.shared_findings import is_same_but_for_host, merge_sentences
+from bundlegen.recovery.result import (
+    KnownLoss,
+    Loss,
+    MachineRow,
+    NoLoss,
+    Outcome,
+    Overview,
+    Place,
+    Recovery,
+    RecoveryStep,
+    Strategy,
+)
 from bundlegen.system.invocation import quote_path
 from bundlegen.system.text import format_timestamp
 
@@ -78,6 +90,25 @@ class DiagnosisUnusedFile(TypedDict):
     reason: str
 
 
+class DiagnosisSummary(TypedDict):
+    """Whether the cluster serves, the steps stop it, data is at risk, and a change is half done."""
+
+    serving: Literal["yes", "no", "unknown"]
+    downtime: Literal["yes", "no", "unknown"]
+    dataAtRisk: Literal["yes", "no", "unknown"]
+    unfinishedChange: Literal["yes", "no", "unknown"]
+
+
+class DiagnosisMachine(TypedDict):
+    """A machine and its installed change. ``data`` describes its data directory, and any copy that may be ahead."""
+
+    host: str | None
+    address: str
+    state: str
+    change: str | None
+    data: list[str]
+
+
 class DiagnoseOutput(TypedDict):
     """A diagnosis of the state at ``asOf``, the time of the oldest report in use.
 
@@ -89,6 +120,8 @@ class DiagnoseOutput(TypedDict):
     cluster: str
     outcome: Outcome
     strategy: Strategy
+    summary: DiagnosisSummary
+    machines: list[DiagnosisMachine]
     findings: list[DiagnosisFinding]
     asOf: str | None
     loss: str | None
@@ -102,12 +135,28 @@ class DiagnoseOutput(TypedDict):
 
 def convert_to_json(cluster: str, recovery: Recovery) -> DiagnoseOutput:
     """Return the document that ``--json`` prints."""
-    loss = recovery.loss
+    loss, overview = recovery.loss, recovery.overview
     return {
         "format": 1,
         "cluster": cluster,
         "outcome": recovery.outcome,
         "strategy": recovery.strategy,
+        "summary": {
+            "serving": overview.serving.value,
+            "downtime": overview.downtime.value,
+            "dataAtRisk": overview.data_at_risk.value,
+            "unfinishedChange": overview.unfinished_change.value,
+        },
+        "machines": [
+            {
+                "host": row.target.name or None,
+                "address": row.target.address,
+                "state": row.state,
+                "change": row.change or None,
+                "data": list(row.data),
+            }
+            for row in overview.machines
+        ],
         "findings": [
             {"host": item.host or None, "kind": item.kind, "message": item.message} for item in recovery.findings
         ],
@@ -147,6 +196,7 @@ def _classify_loss(loss: Loss) -> Literal["none", "some", "unknown"]:
 def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     """Yield the lines of the diagnosis. Every line that is indented by four spaces is a complete command."""
     as_of = "an unknown time" if recovery.as_of is None else format_timestamp(recovery.as_of)
+    hosts = [row.target for row in recovery.overview.machines]
     if recovery.outcome == "healthy":
         advice = "But read the notes." if recovery.has_warnings else "The reports show nothing to do."
         yield f"The cluster {cluster} is healthy. {advice}"
@@ -155,20 +205,56 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
         yield "They cannot rule out that keys were deleted, or that all members were reverted to older data."
         yield "If data is missing, keep every disk and snapshot, and see: bundlegen help recovery"
     else:
-        yield f"What is wrong with {cluster}{'' if recovery.as_of is None else f', as of {as_of}'}:"
-        yield from (_wrap(finding.message, "* ") for finding in recovery.findings)
+        yield f"The cluster {cluster}{'' if recovery.as_of is None else f', as of {as_of}'}:"
+        yield from _format_answers(recovery.overview)
+    yield from ("", *_format_machines(recovery.overview.machines))
+    causes = [finding for finding in recovery.findings if not finding.is_consequence] or recovery.findings
+    yield from _format_section("What is wrong:", merge_sentences([finding.message for finding in causes], hosts))
     unused = [f"{item.name}: {item.reason}." for item in recovery.unused_files]
     yield from _format_section("Files that were set aside:", unused)
     if recovery.loss is not None:
-        yield from _format_section("What would be lost:", [_describe_loss(recovery.loss), *recovery.loss.basis])
-    yield from _format_section("Where the old data is kept:", [item.description for item in recovery.given_up])
-    yield from _format_section("Notes:", recovery.notes)
+        basis = merge_sentences(recovery.loss.basis, hosts)
+        yield from _format_section("What would be lost:", [_describe_loss(recovery.loss), *basis])
+    given_up = merge_sentences([item.description for item in recovery.given_up], hosts)
+    yield from _format_section("Where the old data is kept:", given_up)
+    yield from _format_section("Notes:", merge_sentences(recovery.notes, hosts))
     if recovery.missing_reports:
         yield from ("", _wrap(f"The diagnosis needs a new report from {', '.join(recovery.missing_reports)}."))
     if recovery.steps:
-        yield from ("", "Steps. Copy files with scp or on a USB drive. If a result differs, write new reports.")
+        transport = " Copy files with scp or on a USB drive." if any(step.copy for step in recovery.steps) else ""
+        yield from ("", f"Steps.{transport} If a result differs, write new reports.")
     for number, step in enumerate(recovery.steps, start=1):
-        yield from ("", *_format_step(number, step))
+        earlier = enumerate(recovery.steps[: number - 1], start=1)
+        model = next((index for index, other in earlier if _is_repetition(step, other)), None)
+        yield from ("", *_format_step(number, step, model))
+
+
+def _format_answers(overview: Overview) -> Iterator[str]:
+    answers = {
+        "Serving:": overview.serving,
+        "Steps stop it:": overview.downtime,
+        "Data at risk:": overview.data_at_risk,
+        "Change half done:": overview.unfinished_change,
+    }
+    for question, (value, detail) in answers.items():
+        yield _wrap(f"{question:<18}{value}{f' ({detail})' if detail else ''}", "  ")
+
+
+def _format_machines(machines: Sequence[MachineRow]) -> Iterator[str]:
+    rows = [("HOST", "ADDRESS", "STATE", "CHANGE", "DATA")]
+    for (name, address), state, change, data in machines:
+        rows.append((name or "-", address or "-", state, change or "-", data[0] if data else "-"))
+        rows += [(name or "-", "", "", "", copy) for copy in data[1:]]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def _is_repetition(step: RecoveryStep, other: RecoveryStep) -> bool:
+    """Return whether a step is described like another one, except for its host."""
+    if not (step.target and other.target and step.target.name and other.target.name) or step.target == other.target:
+        return False
+    first, second = (f"{item.description} {item.expected}" for item in (step, other))
+    return is_same_but_for_host(first, second, (step.target, other.target))
 
 
 def _describe_loss(loss: Loss) -> str:
@@ -182,19 +268,21 @@ def _format_section(heading: str, items: Sequence[str]) -> Iterator[str]:
         yield from ("", heading, *(_wrap(item, "* ") for item in items))
 
 
-def _format_step(number: int, step: RecoveryStep) -> Iterator[str]:
+def _format_step(number: int, step: RecoveryStep, model: int | None) -> Iterator[str]:
+    """Yield the lines of a step. One that repeats the step number ``model`` has only its own place and commands."""
     place, remote = _PLACES.get(step.place, ""), ""
     if step.target is not None:
         machine = f"{step.target.name} ({step.target.address})" if step.target.name else step.target.address
         place, remote = f"On {machine}, as root", f"root@{format_url_host(step.target.address)}:"
-    yield _wrap(step.description, f"{number}. ")
+    yield _wrap(step.description if model is None else f"Like step {model}.", f"{number}. ")
     if step.copy:
         yield "  Copy to the host:"
         yield f"    scp {' '.join(map(quote_path, step.copy))} {shlex.quote(remote)}"
     yield f"  {place}{':' if step.command else '.'}"
     if step.command:
         yield f"    {step.command}"
-    yield _wrap(f"Expected: {step.expected}", "  ")
+    if model is None:
+        yield _wrap(f"Expected: {step.expected}", "  ")
     if step.fetch:
         yield "  Copy to the workstation:"
         yield from (

@@ -1,148 +1,41 @@
-"""The claim about the writes that a recovery loses, and its evidence.
-
-etcd acknowledges a write once it is in the WAL of a majority. Any other majority therefore includes a member that has
-it, unless a disk was reverted. A report cannot rule that out, but it can prove it: if it shows an entry as committed
-that a majority lacks. Reports that were set aside count too, because a committed entry stays committed.
-"""
+"""The claim about the writes that a recovery loses, and its evidence."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery import sources
-from bundlegen.recovery.evidence import find_view, is_from_earlier_round
-from bundlegen.recovery.members import Condition
-from bundlegen.recovery.report import MemberData, Report
+from bundlegen.recovery import rivals, sources
+from bundlegen.recovery.copies import DataCopy, Form, Order, compare
+from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.report import Report, quote_host_word
 from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, UnknownLoss
 from bundlegen.recovery.site import Change
-from bundlegen.recovery.sources import Source, SourceKind
+from bundlegen.recovery.sources import Source
 from bundlegen.recovery.survey import Survey
 from bundlegen.system.text import format_timestamp, truncate_list
 
 NO_REVERT: Final = (
-    "This assumes that no disk has silently lost or changed data, for example because it was reverted or restored "
-    "again, and that no member was started with --force-new-cluster. A report cannot rule that out."
+    "This assumes that no disk was reverted or silently damaged, and that nobody used --force-new-cluster."
 )
 
 
-class Gap(NamedTuple):
-    """Entries that the ``witness`` shows as committed, and that the data to keep lacks.
-
-    Attributes:
-        data: The witness's data that has these entries.
-        kept_index: The last Raft index of the data to keep.
-    """
-
-    witness: Report
-    data: MemberData
-    kept_index: int
-
-
-def find_gap(survey: Survey, kept: Sequence[Report]) -> Gap | None:
-    """Return the largest gap between the most complete of the ``kept`` machines and any report of the same cluster."""
-    return next(iter(list_gaps(survey, kept)), None)
-
-
-def list_gaps(survey: Survey, kept: Sequence[Report]) -> list[Gap]:
-    """Return all gaps between the ``kept`` machines and the reports of the same cluster, the largest first."""
-    best = max(kept, key=lambda report: report.position, default=None)
-    if best is None or best.data is None or best.position == (0, 0):
-        return []
-    gaps = []
-    for witness in (*survey.reports, *(item.report for item in survey.set_aside)):
-        if any(_may_have_caught_up(survey, report, witness) for report in kept):
-            continue
-        in_place = None if any(witness is report for report in kept) else witness.data
-        gaps += [
-            Gap(witness, data, best.data.index)
-            for data in (in_place, *witness.other_data, witness.hidden_data, witness.lone_wal, witness.recorded_data)
-            if data is not None and data.cluster_id == best.data.cluster_id
-            # Without a commit index, as in the reports of 0.5, any entry may have been acknowledged.
-            if (data.commit or data.index) > best.data.index
-        ]
-    return sorted(gaps, key=lambda gap: -gap.data.index)
-
-
-def _find_database_gap(survey: Survey, report: Report) -> Gap | None:
-    """Return the largest gap between a machine's database, whatever its WAL has, and any report of the same cluster."""
-    if report.data is None or report.database is None or not report.database.applied_index:
-        return None
-    applied = report.data.model_copy(update={"index": report.database.applied_index})
-    return find_gap(survey, [report.model_copy(update={"data": applied})])
-
-
-def _may_have_caught_up(survey: Survey, report: Report, witness: Report) -> bool:
-    """Return whether a serving member may have received the witness's entries after it wrote its report."""
-    may_serve = report.etcd.has_leader or report.etcd.is_silent
-    if not may_serve or is_from_earlier_round(witness, report, survey.site.now):
-        return False
-    view = find_view(report, witness)
-    was_in_contact = witness.etcd.has_leader or (view is not None and view.is_healthy)
-    return was_in_contact or (report.etcd.has_leader and is_from_earlier_round(report, witness, survey.site.now))
-
-
-def find_reverted_majority(survey: Survey) -> tuple[list[str], list[Gap]] | None:
-    """Return the voters that lack committed entries if they are a majority, which Raft alone never allows."""
-    holders = [
-        (member, member.report)
-        for member in survey.members
-        if member.report and member.has_intact_data and member.address in survey.voters
-    ]
-    holders.sort(key=lambda item: item[1].position[1])
-    behind = [(member, report) for member, report in holders if report.position > (0, 0)][: survey.quorum]
-    # Entries that were never committed, such as the last ones of a former leader, prove nothing.
-    gaps = [gap for gap in list_gaps(survey, [report for _, report in behind]) if gap.data.commit]
-    if len(behind) < survey.quorum or not gaps:
-        return None
-    return sorted(member.name for member, _ in behind), gaps
-
-
-def describe_gap(survey: Survey, gap: Gap) -> str:
-    """Return a sentence that names the entries in a gap, and the report that shows them."""
-    # A member learns that an entry is committed only after the client has, so all of its entries count.
-    last_index, name = gap.data.index, survey.name_machine(gap.witness)
-    holder = f"the data in {gap.data.path} on {name}" if gap.data in gap.witness.other_data else name
-    return (
-        f"{gap.witness.file} shows that {holder} had reached Raft index {last_index:,}, but the other data ends at "
-        f"{gap.kept_index:,}. That data lacks the writes in these {last_index - gap.kept_index:,} entries, and any "
-        "later ones that no report shows."
-    )
-
-
-def describe_later_revision(survey: Survey) -> str:
-    """Return a sentence that names a snapshot or database file that is ahead of all startable members, if any is."""
-    # The revision of a serving member may have risen since its report.
-    source = None if survey.serving_reports else sources.choose_alternative(survey)
-    if source is None or source.report is None:
-        return ""
-    file = source.report.database if source.kind is SourceKind.DATABASE else source.snapshot
-    kept = (member.report for member in survey.members if member.is_startable)
-    if file is None or not all(report and sources.has_later_revision(source, report) for report in kept):
-        return ""
-    return (
-        f"{file.path} on {survey.name_machine(source.report)} has revision {file.revision:,}, which the members that "
-        "can start have not reached, as after a reverted disk."
-    )
-
-
-def assess_repair(survey: Survey) -> Loss:
-    """Return what is lost if the members that can start keep their data, and the others copy it."""
+def assess_repair(survey: Survey, fragile: Sequence[Member] = ()) -> Loss:
+    """Return what is lost if the members that can start keep their data, and the ``fragile`` ones serve meanwhile."""
     keepers = [member for member in survey.members if member.is_startable and member.condition is not Condition.NEW]
-    kept = [member.report for member in keepers if member.report]
-    has_all_reports = len(kept) == len(keepers)
-    gap = find_gap(survey, kept)
+    kept = survey.list_data_dirs(keepers)
+    leads = _describe_leads(survey, kept)
     # A member without a report may have what the others lack, unless one of them is serving and so is up to date.
-    if gap is not None and (has_all_reports or any(report.etcd.has_leader for report in kept)):
-        return KnownLoss(f"The members that stay have lost data. {describe_gap(survey, gap)}")
-    if regression := _find_regression(survey) or describe_later_revision(survey):
+    if leads and (all(member.report for member in keepers) or any(copy.report.etcd.has_leader for copy in kept)):
+        return KnownLoss(f"The members that stay have lost data. {leads[0]}", leads[1:])
+    if regression := _find_regression(survey):
         return KnownLoss(f"The cluster has less data than before. {regression}")
     if doubt := _doubt_identity(survey, survey.cluster_id):
         return UnknownLoss(doubt)
-    voters = [member.name for member in keepers if member.address in survey.voters]
+    voters = [member.name for member in (*keepers, *fragile) if member.address in survey.voters]
     if len(voters) * 2 < len(survey.voters):
         return UnknownLoss(
             f"Only {len(voters)} of {len(survey.voters)} members have data. If the others have run before, writes that "
@@ -158,8 +51,15 @@ def assess_repair(survey: Survey) -> Loss:
             f"etcd no longer lists {_join(dropped)}. If they were removed one at a time, nothing is lost. If "
             f"{_join(voters)} was started with --force-new-cluster, the writes that had not reached it are lost."
         )
-    evidence = f"The data of {_describe_share(survey, voters)} is kept, and has every acknowledged write."
+    evidence = f"The data of {_describe_share(survey, voters)} is kept."
     return _doubt_other_clusters(survey) or _doubt_diverged_data(survey) or NoLoss((evidence, NO_REVERT))
+
+
+def _describe_leads(survey: Survey, kept: Sequence[DataCopy]) -> tuple[str, ...]:
+    """Describe the copy that is furthest ahead of the ``kept`` data, and each other one that could still be used."""
+    newer = rivals.list_newer_copies(survey, kept)
+    named = newer[:1] + [copy for copy in newer[1:] if copy.is_usable and copy in survey.copies]
+    return tuple(rivals.describe_lead(survey, copy, kept) for copy in named)
 
 
 def describe_other_etcd(survey: Survey) -> str:
@@ -177,13 +77,8 @@ def describe_other_etcd(survey: Survey) -> str:
 
 
 def _doubt_other_clusters(survey: Survey) -> UnknownLoss | None:
-    """Return the claim for a site with a second etcd cluster. No report shows what clients have written to that."""
-    holders = [
-        member.name
-        for member in survey.members
-        if (report := member.report) and report.data and not survey.has_own_data(report)
-        if report.data.cluster_id in survey.site.cluster_generations or not report.data.is_set_aside
-    ]
+    """Return the claim for a site with a second etcd cluster."""
+    holders = [survey.name_machine(copy.report) for copy in rivals.list_other_clusters(survey)]
     if detour := describe_other_etcd(survey):
         return UnknownLoss(f"{detour} The steps do not copy them.")
     if not holders:
@@ -208,12 +103,12 @@ def _doubt_diverged_data(survey: Survey) -> UnknownLoss | None:
 
 def assess_restore(survey: Survey, source: Source) -> Loss:
     """Return what is lost if every member is re-created from ``source``."""
-    report = source.report
-    if report is None:
+    copy = source.copy
+    if copy is None:
         text = f"Everything that was written after {survey.site.snapshot} was taken is lost."
-        return KnownLoss(text, tuple(_list_alternatives(survey, source)))
-    name = survey.name_machine(report)
-    if source.snapshot is None and (unfinished := find_unfinished_restore(survey, source)):
+        return KnownLoss(text, tuple(_list_alternatives(survey, None)))
+    name, leads = survey.name_machine(copy.report), _describe_leads(survey, [source.later_wal or copy])
+    if unfinished := find_unfinished_restore(survey, copy):
         restore, holders = unfinished
         return KnownLoss(
             f"The steps restore the data of {name}, which has run {restore.name}. The data on {_join(holders)} is from "
@@ -221,47 +116,45 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
             "lost, and so is any later one that only other restored members had."
         )
     if source.later_wal is not None:
-        holder = survey.name_machine(source.later_wal)
-        base = f"the database of {name}" if source.snapshot is None else f"the snapshot {source.snapshot.path}"
+        holder = survey.name_machine(source.later_wal.report)
+        base = f"the snapshot {copy.path}" if copy.form is Form.SNAPSHOT else f"the database of {name}"
         text = (
             f"The database of {holder} is missing or in doubt, so the steps apply its WAL to {base}, and restore that. "
             f"Writes that had not reached {holder} are lost. If it kept up with the others until the failure, "
             "that is at most the last moment before it."
         )
-        gap = find_gap(survey, [source.later_wal])
-        return UnknownLoss(text, (describe_gap(survey, gap),) if gap else ())
-    basis = tuple(_list_alternatives(survey, source))
-    if source.snapshot is not None:
-        taken_at = format_timestamp(sources.get_snapshot_time(source.snapshot))
+        return UnknownLoss(text, leads)
+    basis = (*leads, *_list_alternatives(survey, copy))
+    if copy.form is Form.SNAPSHOT:
+        taken_at = _format_time(copy)
         text = (
-            f"The steps restore {source.snapshot.path} from {name}. Every write that is newer than its data is lost. "
+            f"The steps restore {copy.path} from {name}. Every write that is newer than its data is lost. "
             f"The file was written at {taken_at} by that host's clock, and its data may be older. If you have a newer "
             "snapshot, run diagnose again with --snapshot FILE."
         )
         return KnownLoss(text, basis)
-    if source.other_data is not None:
+    if copy.form is Form.OTHER_DATA:
         text = (
-            f"The steps restore the data in {source.other_data.path} on {name}, which is outside the data directory, "
-            f"because the reports show no usable data beyond its Raft index, {source.other_data.index:,}. If it is "
+            f"The steps restore the data in {copy.path} on {name}, which is outside the data directory, "
+            f"because the reports show no usable data beyond its Raft index, {copy.index:,}. If it is "
             "only a copy, the writes since it was made are lost. If the members have accepted other writes after "
             "they lost this data, those are lost too. To rule this data out, rename its wal directory, and write a new "
             "report."
         )
         return UnknownLoss(text, basis)
-    if source.kind is SourceKind.DATABASE:
-        gap = _find_database_gap(survey, report)
+    if copy.form is Form.DATABASE:
         text = (
             f"The reports show no usable WAL that goes further than the database file (member/snap/db) of {name}, so "
             "the steps restore that as a last resort. It lacks any writes that were only in the WAL or on other "
             "members, which are usually those of the last moment before that member stopped. The step that saves it "
             "checks it, and prints its revision."
         )
-        return UnknownLoss(text, (*([describe_gap(survey, gap)] if gap else []), *basis))
-    if gap := find_gap(survey, [report]):
-        return KnownLoss(f"The steps restore the data of {name}. {describe_gap(survey, gap)}", basis)
+        return UnknownLoss(text, basis)
+    if leads:
+        return KnownLoss(f"The steps restore the data of {name}. {leads[0]}", basis[1:])
     if regression := _find_regression(survey):
         return KnownLoss(f"The steps restore the data of {name}, which is less than before. {regression}", basis)
-    if doubt := _doubt_identity(survey, report.data.cluster_id if report.data else ""):
+    if doubt := _doubt_identity(survey, copy.cluster_id):
         return UnknownLoss(doubt, basis)
     compared = sources.list_compared_members(survey)
     if not sources.has_every_write(survey):
@@ -271,7 +164,7 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
             "until the failure, that is at most the last moment before it."
         )
         return UnknownLoss(text, basis)
-    term, index = report.position
+    term, index = copy.position
     evidence = (
         f"The data of {_describe_share(survey, compared)} has every acknowledged write. No WAL goes further than "
         f"that of {name} (Raft term {term}, index {index:,})."
@@ -282,11 +175,10 @@ def assess_restore(survey: Survey, source: Source) -> Loss:
     return _doubt_other_clusters(survey) or _doubt_diverged_data(survey) or NoLoss((evidence, *assumptions))
 
 
-def find_unfinished_restore(survey: Survey, source: Source) -> tuple[Change, list[str]] | None:
-    """Return the restore that created the data in ``source`` and the members that have earlier data, if any do."""
-    data = source.other_data or (source.report and (source.report.data or source.report.recorded_data))
-    generations, cluster_id = survey.site.cluster_generations, data.cluster_id if data else ""
-    restore = next((change for change in survey.site.changes if change.cluster_id == cluster_id), None)
+def find_unfinished_restore(survey: Survey, copy: DataCopy) -> tuple[Change, list[str]] | None:
+    """Return the restore that created a copy and the members that have earlier data, if any do."""
+    generations = survey.site.cluster_generations
+    restore = next((change for change in survey.site.changes if change.cluster_id == copy.cluster_id != ""), None)
     holders = [
         member.name
         for member in survey.members
@@ -363,50 +255,53 @@ def _doubt_identity(survey: Survey, cluster_id: str) -> str:
     )
 
 
-def _list_alternatives(survey: Survey, source: Source) -> Iterator[str]:
-    """Yield the data that may be more complete than ``source``, and how to choose it instead."""
+def _list_alternatives(survey: Survey, source: DataCopy | None) -> Iterator[str]:
+    """Yield the data that may be more complete than ``source`` or the operator's snapshot, and how to choose it."""
     yield from _list_misplaced_data(survey)
-    on_disk, snapshot = sources.choose_disk(survey), sources.find_newest_snapshot(survey)
-    if source.kind is SourceKind.OFFERED_SNAPSHOT and on_disk and on_disk.report:
-        name = survey.name_machine(on_disk.report)
-        yield f"The data on {name} may be newer than that snapshot. To restore it instead, leave out --snapshot."
-    if source.kind is SourceKind.WAL and source.report and (gap := find_gap(survey, [source.report])):
-        own, other = survey.find_target(source.report).name, survey.find_target(gap.witness).name
-        is_available = other not in survey.lost and any(gap.witness is report for report in survey.reports)
-        if own and is_available and gap.data is gap.witness.data and sources.has_damaged_wal(gap.witness):
-            yield (
-                f"The WAL of {survey.name_machine(gap.witness)} is unusable, but its database file may have these "
-                f"writes. To try it instead, add --lost {own}."
-            )
-    unrestricted = sources.choose_source(replace(survey, lost=()))
-    if unrestricted and unrestricted.report and unrestricted.report is not source.report:
-        holder = survey.find_target(unrestricted.report).name
-        if holder in survey.lost:
-            yield (
-                f"You have given up the data of {holder}, which may be more complete. If you want it and its disk can "
-                f"still be read, leave out --lost {holder}. Or run {survey.site.snapshot_command} there, fetch the "
-                "file, and run diagnose again with --snapshot FILE."
-            )
-    is_on_disk = source.kind in (SourceKind.WAL, SourceKind.OTHER_DATA, SourceKind.DATABASE)
-    if is_on_disk and snapshot and snapshot.report and snapshot.snapshot and not sources.has_every_write(survey):
-        database = source.report.database if source.report and source.other_data is None else None
-        if database is not None and 0 < snapshot.snapshot.revision <= database.revision:
-            return
-        taken_at = format_timestamp(sources.get_snapshot_time(snapshot.snapshot))
-        yield (
-            f"The newest snapshot is {snapshot.snapshot.path} on {survey.name_machine(snapshot.report)}, from "
-            f"{taken_at}. If that is after the chosen member lost contact, fetch it and add --snapshot FILE."
+    if source is None:
+        if on_disk := sources.choose_disk(survey):
+            name = survey.name_machine(on_disk.report)
+            yield f"The data on {name} may be newer than that snapshot. To restore it instead, leave out --snapshot."
+        return
+    best = (sources.choose_source(replace(survey, lost=())) or Source()).copy
+    if best and best.report is not source.report and survey.is_given_up(best.report):
+        name = survey.name_machine(best.report)
+        yield f"You have given up the data of {name}, which may be more complete. To use it, leave out --lost {name}."
+    databases = (copy for copy in survey.list_copies(Form.DATABASE) if copy.report.has_lost_wal)
+    for copy in (*databases, *filter(None, [sources.find_newest_snapshot(survey)])):
+        is_open = copy.form is not source.form and compare(copy, source) is Order.UNKNOWN
+        if is_open and sources.is_available(survey, copy) and not sources.has_every_write(survey):
+            date = f", from {_format_time(copy)}," if copy.written_at else ""
+            subject = f"The {copy.form.value} {copy.path}".strip()
+            yield f"{subject} on {survey.name_machine(copy.report)}{date} may be newer. {describe_use(survey, copy)}"
+
+
+def describe_use(survey: Survey, copy: DataCopy) -> str:
+    """Return how to restore a copy instead of the data that the diagnosis would choose."""
+    if copy.form in (Form.HIDDEN_DATA, Form.MISPLACED_DATABASE):
+        action = (
+            "unmount whatever hides it"
+            if copy.form is Form.HIDDEN_DATA
+            else "move member/snap/db aside, copy this file there"
         )
+        return f"To keep it, stop kubelet and etcd on all members, {action}, and write new reports."
+    options = {Form.DATABASE: " --without-wal", Form.OTHER_DATA: f" --data-dir {quote_host_word(copy.path)}"}
+    saving = (
+        "" if copy.form is Form.SNAPSHOT else f"run {survey.site.snapshot_command}{options.get(copy.form, '')} there, "
+    )
+    return f"To restore it instead, {saving}fetch the file, and run diagnose again with --snapshot FILE."
+
+
+def _format_time(copy: DataCopy) -> str:
+    return format_timestamp(datetime.fromtimestamp(copy.written_at, UTC))
 
 
 def list_unread_data(survey: Survey, *, after: int = 0) -> Iterator[str]:
     """Yield how to use the files of unknown content that were written after a time, in seconds since the epoch."""
     archives = [
-        f"{archive.path} on {survey.name_machine(report)} "
-        f"({format_timestamp(datetime.fromtimestamp(archive.modified_at, UTC))})"
-        for report in survey.reports
-        for archive in report.archives
-        if archive.modified_at > after and survey.find_target(report).name not in survey.lost
+        f"{copy.path} on {survey.name_machine(copy.report)} ({_format_time(copy)})"
+        for copy in survey.list_copies(Form.ARCHIVE)
+        if copy.written_at > after and not survey.is_given_up(copy.report)
     ]
     if archives:
         yield (
@@ -415,12 +310,11 @@ def list_unread_data(survey: Survey, *, after: int = 0) -> Iterator[str]:
             "that name is taken, move the existing file out of the data directory. Append .bundlegen-done to the name "
             "of each archive that remains, and write new reports."
         )
-    for report in survey.reports:
-        if (snapshot := report.other_snapshot) and snapshot.taken_at > after:
+    for copy in survey.list_copies(Form.OTHER_SNAPSHOT):
+        if copy.written_at > after:
             yield (
-                f"{survey.name_machine(report)} has the etcd snapshot {snapshot.path}, written at "
-                f"{format_timestamp(sources.get_snapshot_time(snapshot))}. If it is of this cluster and has newer "
-                "data, fetch it, and run diagnose again with --snapshot FILE."
+                f"{survey.name_machine(copy.report)} has the etcd snapshot {copy.path}, written at {_format_time(copy)}"
+                ". If it is of this cluster and has newer data, fetch it, and run diagnose again with --snapshot FILE."
             )
 
 

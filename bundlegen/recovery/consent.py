@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery import claims, sources
-from bundlegen.recovery.report import Report
+from bundlegen.recovery import claims, rivals, sources
+from bundlegen.recovery.copies import DataCopy, Form
 from bundlegen.recovery.result import Finding
-from bundlegen.recovery.sources import Source, SourceKind
+from bundlegen.recovery.sources import Source
 from bundlegen.recovery.survey import Survey
 from bundlegen.system.invocation import SPEC, Command
 
@@ -29,7 +29,7 @@ def ask_before_restore(survey: Survey, source: Source) -> Finding | None:
 
 def _ask(survey: Survey, alternatives: Iterator[str]) -> Finding | None:
     """Name every alternative, because --accept-loss gives up all of them."""
-    passages = list(alternatives)
+    passages = [*alternatives, *_list_second_clusters(survey)]
     if detour := claims.describe_other_etcd(survey):
         passages.append(
             f"{detour} Export the objects that you need with kubectl now, and apply them after the recovery. Then, if "
@@ -46,7 +46,7 @@ def _ask(survey: Survey, alternatives: Iterator[str]) -> Finding | None:
 def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
     keepers = [member for member in survey.members if member.is_startable]
-    kept = [member.report for member in keepers if member.report]
+    kept = survey.list_data_dirs(keepers)
     options = " ".join(f"--lost {member.name}" for member in keepers)
     remedy = f"To restore it in place of the data that the members have now, run diagnose again with {options}."
 
@@ -54,13 +54,6 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
         report = member.report
         if report is None or member.name in survey.lost:
             continue
-        hidden = sources.find_hidden_data(survey, report)
-        if hidden and kept and all(0 < other.position[1] < hidden.commit for other in kept):
-            yield (
-                f"The mount at {hidden.mount_point} on {member.name} hides data up to Raft index {hidden.index:,}, "
-                "which the other data has not reached. To keep it, stop kubelet and etcd on all members, unmount "
-                "every such mount, and write new reports."
-            )
         if report.data and report.data.cluster_id == survey.timeline.current.cluster_id != survey.cluster_id:
             yield (
                 f"{member.name} has the data of the cluster that the store expects, but the steps would keep that of "
@@ -75,30 +68,50 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
             )
 
     yield from _list_diverged_data(survey, kept)
-    source = sources.choose_alternative(survey)
-    if source is None or source.report is None or survey.find_target(source.report).name in survey.lost:
-        return
-    for gap in claims.list_gaps(survey, kept):
-        if gap.data is (source.report.data if source.kind is SourceKind.WAL else source.other_data):
-            yield f"{claims.describe_gap(survey, gap)} The newer data is intact, as far as a report can tell. {remedy}"
-    if evidence := claims.describe_later_revision(survey):
-        yield f"{evidence} {remedy}"
+    if newer := _list_usable_newer_copies(survey, kept):
+        yield from (rivals.describe_lead(survey, copy, kept) for copy in newer)
+        is_misplaced = newer[0].form in (Form.HIDDEN_DATA, Form.MISPLACED_DATABASE)
+        yield claims.describe_use(survey, newer[0]) if is_misplaced else remedy
+
+
+def _list_usable_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy]:
+    newer = (copy for copy in rivals.list_newer_copies(survey, kept) if copy in survey.copies)
+    usable = (copy for copy in newer if sources.is_available(survey, copy) and copy.form is not Form.LONE_WAL)
+    return [copy for copy in usable if not survey.is_given_up(copy.report)]
+
+
+def _list_second_clusters(survey: Survey) -> Iterator[str]:
+    """Yield how to save the data of former members that have returned. They may have served since --lost."""
+    reports = [copy.report for copy in rivals.list_other_clusters(survey) if copy.report in survey.strays]
+    if reports:
+        is_serving = any(report.etcd.has_leader for report in reports)
+        yield (
+            f"A second cluster {'is serving' if is_serving else 'has data'} on "
+            f"{', '.join(sorted(map(survey.name_machine, reports)))}, as when lost hosts return after a restore. It "
+            "may have acknowledged writes that this cluster lacks, and etcd cannot merge the two. To keep them, "
+            f"keep all clients away from it, and run {survey.site.snapshot_command} there. Then restore that file "
+            "into a separate etcd, and copy the keys that you need."
+        )
 
 
 def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[str]:
     """Yield each source of further writes, and how to keep it."""
-    stored = source.other_data or (source.report and source.report.database)
+    chosen = source.copy
+    if chosen is None:
+        return
     # Data that exists only in a process must be saved first, and may then replace the source.
-    is_final = not survey.members_running_from_memory
-    if is_final and source.snapshot is not None:
-        yield from claims.list_unread_data(survey, after=source.snapshot.taken_at)
-    elif is_final and stored and not sources.has_every_write(survey):
-        yield from claims.list_unread_data(survey, after=stored.modified_at - _POSSIBLE_LAG_SECONDS)
-        yield from _list_snapshots_of_reverted_members(survey)
-    if is_final and source.report is not None:
-        yield from _list_diverged_data(survey, [source.report])
-    unfinished = claims.find_unfinished_restore(survey, source)
-    if source.report is None or not unfinished:
+    if not survey.members_running_from_memory:
+        kept = [source.later_wal or chosen]
+        newer = _list_usable_newer_copies(survey, kept)
+        yield from (f"{rivals.describe_lead(survey, copy, kept)} {claims.describe_use(survey, copy)}" for copy in newer)
+        if chosen.form is Form.SNAPSHOT:
+            yield from claims.list_unread_data(survey, after=chosen.written_at)
+        elif not sources.has_every_write(survey):
+            yield from claims.list_unread_data(survey, after=chosen.written_at - _POSSIBLE_LAG_SECONDS)
+            yield from _list_snapshots_of_reverted_members(survey)
+        yield from _list_diverged_data(survey, [chosen])
+    unfinished = claims.find_unfinished_restore(survey, chosen)
+    if not unfinished:
         return
     restore, holders = unfinished
     if available := [name for name in holders if name not in survey.lost]:
@@ -106,7 +119,7 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
         yield (
             f"The data on {', '.join(available)} is from before {restore.name}, and may have writes that are newer "
             "than its snapshot. Returning to it gives up any writes that the restored cluster has acknowledged, so "
-            f"first run {survey.site.snapshot_command} on {survey.name_machine(source.report)}. To return to the "
+            f"first run {survey.site.snapshot_command} on {survey.name_machine(chosen.report)}. To return to the "
             f"earlier data, follow the rollback plan in {record}, run "
             f"{Command('withdraw', SPEC, '--change', restore.name)}, and write new reports."
         )
@@ -114,24 +127,18 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
 
 def _list_snapshots_of_reverted_members(survey: Survey) -> Iterator[str]:
     """Yield the snapshots that are ahead of their host's disk. After a revert, a higher revision proves nothing."""
-    for member in survey.members:
-        report = member.report
-        if report is None or member.name in survey.lost:
-            continue
-        for snapshot in report.snapshots:
-            source = Source(SourceKind.HOST_SNAPSHOT, report, snapshot)
-            if snapshot.is_intact and sources.has_later_revision(source, report):
-                yield (
-                    f"{snapshot.path} on {member.name} is ahead of the data on that host's disk, as after a revert. If "
-                    "the other members were reverted too, it has writes that they lack. To restore it in place of "
-                    "their data, fetch it, and run diagnose again with --snapshot FILE."
-                )
+    for copy in survey.list_copies(Form.SNAPSHOT, on=[member.report for member in survey.members]):
+        if sources.is_ahead_of_host(survey, copy) and not survey.is_given_up(copy.report):
+            yield (
+                f"{copy.path} on {survey.name_machine(copy.report)} is ahead of the data on that host's disk. If the "
+                f"other members were reverted too, it has writes that they lack. {claims.describe_use(survey, copy)}"
+            )
 
 
-def _list_diverged_data(survey: Survey, kept: Sequence[Report]) -> Iterator[str]:
+def _list_diverged_data(survey: Survey, kept: Sequence[DataCopy]) -> Iterator[str]:
     """Yield how to save the data of each diverged member, which may have writes that the ``kept`` machines lack."""
     for report in sources.list_diverged_reports(survey):
-        if report not in kept:
+        if not any(copy.report is report for copy in kept):
             yield (
                 f"The data on {survey.name_machine(report)} has diverged. The reports cannot tell whether it is "
                 "damaged, or has acknowledged writes that the other members have lost. etcd cannot merge the two. To "

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from bundlegen.recovery import evidence, remedies, sources
+from bundlegen.recovery import evidence, remedies
 from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.members import Condition
-from bundlegen.recovery.report import Check, Report, quote_host_word
+from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.report import Check, EtcdProcess, Report, quote_host_word
 from bundlegen.recovery.result import Finding, GivenUpData
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.survey import Survey
 from bundlegen.recovery.timeline import has_expired_certificates
 from bundlegen.system.invocation import Command
-from bundlegen.system.text import format_size, format_timestamp, truncate_list
+from bundlegen.system.text import format_timestamp, truncate_list
 
 _MAX_REPORT_AGE_HOURS: Final = 24
 
@@ -34,13 +34,7 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     if survey.has_refuted_alarm:
         yield Finding("", "check", "etcd has the alarm CORRUPT, but the hashes of the running members' data agree.")
     for member in survey.members:
-        if member.reason:
-            kind = member.condition.name.lower().replace("_", "-")
-            yield Finding(member.name, kind, f"{member.name} {member.reason}.")
-        if survey.has_lowered_quota(member):
-            yield Finding(member.name, "quota", f"{member.name} has edited files and a lower quota than others.")
-        if member.is_startable or member.condition in (Condition.MOVED, Condition.SUSPECT):
-            yield from _list_machine_findings(runbook, runbook.get_member_machine(member))
+        yield from _list_member_findings(runbook, member)
     for target in survey.former_members:
         yield Finding(target.name, "former-member", f"{target.name} was to be removed, but etcd still lists it.")
     for entry in survey.phantom_members:
@@ -51,12 +45,28 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
         yield Finding(member.name, "check", message)
     for report in survey.strays:
         owner = report.installed.host if report.installed else "a member"
-        yield Finding("", "clone", f"{report.label.capitalize()} is no member, but has the data of {owner} or a copy.")
+        yield Finding("", "clone", f"{report.label.capitalize()} is no member, but has data of {owner}.")
     for machine in runbook.control_planes:
         yield from _list_control_plane_findings(runbook, machine)
 
 
-def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Finding]:
+def _list_member_findings(runbook: Runbook, member: Member) -> Iterator[Finding]:
+    survey, name, causes = runbook.survey, member.name, []
+    if member.report and survey.has_lowered_quota(member.report):
+        causes.append(Finding(name, "quota", f"{name} has edited files and a lower quota than others."))
+    if member.is_startable or member.condition in (Condition.MOVED, Condition.SUSPECT):
+        is_failing = member.condition is not Condition.SERVING
+        causes += _list_machine_findings(runbook, runbook.get_member_machine(member), is_failing=is_failing)
+    if member.reason:
+        etcd = member.report.etcd if member.report else EtcdProcess()
+        has_cause = any(finding.kind != "missed-change" for finding in causes)
+        lacks_peers = bool(etcd.members) and not survey.has_quorum([item for item in survey.members if item.is_running])
+        is_consequence = member.is_startable and not etcd.error_class and (has_cause or lacks_peers)
+        yield Finding(name, member.state, f"{name} {member.reason}.", is_consequence)
+    yield from causes
+
+
+def _list_machine_findings(runbook: Runbook, machine: Machine, *, is_failing: bool = False) -> Iterator[Finding]:
     name, report = machine.target.name, machine.report
     if report is None:
         return
@@ -76,9 +86,8 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
         problem = "the report could not find all binaries and images"
         if report.find_problem("runtime"):
             problem = "the container runtime does not answer"
-        yield Finding(name, "payload", f"On {name}, {problem}.")
+        yield Finding(name, "payload", f"On {name}, {problem}.", is_consequence=report.has_code("runtime-error"))
     damage = remedies.list_damage(report)
-    is_failing = not report.etcd.has_leader or remedies.has_unusable_client_port(report)
     if remedies.has_foreign_certificates(report) or (report.data and is_failing):
         damage += [check for check in report.checks if check not in damage and check.edited_paths]
     damage += filter(None, [remedies.find_peer_error(report)])
@@ -86,7 +95,8 @@ def _list_machine_findings(runbook: Runbook, machine: Machine) -> Iterator[Findi
     for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
         # The member's own finding quotes the error with which etcd has exited.
         if check.name != "diagnosis" or not report.etcd.error_class:
-            yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".')
+            is_consequence = check.kind == "symptom" and has_expired_certificates(report, runbook.site.now)
+            yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".', is_consequence)
 
 
 def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator[Finding]:
@@ -114,7 +124,12 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
 def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
     """Yield every failed check with the host's remedy, and every member that another one could not reach."""
     for name, report in survey.assignment.by_host.items():
-        yield from (Finding(name, "check", _quote(name, check)) for check in report.checks if check.verdict == "failed")
+        # If a member is down, its own finding says so.
+        is_down = not report.etcd.is_running and (report.api_server is None or not survey.serving_members)
+        failures = (check for check in report.checks if check.verdict == "failed")
+        for check in failures:
+            is_repeated = check.name != "diagnosis" or bool(report.etcd.error_class)
+            yield Finding(name, "check", _quote(name, check), is_down and is_repeated and check.kind == "symptom")
     for index, subject in enumerate(survey.reports):
         observers = [
             survey.name_machine(observer)
@@ -159,9 +174,11 @@ def list_unconfirmed_hosts(survey: Survey) -> Iterator[str]:
 
 
 def list_warnings(survey: Survey) -> Iterator[str]:
-    """Yield every warning of the hosts' checks."""
+    """Yield every warning of the hosts' checks, except for the symptoms of a member that is down."""
+    are_all_running = all(member.is_running for member in survey.members)
     for name, report in survey.assignment.by_host.items():
-        yield from (_quote(name, check) for check in report.checks if check.verdict == "warning")
+        warnings = (check for check in report.checks if check.verdict == "warning")
+        yield from (_quote(name, check) for check in warnings if check.kind != "symptom" or are_all_running)
 
 
 def _quote(name: str, check: Check) -> str:
@@ -184,11 +201,7 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
         path = stored.path or f"{survey.site.cluster.etcd.data_dir}/member"
         what = f"The database file {path}"
         if report.data is not None:
-            # The database is ahead of a WAL that is outdated or incomplete.
-            index = max(report.data.index, report.database.applied_index if report.database else 0)
-            position = f"highest Raft index found {index:,}, " if report.data.index else ""
-            size = format_size(report.data.database_bytes)
-            what = f"The data in {path} (cluster {report.data.cluster_id}, {position}{size})"
+            what = f"The data in {path}"
         place = "where it is" if stored.is_set_aside else _MOVED_ASIDE
         yield GivenUpData(machine.target, f"{what} on {survey.name_machine(report)} is kept on that machine, {place}.")
     for member in survey.members:
@@ -253,8 +266,8 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
             f"{data.cluster_id}, up to Raft index {data.index:,}). Unless it is only a copy, it may have writes that "
             f"the cluster lacks.{remedy if report.etcd.has_leader else ''}"
         )
-    if hidden := sources.find_hidden_data(survey, report):
-        yield f"The mount at {hidden.mount_point} on {name} hides the member's data up to Raft index {hidden.index:,}."
+    if (hidden := report.hidden_data) and hidden.index > report.position[1]:
+        yield f"The mount at {hidden.mount_point} on {name} hides etcd data up to Raft index {hidden.index:,}."
     if evidence.has_misread_position(site, report):
         yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
     if report.unmounted and not remedies.needs_mount(report):

@@ -35,9 +35,6 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if member.name in runbook.survey.lost and report.unmounted:
         description = f"Mount a new disk at {', '.join(report.unmounted)}, or remove that entry from /etc/fstab."
         runbook.add_manual_step(machine, description, "mount --all succeeds.")
-    for other in runbook.survey.members:
-        if other.report and other.report is not report and other.address in other.report.machine.addresses:
-            _drop_duplicate_address(runbook, machine, other)
     if report.masked_units:
         command = f"systemctl unmask {' '.join(report.masked_units)}"
         runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
@@ -49,7 +46,7 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     for check in obstacles:
         if is_error_relevant or check.name != "diagnosis":
             description = f"Fix what the check {check.name} reports: {check.quotation}"
-            expected = f"bundlegen-health no longer reports a problem for the check {check.name}."
+            expected = f"The check {check.name} passes."
             if check.name == "diagnosis":
                 description, expected = f"Remove the cause of this error: {check.quotation}", "The cause is gone."
             if check.name == "diagnosis" and report.etcd.error_class:
@@ -59,7 +56,7 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
                 )
             runbook.add_manual_step(machine, description, expected)
     # The obstacles come first, because they may be what keeps the runtime from starting.
-    runtime = next((check for check in report.checks if check.name == "runtime" and check.verdict != "ok"), None)
+    runtime = report.find_problem("runtime")
     if runtime is not None and runtime not in obstacles and not runbook.site.cluster.has_binaries(ROLE_MEMBER):
         description = (
             f'Start the container runtime, which the bundles do not manage. The host reports: "{runtime.text}". '
@@ -73,12 +70,6 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if views and not report.etcd.has_leader and not any(view.is_reachable for view in views):
         _open_ports(runbook, machine, _describe_blocked([view.address for view in views]))
     return len(runbook.steps) > step_count
-
-
-def _drop_duplicate_address(runbook: Runbook, machine: Machine, owner: Member) -> None:
-    if machine.report is not None and owner.address in machine.report.machine.addresses:
-        description = f"Remove {owner.address} from this machine (ip address), because {owner.name} has that address."
-        runbook.add_manual_step(machine, description, f"Only {owner.name} has it.")
 
 
 def _open_ports(runbook: Runbook, machine: Machine, evidence: str) -> None:
@@ -120,36 +111,20 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         blocked = [peer.address for peer in report.peers if peer.address in others and not peer.is_reachable]
         observers = (other for other in runbook.survey.reports if not has_other_steps or other.etcd.has_leader)
         views = (peer for other in observers for peer in other.peers if peer.address == member.address)
-        verdict = next(
-            (check for check in report.checks if check.name == "network" and check.verdict == "failed"), None
-        )
-        if report.has_failed("diagnosis"):
-            # etcd has stalled during its start, so a restart would stall too.
+        evidence = remedies.find_peer_error(report) or (report.has_failed("network") and report.find_problem("network"))
+        # An etcd that has stalled during its start would stall again, and one that serves others must keep running.
+        if report.has_failed("diagnosis") or (not report.etcd.members and _is_seen_healthy(runbook, report)):
             continue
-        if not report.etcd.members and _is_seen_healthy(runbook, report):
-            description = (
-                "Let this host connect to its own etcd. A report shows that member serving, so do not restart it. "
-                "Check that the loopback interface is up (ip address show lo), and that no firewall rule blocks it."
-            )
-            runbook.add_manual_step(machine, description, "bundlegen-health reaches the local member.")
-        elif not report.etcd.members and not blocked and (has_other_steps or not report.was_restart_tried):
+        if blocked:
+            _open_ports(runbook, machine, _describe_blocked(blocked))
+        elif not report.etcd.members and (has_other_steps or not report.was_restart_tried):
             runbook.require_untried(machine, "stop")
             description = f"Stop the member, because its etcd did not answer the report. First look for {_STARVATION}."
             rescue.stop_member(runbook, machine, description)
             start_kubelet(runbook, machine)
-        elif blocked:
-            _open_ports(runbook, machine, _describe_blocked(blocked))
-        elif (error := remedies.find_peer_error(report)) and not has_other_steps and hanging in ([], [member]):
-            description = (
-                f"Remove the cause of this error, which may be on another member or in the network: {error.quotation} "
-                "For a TLS error, check the certificates, the clocks and any address translation. For a timeout, "
-                "check the firewalls, the MTU and the rate limits."
-            )
+        elif evidence and not has_other_steps and hanging in ([], [member]):
+            description = f"Repair the network, the certificates or the clocks of the members: {evidence.quotation}"
             runbook.add_manual_step(machine, description, "The member has a leader.")
-        elif verdict and not has_other_steps:
-            # The members can connect to each other, so the step covers the whole network instead of one firewall.
-            description = f"Repair the network between all members. The check network reports: {verdict.quotation}"
-            runbook.add_manual_step(machine, description, "Every member has a leader.")
         elif not all(view.is_reachable for view in views):
             _open_ports(runbook, machine, "Another member cannot connect to it.")
     if waiting and not has_other_steps and len(runbook.steps) == step_count:
@@ -158,8 +133,8 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         attempt = f" etcd on {stopped} was already stopped within the last hour, so no step restarts it again."
         raise NoPlanError(
             f"No report shows why there is no leader on {names}. If etcd has only just started, write new reports in "
-            f"a minute. Otherwise, look for a wrong clock, a network that loses large packets, {_STARVATION}."
-            + (attempt if stopped else "")
+            f"a minute. Otherwise, look for a wrong clock, a blocked loopback interface, a network that loses large "
+            f"packets, {_STARVATION}." + (attempt if stopped else "")
         )
 
 
@@ -219,12 +194,15 @@ def suspend_authentication(runbook: Runbook) -> Iterator[None]:
 def clear_strays(runbook: Runbook) -> None:
     """Uninstall the machines that have a copy of a member's data, so that they never start with it."""
     for report in runbook.survey.strays:
-        if report.etcd.has_leader:
+        generations = runbook.site.cluster_generations
+        own = generations.get(runbook.survey.cluster_id, 0)
+        is_replaced = report.data is not None and generations.get(report.data.cluster_id, own) < own
+        if report.etcd.has_leader and not is_replaced:
             raise NoPlanError(
                 f"{report.label.capitalize()} is serving, but is no member according to the store. If the store or the "
                 "specification is outdated, restore the latest one. If the report is outdated, delete it."
             )
-        description = "Uninstall this copy of a member. If the machine no longer exists, skip this step."
+        description = "Uninstall this machine, which is no member. If it no longer exists, skip this step."
         rescue.clear_machine(runbook, runbook.get_reporting_machine(report), description)
 
 

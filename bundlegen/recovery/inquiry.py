@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Sequence
-from pathlib import PurePosixPath
+from itertools import permutations
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery import claims, evidence, remedies, rescue, sources
+from bundlegen.recovery import evidence, remedies, rescue, rivals
+from bundlegen.recovery.copies import Form
 from bundlegen.recovery.evidence import Doubt
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.result import Finding, Target
-from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
+from bundlegen.recovery.runbook import HOST_DIR, Runbook
 from bundlegen.recovery.survey import Survey
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
@@ -29,8 +30,7 @@ def inquire(runbook: Runbook, *, has_problems: bool) -> Inquiry | None:
     """Add the steps that lead to the next diagnosis, if this one cannot see enough or must not decide."""
     survey = runbook.survey
     _repair_tools(runbook)
-    targets = [*_mount_disks(runbook), *(_return_swapped_addresses(runbook) or _return_swapped_disks(runbook))]
-    targets += _roll_back_withdrawn_changes(runbook)
+    targets = [*_mount_disks(runbook), *_correct_identities(runbook)]
     if targets := [*targets, *_list_missing_reports(survey, has_problems=has_problems)]:
         return request_reports(runbook, targets)
     if has_problems and (question := _ask_about_relocated_data(survey)):
@@ -46,7 +46,7 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
     writers = [member for member in survey.members if member.report and member.report.etcd.has_leader]
     writers += [member for member in survey.members if member.condition is Condition.UNREPORTED]
     writers += [member for member in survey.members_running_from_memory if member not in writers]
-    unread = (member for member in survey.members if member.report and sources.is_database_unread(member.report))
+    unread = (member for member in survey.members if member.report and member.report.is_database_unread)
     writers += [member for member in unread if member not in writers]
     for member in survey.members_serving_from_memory:
         rescue.save_running_member(runbook, runbook.get_member_machine(member))
@@ -129,82 +129,36 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
         yield machine.target
 
 
-def _roll_back_withdrawn_changes(runbook: Runbook) -> list[Target]:
-    """Add a rollback for each member that waits for a leader with the CA or the settings of a withdrawn change.
-
-    The rollbacks of other operations affect the data or the membership, so they are left to the operator.
-    """
-    survey, step_count = runbook.survey, len(runbook.steps)
-    for member in survey.members:
-        report = member.report
-        if member.condition is not Condition.WAITING or not report or not report.installed or report.interrupted_change:
-            continue
-        change = report.installed.change
-        if change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure")):
-            script = layout.installed_script_path(survey.site.cluster.name)
-            # A repeated step must not roll back the change before it.
-            guard = f"grep -qx \"CHANGE='{change}'\" {PurePosixPath(script).with_name('bundle.conf')}"
-            runbook.add_host_step(
-                runbook.get_member_machine(member),
-                f"Roll back {change}, which was withdrawn, and may be why this member has no leader.",
-                f"{guard} && bash {script} rollback",
-                "The change is rolled back. Exit status 14 only means that etcd does not serve yet.",
-                exit_codes=(0, EXIT_UNHEALTHY),
-            )
-    return [member.target for member in survey.members if member.is_running and len(runbook.steps) > step_count]
+def _correct_identities(runbook: Runbook) -> list[Target]:
+    """Add a step for each machine that has the address or the disk of another member, and then start those."""
+    members = [member for member in runbook.survey.members if member.name not in runbook.survey.lost]
+    pairs = []
+    for holder, owner in permutations(members, 2):
+        if correction := _describe_mix_up(runbook.survey, holder, owner):
+            description = f"{correction} If you cannot, run diagnose again with --lost {owner.name}."
+            expected = f"Only {owner.name} has its data and the address {owner.address}."
+            runbook.add_manual_step(runbook.get_member_machine(holder), description, expected)
+            pairs.append((holder, owner))
+    for machine in (runbook.get_member_machine(owner) for _, owner in pairs):
+        description = "Start the member. If that fails, the next report shows why."
+        runbook.add_host_step(machine, description, "systemctl restart kubelet", "Any result.", exit_codes=(0, 1))
+    return [member.target for pair in pairs for member in pair]
 
 
-def _return_swapped_addresses(runbook: Runbook) -> list[Target]:
-    """Add the steps that restore the original addresses of members whose addresses were swapped.
-
-    Clones are skipped, because the original machine still needs its address.
-    """
-    survey = runbook.survey
-    installed_hosts = [report.installed.host for report in survey.reports if report.installed]
-    misplaced = {
-        member.report.installed.host: member
-        for member in survey.members
-        if member.report and member.report.installed and member.report.installed.host != member.name
-        if installed_hosts.count(member.report.installed.host) == 1 and member.name not in survey.lost
-    }
-    # A member's address becomes free only if the machine that now has it is readdressed too.
-    owners = [member for member in misplaced.values() if member.name in misplaced]
-    for owner in owners:
-        holder = misplaced[owner.name]
-        runbook.add_manual_step(
-            runbook.get_member_machine(holder),
-            f"The machine at {holder.address} is installed as {owner.name}. Give it the address {owner.address} again, "
-            "for example in the DHCP server.",
-            f"The machine has the address {owner.address}.",
-        )
-    for owner in owners:
-        machine = runbook.get_member_machine(owner)
-        runbook.add_host_step(machine, "Start the member.", "systemctl restart kubelet", "No output.")
-    return [owner.target for owner in owners]
-
-
-def _return_swapped_disks(runbook: Runbook) -> Iterator[Target]:
-    """Add the steps that give a member its data back from the machine of another one, where it cannot run."""
-    survey = runbook.survey
-    candidates = {member.name: member for member in survey.members if member.name not in survey.lost}
-    moves: list[tuple[Member, Member]] = []
-    for holder in candidates.values():
-        if holder.condition is Condition.FOREIGN_DATA and holder.report and survey.has_own_data(holder.report):
-            owner = candidates.get(survey.find_owner(holder.report.data)) if holder.report.data else None
-            is_idle = owner is not None and owner.condition in (Condition.FOREIGN_DATA, Condition.NO_DATA)
-            if owner is not None and owner is not holder and is_idle and owner.report and owner.report.installed:
-                moves.append((holder, owner))
-    for holder, owner in moves:
-        runbook.add_manual_step(
-            runbook.get_member_machine(holder),
-            f"Stop kubelet, and move the data disk of this machine back to {owner.name}, to which it belongs. If you "
-            f"cannot, run diagnose again with --lost {owner.name}.",
-            f"{owner.name} has its own data again.",
-        )
-    for _, owner in moves:
-        machine = runbook.get_member_machine(owner)
-        runbook.add_host_step(machine, "Start the member.", "systemctl restart kubelet", "No output.")
-    yield from (member.target for move in moves for member in move)
+def _describe_mix_up(survey: Survey, holder: Member, owner: Member) -> str:
+    """Return how to give ``owner`` what the machine of ``holder`` has. A clone has nothing that its original lacks."""
+    report, own = holder.report, owner.report
+    if report is None or own is None:
+        return ""
+    if owner.address in report.machine.addresses and owner.address in own.machine.addresses:
+        return f"Remove {owner.address} from this machine (ip address), because {owner.name} has that address."
+    is_idle = own.installed is not None and owner.condition in (Condition.FOREIGN_DATA, Condition.NO_DATA)
+    if report.installed and own.installed and report.installed.host == owner.name != own.installed.host:
+        return f"This machine is installed as {owner.name}. Give it the address {owner.address} again."
+    is_foreign = holder.condition is Condition.FOREIGN_DATA and survey.has_own_data(report)
+    if is_idle and is_foreign and report.data and survey.find_owner(report.data) == owner.name:
+        return f"Stop kubelet, and move the data disk of this machine back to {owner.name}, to which it belongs."
+    return ""
 
 
 def _list_missing_reports(survey: Survey, *, has_problems: bool) -> list[Target]:
@@ -248,13 +202,8 @@ def _list_unconfirmed_members(survey: Survey) -> list[Target]:
 
 def _ask_about_relocated_data(survey: Survey) -> Finding | None:
     """Return the choice between two data directories. Every step assumes that etcd uses the specified one."""
-    checks = {
-        member.name: check
-        for member in survey.members
-        if member.report
-        for check in member.report.checks
-        if check.name == "data-mount" and check.verdict != "ok"
-    }
+    reported = ((member.name, member.report) for member in survey.members if member.report)
+    checks = {name: check for name, report in reported if (check := report.find_problem("data-mount"))}
     if not checks:
         return None
     data_dir = survey.site.cluster.etcd.data_dir
@@ -290,8 +239,7 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
         yield Finding("", "disputed-data", message)
     if disagreement := _describe_undecided_disagreement(survey):
         yield Finding("", "disputed-data", f"{disagreement} {choice}")
-    if reverted := claims.find_reverted_majority(survey):
-        yield from _ask_about_reverted_majority(survey, *reverted)
+    yield from _ask_about_reverted_majority(survey)
     yield from _ask_about_revisions(survey)
     for member in survey.members:
         if not member.target.address and member.report is not None:
@@ -339,26 +287,29 @@ def _format_lost(names: Sequence[str]) -> str:
     return " ".join(f"--lost {name}" for name in names)
 
 
-def _ask_about_reverted_majority(survey: Survey, behind: list[str], gaps: list[claims.Gap]) -> Iterator[Finding]:
+def _ask_about_reverted_majority(survey: Survey) -> Iterator[Finding]:
     """Yield the choice between the data of the majority and that of all members that are ahead of it.
 
     If no such data is available, there is nothing to choose, and the claim about the loss names the gap.
     """
+    kept = rivals.list_oldest_majority(survey)
     available = {
-        name: gap
-        for gap in gaps
-        if gap.data is gap.witness.data and any(gap.witness is report for report in survey.reports)
-        if (name := survey.find_target(gap.witness).name) not in (*survey.lost, "")
+        name: copy
+        for copy in rivals.list_newer_copies(survey, kept)
+        # Entries that were never committed, such as the last ones of a former leader, prove nothing.
+        if copy.commit and copy in survey.list_copies(Form.DATA_DIR)
+        if (name := survey.find_target(copy.report).name) not in (*survey.lost, "")
     }
     if not available:
         return
-    ahead, largest_gap = sorted(available), next(iter(available.values()))
+    ahead, behind = sorted(available), sorted(survey.name_machine(copy.report) for copy in kept)
+    lead = rivals.describe_lead(survey, next(iter(available.values())), kept)
     give_up_ahead, give_up_behind = _format_lost(ahead), _format_lost(behind)
     yield Finding(
         "",
         "disputed-data",
         f"A majority of the voters ({', '.join(behind)}) lacks writes that the cluster has acknowledged, as after a "
-        f"reverted disk or --force-new-cluster. {claims.describe_gap(survey, largest_gap)} That majority may have "
+        f"reverted disk or --force-new-cluster. {lead} That majority may have "
         f"accepted other writes since. To keep its data, run diagnose again with {give_up_ahead}. To keep that of "
         f"{', '.join(ahead)}, add {give_up_behind} instead. The other data is kept on disk.",
     )

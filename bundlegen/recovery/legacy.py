@@ -45,8 +45,8 @@ _CHECK_RULES: Final = (
 """A pattern for "NAME VERDICT TEXT" and the hint on a second line; the code, unless it is the name; and the kind."""
 _RUN_CODES: Final = {
     "configuration": r"^configuration: ",
-    "etcd-crashed": r"etcd keeps crashing: ",
     "unreadable-data": r"\n.* --without-wal",
+    "etcd-crashed": r"etcd keeps crashing: ",
 }
 _HOST_ERRORS: Final = {
     "full-disk": r"no space left|disk quota exceeded",

@@ -59,6 +59,11 @@ class Member(NamedTuple):
     reason: str = ""
 
     @property
+    def state(self) -> str:
+        """The name of its condition in the output."""
+        return self.condition.name.lower().replace("_", "-")
+
+    @property
     def is_startable(self) -> bool:
         """Whether it can take part in a quorum without any change to the membership."""
         return self.condition in _STARTABLE

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from bundlegen.recovery import rescue, sources
+from bundlegen.recovery import rescue
+from bundlegen.recovery.copies import DataCopy, Form, Order, compare
 from bundlegen.recovery.report import Report, quote_host_word
 from bundlegen.recovery.result import Target
 from bundlegen.recovery.runbook import Runbook
@@ -37,25 +38,23 @@ def return_misplaced_data(runbook: Runbook) -> list[Target]:
 def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
     """Yield the ways to give a member more of its data, the most complete first. None of them overwrites a file."""
     etcd = survey.site.cluster.etcd
-    database = report.database if report.database and not report.database.is_set_aside else None
-    applied_index = database.applied_index if database else 0
-
-    if hidden := sources.find_hidden_data(survey, report):
+    copies = survey.list_copies(Form.HIDDEN_DATA, Form.MISPLACED_WAL, Form.MISPLACED_DATABASE, on=[report])
+    useful = {copy.form: copy for copy in copies if _adds_data(survey, copy)}
+    if Form.HIDDEN_DATA in useful and (hidden := report.hidden_data):
         yield _Return(
             f"Unmount {hidden.mount_point}, which hides this member's data up to Raft index {hidden.index:,}. If the "
             "next boot would mount it again, for example from /etc/fstab, disable that too.",
             f"umount {quote_host_word(hidden.mount_point)}",
         )
-    wal, wal_dir = report.misplaced_wal, etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal"
-    if wal is not None and 0 < applied_index <= wal.index:
+    if wal := useful.get(Form.MISPLACED_WAL):
+        wal_dir = etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal"
         source, destination = quote_host_word(wal.path), quote_host_word(wal_dir)
         # The directory that holds the segments may have other files, as /tmp does.
         yield _Return(
             f"Copy this member's WAL back to its data. It has the entries up to Raft index {wal.index:,}.",
             f"mkdir -p -m 700 {destination} && cp -p -n {source}/*.wal {destination}/",
         )
-    found = report.misplaced_database
-    if found is not None and found.index > applied_index:
+    if found := useful.get(Form.MISPLACED_DATABASE):
         source, destination = quote_host_word(found.path), quote_host_word(f"{etcd.data_dir}/member/snap")
         yield _Return(
             f"Copy the database {found.path} into place. It lists this member, and has the entries up to Raft index "
@@ -63,3 +62,19 @@ def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
             f"(umask 077 && mkdir -p {destination}) && cp -p -T {source} {destination}/db.tmp.copy && "
             f"mv -T --backup=numbered {destination}/db.tmp.copy {destination}/db",
         )
+
+
+def _adds_data(survey: Survey, copy: DataCopy) -> bool:
+    """Return whether a misplaced copy goes further than what it would replace, or completes that."""
+    report, forms = copy.report, [Form.DATABASE]
+    if copy.form is Form.HIDDEN_DATA:
+        if copy.cluster_id != survey.cluster_id or copy.member_id != (report.recorded_data or copy).member_id:
+            return False
+        if report.data and report.data.member_id != copy.member_id:
+            return True
+        forms += [Form.DATA_DIR, Form.LONE_WAL]
+    visible = (other for other in survey.list_copies(*forms, on=[report]) if other.index and not other.is_set_aside)
+    orders = {compare(copy, other) for other in visible}
+    is_completion = report.data is None and copy.form is not Form.MISPLACED_DATABASE
+    is_further = orders <= ({Order.AHEAD, Order.EQUAL} if is_completion else {Order.AHEAD})
+    return is_further and (bool(orders) or copy.form is not Form.MISPLACED_WAL)

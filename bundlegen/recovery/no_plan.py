@@ -34,7 +34,7 @@ def _save_data(runbook: Runbook, report: Report) -> None:
     name = f"{HOST_DIR}/{site.cluster.name}-{site.now:%Y%m%dT%H%M%SZ}"
     machine = runbook.get_reporting_machine(report)
     description = "Save this machine's data, and copy the file to another machine. It contains all Kubernetes Secrets."
-    if report.etcd.has_leader:
+    if report.etcd.has_leader or (report.etcd.is_running and report.is_healthy):
         rescue.run_verb(runbook, machine, ["snapshot", "--output", f"{name}.db"], description, f"{name}.db exists.")
         return
     directories = [f"{site.cluster.etcd.data_dir}/member"]

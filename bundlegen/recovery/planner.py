@@ -22,12 +22,13 @@ from bundlegen.recovery import (
     moving_in,
     repair,
     restore,
+    rivals,
     sources,
 )
-from bundlegen.recovery.members import Condition
 from bundlegen.recovery.no_plan import admit_no_plan
+from bundlegen.recovery.overview import summarize_recovery
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Finding, Loss, NoLoss, NoPlanError, Recovery, SetAsideFile, Strategy
+from bundlegen.recovery.result import Finding, Loss, NoPlanError, Recovery, SetAsideFile, Strategy
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import Site
 from bundlegen.recovery.survey import Survey, survey_cluster
@@ -46,7 +47,17 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         lost: The hosts whose machine or data the operator has given up.
     """
     survey = survey_cluster(site, reports, lost)
-    runbook = Runbook(survey)
+    recovery = _choose_remedy(survey)
+    if recovery.loss is None and not any(finding.kind == "disputed-data" for finding in recovery.findings):
+        # Neither a claim nor a question names the data that is ahead.
+        baseline = rivals.list_baseline(survey)
+        leads = [rivals.describe_lead(survey, copy, baseline) for copy in rivals.list_newer_copies(survey, baseline)]
+        recovery = replace(recovery, notes=(*leads, *recovery.notes), has_warnings=recovery.has_warnings or bool(leads))
+    return replace(recovery, overview=summarize_recovery(survey, recovery))
+
+
+def _choose_remedy(survey: Survey) -> Recovery:
+    site, runbook = survey.site, Runbook(survey)
     problems = tuple(findings.list_findings(runbook))
     dates = [evidence.date_report(report, site.now) for report in survey.reports]
     diagnosis = Recovery(
@@ -66,14 +77,12 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         if not any(findings.list_unexplained_failures(survey)):
             return _conclude_health(diagnosis, runbook)
         return admit_no_plan(diagnosis, survey, _describe_missing_remedy(survey))
-    startable = [member for member in survey.members if member.is_startable]
+    startable = [member for member in survey.members if member.is_startable] + repair.list_fragile_members(survey)
     try:
+        for member in startable:
+            repair.require_no_manual_split(survey, member)
         if survey.has_quorum(startable) and not (survey.is_earlier_cluster or survey.is_split_by_peer_urls):
             return _plan_repair(diagnosis, runbook)
-        if repair.can_rejoin_in_turn(survey):
-            repair.rejoin_in_turn(runbook)
-            evidence_text = "Every member is serving. The steps re-create one at a time, while the others serve."
-            return _conclude(diagnosis, runbook, "replace", NoLoss((evidence_text, claims.NO_REVERT)))
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))
     except NoPlanError as error:
         return admit_no_plan(diagnosis, survey, str(error))
@@ -116,13 +125,14 @@ def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     if question := consent.ask_before_repair(survey):
         return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
     _prepare_site(runbook, survey.lost)
-    repair.repair_cluster(runbook)
+    fragile = repair.list_fragile_members(survey)
+    repair.repair_cluster(runbook, fragile)
     hosts.postpone_new_machines(runbook)
     if len(runbook.steps) == 1:
         # That is the final check, which would lead to the same diagnosis forever.
         raise NoPlanError(_describe_missing_remedy(survey))
     strategy: Strategy = "replace" if repair.list_members_to_recreate(survey.members) else "repair"
-    return _conclude(diagnosis, runbook, strategy, claims.assess_repair(survey))
+    return _conclude(diagnosis, runbook, strategy, claims.assess_repair(survey, fragile))
 
 
 def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
@@ -152,8 +162,7 @@ def _require_outage(survey: Survey) -> None:
     """Raise NoPlanError if a restore would take down a quorum that serves, and that the operator has not given up."""
     serving = [
         member
-        for member in survey.members
-        if member.condition is Condition.UNREPORTED or any(member.report is item for item in survey.serving_reports)
+        for member in survey.serving_members
         if member.name not in survey.lost and not (member.report and member.report.has_outdated_wal)
         if member not in survey.members_serving_from_memory
     ]

@@ -90,12 +90,6 @@ def list_side_failures(report: Report, now: datetime) -> list[Check]:
     return [check for check in notes if check.verdict == "failed" or not report.etcd.has_leader]
 
 
-def has_unusable_client_port(report: Report) -> bool:
-    """Return whether a member with edited files has a leader, but fails its check for no other known reason."""
-    has_other_reason = bool(report.etcd.alarms) or report.has_failed("network")
-    return report.etcd.has_leader and bool(report.edited_files) and report.has_failed("member") and not has_other_reason
-
-
 def needs_api_server_restart(report: Report) -> bool:
     """Return whether an API server fails, and has not read the installed CA."""
     return report.api_server is not None and report.api_server.has_outdated_ca and report.has_failed("api-server")

@@ -8,12 +8,12 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.record import procedure
-from bundlegen.recovery import certificates, claims, hosts, remedies, rescue
+from bundlegen.recovery import certificates, hosts, remedies, rescue, rivals
 from bundlegen.recovery.following import Follower
 from bundlegen.recovery.machine_state import Machine
 from bundlegen.recovery.members import Condition, Member
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.result import Target
+from bundlegen.recovery.result import NoPlanError, Target
 from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import Change
 from bundlegen.recovery.survey import Survey
@@ -23,14 +23,17 @@ _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtim
 _HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED)
 
 
-def repair_cluster(runbook: Runbook) -> None:
+def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
     """Restore the quorum, re-create the members that cannot be started, and then complete unfinished changes.
 
-    A change that restarts etcd comes last, because it needs every other member to be healthy.
+    A change that restarts etcd comes last, because it needs every other member to be healthy. The
+    ``fragile`` members keep serving without their files until all others are back.
     """
     survey = runbook.survey
     startable = [member for member in survey.members if member.is_startable]
-    broken = list_members_to_recreate(survey.members)
+    broken = list_members_to_recreate([member for member in survey.members if member not in fragile])
+    for member in fragile[:1]:
+        rescue.save_running_member(runbook, runbook.get_member_machine(member))
     can_rejoin = _can_rejoin(survey, broken)
     for member in startable:
         _hold_back_outdated_member(runbook, member)
@@ -45,6 +48,10 @@ def repair_cluster(runbook: Runbook) -> None:
     if survey.has_refuted_alarm and serving is not None:
         _clear_refuted_alarm(runbook, runbook.get_member_machine(serving))
 
+    if fragile and any(plan.ca_round for plan in runbook.plans.values()):
+        names = ", ".join(member.name for member in fragile)
+        raise NoPlanError(f"The steps need a new CA, which restarts every member. First rejoin {names}, one at a time.")
+
     step_count = len(runbook.steps)
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
     # The other running members come next, because the quorum may depend on them once the stopped members have started.
@@ -56,7 +63,7 @@ def repair_cluster(runbook: Runbook) -> None:
         _start_member(runbook, member, has_remedy=member in attended)
     hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
 
-    first = runbook.get_member_machine(startable[0])
+    first = runbook.get_member_machine([*startable, *fragile][0])
     has_wrong_list = bool(survey.former_members or survey.phantom_members or survey.wrong_peer_urls)
     needs_quorum = len(startable) < len(survey.members) or has_wrong_list or survey.is_database_full
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
@@ -66,8 +73,9 @@ def repair_cluster(runbook: Runbook) -> None:
             _clear_refuted_alarm(runbook, first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
-            _reset_lowered_quotas(runbook, startable)
-            hosts.reclaim_space(runbook, [*map(runbook.get_member_machine, startable)], is_complete=not broken)
+            hosts.reclaim_space(
+                runbook, [*map(runbook.get_member_machine, [*startable, *fragile])], is_complete=not broken
+            )
         # New certificates from another CA reach a member only with a bundle.
         if can_rejoin and not any(change.ca_round for change in runbook.changes if change.name in runbook.plans):
             _rejoin_members(runbook, broken)
@@ -76,26 +84,36 @@ def repair_cluster(runbook: Runbook) -> None:
             _repair_membership(runbook, broken, first)
             newcomers = broken
         follower = Follower(runbook)
-        follower.follow_member_steps(lambda machine, step: _run_member_bundle(runbook, machine, step, newcomers))
+
+        def run_bundle(machine: Machine, step: procedure.Step) -> None:
+            _rejoin_in_turn(runbook, [member for member in fragile if member.target == machine.target])
+            _run_member_bundle(runbook, machine, step, newcomers)
+
+        follower.follow_member_steps(run_bundle)
+        _rejoin_in_turn(runbook, fragile)
         for member in survey.members:
             _catch_up(runbook, member)
     follower.follow_remaining_steps()
 
 
-def can_rejoin_in_turn(survey: Survey) -> bool:
-    """Return whether every member serves, and the others can spare each one that has lost its files."""
-    fragile = survey.members_serving_from_memory
-    is_complete = all(member.condition is Condition.SERVING or member in fragile for member in survey.members)
-    return is_complete and len(survey.members) >= 3 and _can_rejoin(survey, fragile)
+def list_fragile_members(survey: Survey) -> list[Member]:
+    """Return the members that serve without their data files, if the quorum needs them and they can rejoin in turn."""
+    running = [member for member in survey.members if member.is_running]
+    fragile = [
+        member
+        for member in survey.members_serving_from_memory
+        if (report := member.report) and report.installed and report.has_payload and not report.interrupted_change
+        if member.name not in survey.lost and member in survey.serving_members and not report.has_failed("past")
+    ]
+    is_needed = not survey.has_quorum(running) and survey.has_quorum(running + fragile)
+    return fragile if is_needed and len(survey.members) >= 3 else []
 
 
-def rejoin_in_turn(runbook: Runbook) -> None:
-    """Rejoin the members whose data files were deleted, one at a time so that the cluster keeps its quorum."""
-    machines = [*map(runbook.get_member_machine, runbook.survey.members_serving_from_memory)]
-    rescue.save_running_member(runbook, machines[0])
-    for machine in machines:
-        rescue.rejoin_member(runbook, machine)
-    hosts.wait_for_health(runbook, machines[-1], "Check the cluster.")
+def _rejoin_in_turn(runbook: Runbook, fragile: Sequence[Member]) -> None:
+    for machine in map(runbook.get_member_machine, fragile):
+        if machine not in runbook.given_up:
+            hosts.wait_for_all_members(runbook, machine)
+            rescue.rejoin_member(runbook, machine)
 
 
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
@@ -121,14 +139,6 @@ def _correct_member_list(runbook: Runbook, machine: Machine) -> None:
         runbook.mark_changed(machine)
 
 
-def _reset_lowered_quotas(runbook: Runbook, members: Sequence[Member]) -> None:
-    """Undo the edits that have lowered a member's quota, because it would raise the alarm again at once."""
-    for member in members:
-        machine = runbook.get_member_machine(member)
-        if runbook.survey.has_lowered_quota(member) and not machine.has_new_install:
-            _reinstall(runbook, machine)
-
-
 def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
     """Stop a member that has missed a change, so that its host's remedy does not start it before its bundle runs.
 
@@ -144,12 +154,6 @@ def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
 def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
     """Stop a member that needs its bundle during an outage. After another one's repair, the quorum may need it."""
     machine, report = runbook.get_member_machine(member), member.report
-    if _shuts_out_intact_member(runbook.survey, member):
-        description = (
-            "Stop the member, because an intact member rejects its certificates. This takes the cluster down until a "
-            "majority has those of the bundles again."
-        )
-        rescue.stop_member(runbook, machine, description, accepts_downtime=True)
     if member.condition is not Condition.WAITING or runbook.survey.serving_reports or machine.open_change:
         return
     if report and _needs_repair(runbook, member):
@@ -157,14 +161,22 @@ def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
         rescue.stop_member(runbook, machine, f"Stop the member, so that its bundle can {purpose}.")
 
 
-def _shuts_out_intact_member(survey: Survey, member: Member) -> bool:
-    """Return whether a member serves with foreign certificates, while one with the right ones has no leader."""
+def require_no_manual_split(survey: Survey, member: Member) -> None:
+    """Raise NoPlanError if someone has given a member a CA or settings that keep the members apart."""
     report = member.report
-    if member.condition is not Condition.SERVING or report is None or not remedies.has_foreign_certificates(report):
-        return False
-    intact = [other for other in survey.members if survey.has_current_installation(other)]
-    is_left_out = bool(intact) and all(other.condition is Condition.WAITING for other in intact)
-    return is_left_out and report.has_code("tls-error")
+    if report is None or report.installed is None or report.interrupted_change:
+        return
+    change, script = report.installed.change, layout.installed_script_path(survey.site.cluster.name)
+    is_withdrawn = change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure"))
+    if is_withdrawn and member.condition is Condition.WAITING:
+        raise NoPlanError(f"{member.name} has the withdrawn {change}. To undo it, run there: bash {script} rollback")
+    intact = {other.condition for other in survey.members if survey.has_current_installation(other)}
+    is_rejected = remedies.has_foreign_certificates(report) and report.has_code("tls-error")
+    if is_rejected and member.condition is Condition.SERVING and intact == {Condition.WAITING}:
+        raise NoPlanError(
+            "The serving members have certificates that the intact ones reject. To get steps that restore those of the "
+            f"bundles, stop each serving member, and write new reports: bash {script} stop --local --accept-downtime"
+        )
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
@@ -187,8 +199,8 @@ def _can_rejoin(survey: Survey, broken: Sequence[Member]) -> bool:
 def _rejoin_members(runbook: Runbook, broken: Sequence[Member]) -> None:
     """Re-create the members. All but the last only leave at first, because etcd admits none while one is missing."""
     survey = runbook.survey
-    kept = [member.report for member in survey.members if member.is_startable and member.report]
-    has_newer_data = claims.find_gap(survey, kept) is not None
+    kept = survey.list_data_dirs(member for member in survey.members if member.is_startable)
+    has_newer_data = any(copy.index for copy in rivals.list_newer_copies(survey, kept))
     machines = [*map(runbook.get_member_machine, broken)]
     for machine in machines:
         if len(machines) > 1 and machine.report is not None and machine.report.etcd.is_running:
@@ -212,7 +224,6 @@ def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) ->
         ):
             continue
         needs_bundle = missed or _needs_repair(runbook, member) or certificates.has_expired(runbook, machine)
-        needs_bundle = needs_bundle or runbook.survey.has_lowered_quota(member)
         if needs_bundle and certificates.needs_new_bundle(runbook, machine):
             machines.append(machine)
     return machines + hosts.list_control_planes_without_bundle(runbook)
@@ -228,15 +239,11 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
     if member.condition is Condition.WAITING and report.edited_files:
         # An edit may be intended, so it stays if the absence of other members explains all that the report shows.
         running = [other for other in runbook.survey.members if other.is_running]
-        if runbook.survey.has_quorum(running) or not report.etcd.members or _is_edit_undone_elsewhere(runbook, report):
+        down = (other.report for other in runbook.survey.members if other.condition is Condition.DOWN)
+        is_shared = any(other and set(other.edited_files) & set(report.edited_files) for other in down)
+        if runbook.survey.has_quorum(running) or not report.etcd.members or is_shared:
             return True
     return member.condition in (Condition.DOWN, Condition.NEW) or remedies.needs_bundle(report)
-
-
-def _is_edit_undone_elsewhere(runbook: Runbook, report: Report) -> bool:
-    """Return whether a member that is down has an edit in the same file. Undoing only that may keep the two apart."""
-    others = (member.report for member in runbook.survey.members if member.condition is Condition.DOWN)
-    return any(other and set(other.edited_files) & set(report.edited_files) for other in others)
 
 
 def _can_run(runbook: Runbook, member: Member, changes: Sequence[Change]) -> bool:
@@ -276,7 +283,6 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
-    is_rejected |= _shuts_out_intact_member(runbook.survey, member)
     can_start = machine.report is not None and machine.report.has_payload and not machine.foreign_certificates
     is_outdated = is_rejected or bool(missed)
     can_catch_up_later = not is_rejected and all(change.operation == "renew" for change in missed)
@@ -348,7 +354,8 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
     is_indispensable = len(runbook.survey.voters) < 3 or has_new_ca or certificates.has_expired(runbook, machine)
     description = "Stop the member, so that its newest bundle installs everything."
     report = machine.report
-    if report and remedies.has_unusable_client_port(report) and not any(peer.is_healthy for peer in report.peers):
+    is_locked_out = report and report.etcd.has_leader and report.edited_files and not report.etcd.alarms
+    if report and is_locked_out and report.has_failed("member") and not any(peer.is_healthy for peer in report.peers):
         is_indispensable = True
         description += " The option --accept-downtime is needed because no member answers this host."
     # An earlier step may have started the member, so only the identity of its data is still known.

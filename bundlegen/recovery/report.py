@@ -387,6 +387,29 @@ class Report(JsonModel):
         return 0 < data.index < database.applied_index
 
     @property
+    def is_healthy(self) -> bool:
+        """Whether the member has answered a read from its own host."""
+        return any(peer.is_healthy and peer.address in self.machine.addresses for peer in self.peers)
+
+    @property
+    def has_usable_wal(self) -> bool:
+        """Whether nothing shows that etcd cannot replay the machine's WAL."""
+        is_damaged = self.etcd.is_data_damaged and not self.disagrees_with_peer
+        is_damaged |= any(run.code == "unreadable-data" for run in self.list_failed_runs("snapshot"))
+        return self.data is not None and not (self.data.is_wal_damaged or is_damaged or self.has_outdated_wal)
+
+    @property
+    def has_lost_wal(self) -> bool:
+        """Whether it is the WAL, and not the database, that keeps the data from being used."""
+        is_named = self.etcd.error_class == "wal" or bool(self.list_failed_runs("snapshot"))
+        return is_named or self.data is None or self.data.is_wal_damaged or self.has_outdated_wal
+
+    @property
+    def is_database_unread(self) -> bool:
+        """Whether a database is all that the machine has, and was not read because a crashing etcd wrote to it."""
+        return self.database is not None and self.database.was_changing and not self.has_usable_wal
+
+    @property
     def has_data_only_in_process(self) -> bool:
         """Whether etcd runs on files that were deleted or replaced, so that its data is gone once it exits."""
         if self.data is None:

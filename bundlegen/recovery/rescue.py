@@ -10,8 +10,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.recovery.copies import DataCopy
 from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.report import MemberData, quote_host_word
+from bundlegen.recovery.report import quote_host_word
 from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 
@@ -72,7 +73,7 @@ def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, 
     _take_snapshot(runbook, machine, options, file, description)
 
 
-def save_other_data(runbook: Runbook, machine: Machine, data: MemberData, file: Path, description: str) -> None:
+def save_other_data(runbook: Runbook, machine: Machine, data: DataCopy, file: Path, description: str) -> None:
     """Make a snapshot of data outside a machine's data directory, and fetch it as ``file``."""
     runbook.require_untried(machine, "snapshot-elsewhere")
     expected = f"{data.cluster_id}:{data.member_id}:{data.term}:{data.index}"

@@ -7,6 +7,7 @@ from typing import Final
 
 from bundlegen.record import procedure
 from bundlegen.recovery import certificates, hosts, rescue
+from bundlegen.recovery.copies import DataCopy, Form
 from bundlegen.recovery.following import Follower
 from bundlegen.recovery.forecast import make_placeholder_digest
 from bundlegen.recovery.machine_state import Machine
@@ -15,7 +16,7 @@ from bundlegen.recovery.report import Report, quote_host_word
 from bundlegen.recovery.result import Fetch, Target
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
 from bundlegen.recovery.site import Change
-from bundlegen.recovery.sources import Source, SourceKind
+from bundlegen.recovery.sources import Source
 from bundlegen.recovery.survey import Survey
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import quote_path
@@ -113,7 +114,7 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
     """Add the steps that bring the snapshot to the workstation, and return its path there."""
     site = runbook.site
     file = site.store.parent / f"{site.cluster.name}-{site.now:%Y%m%dT%H%M%SZ}.db"
-    if source.report is None:
+    if source.copy is None:
         if site.snapshot is not None and site.snapshot.suffix == ".db":
             return site.snapshot
         command = f"cp {quote_path(str(site.snapshot))} {quote_path(file)}"
@@ -121,34 +122,34 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
         return file
 
     if source.later_wal is None:
-        _save_source(runbook, source, source.report, file)
+        _save_source(runbook, source, source.copy, file)
         return file
     base = file.with_name(f"{file.stem}-base.db")
-    _save_source(runbook, source, source.report, base)
-    machine = _stop_for_saving(runbook, source.later_wal)
+    _save_source(runbook, source, source.copy, base)
+    machine = _stop_for_saving(runbook, source.later_wal.report)
     description = "Add the later writes in the WAL of this machine. If that fails, write new reports."
     rescue.apply_wal(runbook, machine, base, file, description)
     return file
 
 
-def _save_source(runbook: Runbook, source: Source, report: Report, file: Path) -> None:
+def _save_source(runbook: Runbook, source: Source, copy: DataCopy, file: Path) -> None:
     """Add the steps that save ``source`` as a snapshot and copy it to ``file`` on the workstation."""
-    machine = runbook.get_reporting_machine(report)
-    if source.snapshot is not None:
+    machine = runbook.get_reporting_machine(copy.report)
+    if copy.form is Form.SNAPSHOT:
         path, description = f"{HOST_DIR}/{file.name}", f"Take the snapshot to the workstation. {_CAUTION}"
-        command = f"install -m 600 {quote_host_word(source.snapshot.path)} {path}"
+        command = f"install -m 600 {quote_host_word(copy.path)} {path}"
         runbook.add_host_step(machine, description, command, "No output.", fetch=[Fetch(path, file)])
         machine.files[file.name] = file
-    elif source.other_data is not None:
-        description = f"Save the data in {source.other_data.path}, the most complete usable data found. {_CAUTION}"
-        rescue.save_other_data(runbook, machine, source.other_data, file, description)
+    elif copy.form is Form.OTHER_DATA:
+        description = f"Save the data in {copy.path}, the most complete usable data found. {_CAUTION}"
+        rescue.save_other_data(runbook, machine, copy, file, description)
     else:
-        _stop_for_saving(runbook, report)
+        _stop_for_saving(runbook, copy.report)
         description = f"Save the data of this machine, the most complete usable data in the reports. {_CAUTION}"
         if source.later_wal is not None:
             description = f"Save the database of this machine. The next steps add the later writes. {_CAUTION}"
         # The end of this machine's own WAL may be entries that were never committed.
-        without_wal = source.kind is SourceKind.DATABASE or source.later_wal is not None
+        without_wal = copy.form is Form.DATABASE or source.later_wal is not None
         rescue.save_data(runbook, machine, file, description, without_wal=without_wal)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 from typing import Literal, NamedTuple, TypeAlias
@@ -51,11 +51,41 @@ class RecoveryStep:
 
 
 class Finding(NamedTuple):
-    """Something that is wrong. ``host`` is empty if it concerns the cluster or the workstation."""
+    """Something that is wrong. ``host`` is empty if it concerns the cluster or the workstation.
+
+    The text leaves out a finding that ``is_consequence`` of another one.
+    """
 
     host: str
     kind: str
     message: str
+    is_consequence: bool = False
+
+
+class Answer(NamedTuple):
+    """The answer to a question about the cluster, and a clause that explains it."""
+
+    value: Literal["yes", "no", "unknown"]
+    detail: str = ""
+
+
+class MachineRow(NamedTuple):
+    """A machine, its installed change, and a description of each copy of the data that matters."""
+
+    target: Target
+    state: str
+    change: str = ""
+    data: tuple[str, ...] = ()
+
+
+class Overview(NamedTuple):
+    """What an operator asks first."""
+
+    serving: Answer = Answer("unknown")
+    downtime: Answer = Answer("unknown")
+    data_at_risk: Answer = Answer("unknown")
+    unfinished_change: Answer = Answer("unknown")
+    machines: tuple[MachineRow, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -117,6 +147,7 @@ class Recovery:
     """
 
     outcome: Outcome
+    overview: Overview = field(default_factory=Overview)
     strategy: Strategy = "none"
     findings: tuple[Finding, ...] = ()
     steps: tuple[RecoveryStep, ...] = ()

@@ -279,8 +279,8 @@ class Runbook:
         self.plans[change.name] = plan
         self.add_workstation_step(
             description,
-            Command(request.operation or "build", SPEC, *words),
-            f"The change is in {self.site.output / change.name}/. Continue here, not with the steps that it prints.",
+            Command(request.operation or "build", SPEC, *words, "--quiet"),
+            f"The change is in {self.site.output / change.name}/.",
         )
         return change
 

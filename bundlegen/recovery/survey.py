@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
 from bundlegen.addresses import format_url_host
 from bundlegen.recovery import remedies
+from bundlegen.recovery.copies import DataCopy, Form, list_copies
 from bundlegen.recovery.evidence import Doubt, SetAside, is_from_earlier_round, weigh_reports
 from bundlegen.recovery.machines import Assignment, assign_reports
 from bundlegen.recovery.members import Condition, Member
@@ -19,7 +20,7 @@ from bundlegen.recovery.site import Change, Site
 from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
 
 _FULL_FRACTION: Final = 0.95
-_STATUS_SKEW_ENTRIES: Final = 1000
+STATUS_SKEW_ENTRIES: Final = 1000
 """etcd keeps applying entries while it collects the fields of a status response."""
 
 
@@ -54,6 +55,34 @@ class Survey:
         return tuple(
             member._replace(condition=Condition.SUSPECT) if member.name in suspects else member for member in members
         )
+
+    @cached_property
+    def copies(self) -> tuple[DataCopy, ...]:
+        """Every copy of etcd data in the current reports."""
+        return tuple(copy for report in self.reports for copy in list_copies(report))
+
+    def list_copies(self, *forms: Form, on: Iterable[Report | None] | None = None) -> list[DataCopy]:
+        """Return the copies that have one of these forms, on all machines or on some."""
+        reports = self.reports if on is None else on
+        return [copy for report in reports for copy in self.copies if copy.report is report and copy.form in forms]
+
+    def list_data_dirs(self, members: Iterable[Member]) -> list[DataCopy]:
+        """Return the data directories of these members."""
+        return self.list_copies(Form.DATA_DIR, on=[member.report for member in members])
+
+    def is_given_up(self, report: Report) -> bool:
+        """Return whether the operator has named a machine with --lost."""
+        return self.find_target(report).name in self.lost
+
+    @cached_property
+    def serving_members(self) -> Sequence[Member]:
+        """The members that have a leader of the cluster, whatever else is wrong with them."""
+        return [
+            member
+            for member in self.members
+            if member.condition is Condition.UNREPORTED
+            or (member.report and member.report.etcd.has_leader and not self.serves_other_cluster(member.report))
+        ]
 
     @cached_property
     def control_planes(self) -> tuple[Target, ...]:
@@ -224,10 +253,9 @@ class Survey:
         data = (member.report.data for member in self.members if member.report and member.has_intact_data)
         return any(item and 0 < item.quota_bytes * _FULL_FRACTION <= item.database_bytes for item in data)
 
-    def has_lowered_quota(self, member: Member) -> bool:
-        """Return whether the database is full, and an edit has given this member a smaller quota than another has."""
-        report = member.report
-        if not self.is_database_full or report is None or report.data is None or not report.edited_files:
+    def has_lowered_quota(self, report: Report) -> bool:
+        """Return whether the database is full, and an edit has given a serving member a smaller quota than another."""
+        if not (report.data and report.edited_files and report in self.serving_reports and self.is_database_full):
             return False
         return any(other.data and 0 < report.data.quota_bytes < other.data.quota_bytes for other in self.reports)
 
@@ -303,7 +331,7 @@ class Survey:
         given_up = {self.timeline.current.members.get(name) for name in self.lost}
         serving = {item for report in self.serving_reports for item in report.machine.addresses} - given_up
         return any(
-            other.revision - own.revision > max(0, other.applied_index - own.applied_index) + _STATUS_SKEW_ENTRIES
+            other.revision - own.revision > max(0, other.applied_index - own.applied_index) + STATUS_SKEW_ENTRIES
             for report in self._observers
             for own in report.peers
             if own.address == address and own.is_healthy and own.revision
@@ -431,6 +459,10 @@ class Survey:
             return problem
         if address not in report.machine.addresses:
             return Condition.MOVED, f"no longer has the address {address}"
+        # Nothing but the edits explains why this member fails although it has a leader.
+        is_locked_out = report.has_failed("member") and not (report.etcd.alarms or report.has_failed("network"))
+        if report.etcd.has_leader and report.edited_files and (is_locked_out or self.has_lowered_quota(report)):
+            return Condition.WAITING, "has a leader, but its files were edited, and its own host's requests fail"
         return _judge_process(report, report.data)
 
     def _judge_unreported(self, address: str) -> tuple[Condition, str]:
@@ -479,7 +511,7 @@ class Survey:
             return Condition.FOREIGN_DATA, mismatch
         if report.etcd.is_data_damaged:
             whose = "its data or another member's" if report.disagrees_with_peer else "its data"
-            return Condition.BAD_DATA, f"has exited with an error that points to {whose}: {report.etcd.fatal_error}"
+            return Condition.BAD_DATA, f'has exited with an error that points to {whose}: "{report.etcd.fatal_error}"'
         if data.is_wal_damaged and not report.etcd.is_running:
             return Condition.BAD_DATA, "has a damaged WAL"
         if report.has_outdated_wal:
@@ -517,8 +549,6 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if report.installed is None:
         state = "" if report.etcd.is_running else "is down, and "
         return Condition.DOWN, "was uninstalled" if data.is_set_aside else f"{state}has data, but no record of a bundle"
-    if remedies.has_unusable_client_port(report):
-        return Condition.WAITING, "has a leader, but its files were edited, and its own host's requests fail"
     if report.etcd.has_leader:
         return Condition.SERVING, ""
     if report.etcd.is_running and not report.etcd.error_class:
@@ -532,8 +562,8 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
         return Condition.STOPPED, occupied or "is down, and its kubelet is not active"
     error = report.etcd.fatal_error
     if report.etcd.is_running:
-        return Condition.DOWN, f"runs, but does not serve; at its last exit, etcd logged: {error}"
-    return Condition.DOWN, f"is down; etcd exited with: {error}" if error else occupied or "is down"
+        return Condition.DOWN, f'runs, but does not serve; at its last exit, etcd logged: "{error}"'
+    return Condition.DOWN, f'is down; etcd exited with: "{error}"' if error else occupied or "is down"
 
 
 def survey_cluster(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Survey:

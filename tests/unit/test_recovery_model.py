@@ -2,11 +2,12 @@
 
 import random
 from collections import Counter
+from itertools import product
 
 import pytest
 
 from tests.support.recovery.broken_sites import break_site
-from tests.support.recovery.faults import FAULTS
+from tests.support.recovery.faults import FAULTS, PARTIAL_LOSSES
 from tests.support.recovery.model import Model
 from tests.support.recovery.rehearsal import SURPRISES, Rehearsal
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE, list_pairwise_sites
@@ -80,3 +81,10 @@ def test_random_faults_end_without_harm_or_false_claims(seeds):
 )
 def test_combination_that_few_seeds_reach_is_recovered(faults):
     assert break_site(*faults, choices=FULL_SITE).recover() == "healthy"
+
+
+@pytest.mark.parametrize("first", ["member_stopped", "snapshot_taken", "database_deleted"])
+def test_parts_of_the_data_that_a_majority_has_left_are_used(first):
+    for second, third in product(PARTIAL_LOSSES, repeat=2):
+        faults = ("snapshot_taken db2", f"{first} db1", f"{second} db2", f"{third} db3")
+        assert break_site(*faults).recover() == "healthy"

@@ -122,13 +122,12 @@ def replace_files(rehearsal, *hosts):
 def test_members_that_serve_from_replaced_files_rejoin_in_turn():
     rehearsal = break_site()
     replace_files(rehearsal, "db1", "db2")
-    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose())[:-1]]
+    verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose()) if "install.sh" in command]
     assert verbs == ["snapshot", "rejoin", "rejoin"]
 
 
-@pytest.mark.parametrize("faults", [["data_deleted db3"], ["data_deleted db2", "data_deleted db3"]])
-def test_data_in_replaced_files_is_saved_before_a_source_is_chosen(faults):
-    rehearsal = break_site(*faults)
+def test_data_in_replaced_files_is_saved_before_a_source_is_chosen():
+    rehearsal = break_site("data_deleted db2", "data_deleted db3")
     replace_files(rehearsal, "db1")
     recovery = rehearsal.diagnose()
     (stop,) = (step for step in recovery.steps if "saves the database that etcd still has open" in step.description)

@@ -24,8 +24,9 @@ from tests.support.site_choices import FULL_SITE
 def test_member_that_only_its_own_host_cannot_reach_is_not_restarted():
     rehearsal = break_site()
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True))
-    remedy, _ = rehearsal.diagnose().steps
-    assert "loopback" in remedy.description
+    recovery = rehearsal.diagnose()
+    assert "loopback" in recovery.findings[-1].message
+    assert all(" snapshot " in command for command in list_commands(recovery))
 
 
 def test_members_that_no_host_can_probe_locally_are_neither_restarted_nor_asked_to_report_again():
@@ -33,8 +34,9 @@ def test_members_that_no_host_can_probe_locally_are_neither_restarted_nor_asked_
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True))
     for seconds, host in enumerate(("db1", "db2", "db3")):
         edit_report(rehearsal, host, created_at=rehearsal.reports[-1].created_at + timedelta(seconds=seconds))
-    *remedies, _ = rehearsal.diagnose().steps
-    assert ["loopback" in step.description for step in remedies] == [True] * 3
+    recovery = rehearsal.diagnose()
+    assert "loopback" in recovery.findings[-1].message
+    assert all(" snapshot " in command for command in list_commands(recovery))
 
 
 @pytest.mark.parametrize("verdict", ["failed", "warning"])
@@ -100,7 +102,7 @@ def test_members_that_serve_without_their_files_are_saved_and_then_rejoin_withou
 
 
 def test_last_members_that_serve_without_their_files_are_saved_before_they_are_stopped():
-    rehearsal = break_site("host_switched_off db3", lost=["db3"])
+    rehearsal = break_site(members=2)
     edit_reports(rehearsal, data=None, database=None)
     verbs = [command.split()[2] for command in list_commands(rehearsal.diagnose()) if INSTALLED_COPY in command]
     assert verbs == ["snapshot", "snapshot", "stop", "stop"]
@@ -289,11 +291,11 @@ def test_member_that_was_added_again_by_hand_is_compared_with_its_record_and_not
 def test_machine_that_also_has_the_address_of_another_member_gives_it_up():
     rehearsal = break_site("all_members_stopped")
     edit_report(rehearsal, "db1", machine=MachineIdentity(addresses=("10.0.0.1", "10.0.0.2")))
-    step = rehearsal.diagnose().steps[0]
+    step = rehearsal.diagnose().steps[1]
     assert (step.target.name, step.description.split()[:2]) == ("db1", ["Remove", "10.0.0.2"])
 
 
-def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_the_intact_member():
+def test_majority_with_foreign_certificates_is_left_to_the_operator():
     rehearsal = break_site("member_cut_off db1")
     files = read_old_check(
         name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt"
@@ -303,8 +305,8 @@ def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_t
     )
     for host in ("db2", "db3"):
         edit_report(rehearsal, host, checks=(files, network))
-    commands = [command for command in list_commands(rehearsal.diagnose()) if ".run" in command]
-    assert ["stop --local --accept-downtime" in command for command in commands] == [True, True, False, False]
+    admission = rehearsal.diagnose().findings[-1]
+    assert (admission.kind, admission.message.endswith("stop --local --accept-downtime")) == ("no-plan", True)
 
 
 def test_steps_do_not_run_a_wrapper_command_that_was_modified():
@@ -322,7 +324,7 @@ def test_withdrawn_change_of_a_member_without_a_leader_is_rolled_back_unless_it_
     site = replace(describe_site(rehearsal.model), withdrawn=frozenset({change}))
     recovery = plan_recovery(site, rehearsal.reports, ())
     assert f"db1 has {change} installed, although that change was withdrawn." in recovery.notes
-    assert any(command.endswith("rollback") for command in list_commands(recovery)) == is_rolled_back
+    assert recovery.findings[-1].message.endswith("rollback") == is_rolled_back
 
 
 def test_refuted_alarm_is_cleared_before_a_member_starts():

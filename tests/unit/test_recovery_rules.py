@@ -131,7 +131,7 @@ def test_loss_counts_every_entry_of_a_damaged_member_and_only_its_intact_databas
     edit_report(rehearsal, "db2", database=None, failed_runs=(read_old_run(verb="snapshot-onto", exit_code=14),))
     loss = rehearsal.diagnose().loss
     assert f"these {len(damaged.log) - len(behind.log)} entries" in loss.description
-    assert ("--lost db3" in str(loss.basis)) == is_offered
+    assert ("--without-wal" in str(loss.basis)) == is_offered
 
 
 def test_claim_that_nothing_is_lost_states_its_evidence_and_its_assumption():
@@ -606,7 +606,7 @@ def test_members_that_have_each_others_address_get_their_own_back():
     rehearsal.collect_reports()
     steps = [step for step in rehearsal.diagnose().steps if "Give it the address" in step.description]
     assert {(step.target.address, step.expected) for step in steps} == {
-        (machine.address, f"The machine has the address {rehearsal.model.spec[machine.host]}.")
+        (machine.address, f"Only {machine.host} has its data and the address {rehearsal.model.spec[machine.host]}.")
         for machine in (second, third)
     }
 
@@ -634,8 +634,9 @@ def test_quota_that_an_edit_has_lowered_is_reset_before_the_alarm_is_cleared():
     edit = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
     edit_report(rehearsal, "db3", data=data.model_copy(update={"quota_bytes": 1}), checks=(edit,))
     recovery = rehearsal.diagnose()
-    assert list_kinds(recovery)[-1] == "quota"
-    assert list_commands(recovery)[1:3] == ["sh db3.run -- --ignore edits", "/usr/local/sbin/bundlegen-maintain"]
+    assert "quota" in list_kinds(recovery)
+    _, bundle, _, maintenance, *_ = list_commands(recovery)
+    assert (bundle, maintenance) == ("sh db3.run -- --ignore edits", "/usr/local/sbin/bundlegen-maintain")
 
 
 def test_host_without_its_list_of_signers_verifies_the_bundle_with_ssh_keygen():

@@ -5,12 +5,12 @@ from functools import cache
 
 import pytest
 
-from bundlegen.recovery import claims, sources
+from bundlegen.recovery import claims, rivals, sources
+from bundlegen.recovery.copies import Form
 from bundlegen.recovery.members import Condition
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
-from bundlegen.recovery.sources import SourceKind
 from bundlegen.recovery.survey import survey_cluster
 from tests.support.recovery.model import Model
 from tests.support.recovery.observations import describe_site
@@ -64,7 +64,7 @@ def get_ids(host):
 
 def choose(**options):
     source = sources.choose_source(make_survey(**options))
-    return source.kind, source.report.host
+    return source.copy.form, source.copy.report.host
 
 
 def assess_restore(**options):
@@ -74,6 +74,10 @@ def assess_restore(**options):
 
 def make_snapshot(taken_at, revision=0, *, is_intact=True):
     return {"path": f"/{taken_at}.db", "taken_at": taken_at, "revision": revision, "is_intact": is_intact}
+
+
+def is_called_reverted(survey):
+    return "A majority of the voters" in plan_recovery(survey.site, survey.reports, ()).findings[-1].message
 
 
 def list_conditions(survey):
@@ -107,11 +111,11 @@ def make_failed_snapshot(hint):
     ],
 )
 def test_longest_wal_is_restored_unless_something_discredits_it(edits, host):
-    assert choose(db2=merge(AHEAD, edits)) == (SourceKind.WAL, host)
+    assert choose(db2=merge(AHEAD, edits)) == (Form.DATA_DIR, host)
 
 
 def test_data_that_was_given_up_is_never_restored():
-    assert choose(db2=AHEAD, lost=["db2"]) == (SourceKind.WAL, "db1")
+    assert choose(db2=AHEAD, lost=["db2"]) == (Form.DATA_DIR, "db1")
 
 
 @pytest.mark.parametrize(
@@ -128,13 +132,13 @@ def test_data_that_was_given_up_is_never_restored():
 )
 def test_database_without_its_wal_is_restored_only_if_it_is_ahead_of_every_wal(edits, is_chosen):
     ahead = {**DAMAGED_WAL, "database": {"applied_index": 105, "revision": 55}}
-    expected = (SourceKind.DATABASE, "db2") if is_chosen else (SourceKind.WAL, "db1")
+    expected = (Form.DATABASE, "db2") if is_chosen else (Form.DATA_DIR, "db1")
     assert choose(db2=merge(ahead, edits)) == expected
 
 
 def test_databases_are_compared_by_what_they_have_applied():
     applied = {**DAMAGED_WAL, "database": {"applied_index": 101, "revision": 51}}
-    assert choose(db1=merge(AHEAD, DAMAGED_WAL), db2=DAMAGED_WAL, db3=applied) == (SourceKind.DATABASE, "db3")
+    assert choose(db1=merge(AHEAD, DAMAGED_WAL), db2=DAMAGED_WAL, db3=applied) == (Form.DATABASE, "db3")
 
 
 @pytest.mark.parametrize(
@@ -150,7 +154,7 @@ def test_databases_are_compared_by_what_they_have_applied():
 )
 def test_data_outside_the_data_directory_is_restored_only_if_it_goes_further(edits, is_chosen):
     other = {**get_ids("db2"), "path": "/old", "term": 2, "index": 102, **edits}
-    expected = (SourceKind.OTHER_DATA, "db2") if is_chosen else (SourceKind.WAL, "db1")
+    expected = (Form.OTHER_DATA, "db2") if is_chosen else (Form.DATA_DIR, "db1")
     assert choose(db2={"other_data": [other]}) == expected
 
 
@@ -159,7 +163,7 @@ def test_furthest_of_several_copies_of_this_cluster_is_restored():
     foreign = copies[0] | {"cluster_id": "abc", "index": 500}
     survey = make_survey(db1=NO_DATA, db2={**NO_DATA, "other_data": copies}, db3={**NO_DATA, "other_data": [foreign]})
     source = sources.choose_source(survey)
-    assert (source.other_data.path, type(claims.assess_restore(survey, source))) == ("/9", UnknownLoss)
+    assert (source.copy.path, type(claims.assess_restore(survey, source))) == ("/9", UnknownLoss)
     assert (
         sources.choose_source(make_survey(db1=NO_DATA, db2=NO_DATA, db3={**NO_DATA, "other_data": [foreign]})) is None
     )
@@ -177,15 +181,15 @@ def test_furthest_of_several_copies_of_this_cluster_is_restored():
 )
 def test_snapshots_are_ordered_by_revision_and_else_by_time(first, second, taken_at):
     survey = make_survey(db1={"snapshots": first}, db2={"snapshots": second})
-    assert sources.find_newest_snapshot(survey).snapshot.taken_at == taken_at
+    assert sources.find_newest_snapshot(survey).written_at == taken_at
 
 
 def test_snapshot_beats_a_wal_only_if_it_is_provably_newer_and_a_write_may_be_missing():
     def holder(seconds_later):
         return {**NO_DATA, "snapshots": [make_snapshot(WRITTEN_AT + seconds_later)]}
 
-    wal, wrong_clock = (SourceKind.WAL, "db1"), {"created_at": report_stopped_cluster(3)[0].now + timedelta(days=400)}
-    assert choose(db2=holder(61), db3=NO_DATA) == (SourceKind.HOST_SNAPSHOT, "db2")
+    wal, wrong_clock = (Form.DATA_DIR, "db1"), {"created_at": report_stopped_cluster(3)[0].now + timedelta(days=400)}
+    assert choose(db2=holder(61), db3=NO_DATA) == (Form.SNAPSHOT, "db2")
     assert choose(db2=holder(60), db3=NO_DATA) == wal
     assert choose(db2=holder(61)) == wal
     assert choose(db2=holder(61) | wrong_clock, db3=NO_DATA) == wal
@@ -238,12 +242,12 @@ def test_repair_with_a_minority_of_the_data_has_an_unknown_loss():
 @pytest.mark.parametrize(("commit", "is_reverted"), [(101, False), (102, True), (0, False)])
 def test_majority_counts_as_reverted_only_if_it_lacks_a_committed_entry(commit, is_reverted):
     survey = make_survey(db3={"data": {"index": 110, "commit": commit}})
-    assert (claims.find_reverted_majority(survey) is not None) == is_reverted
+    assert is_called_reverted(survey) == is_reverted
 
 
 def test_member_that_is_merely_behind_is_no_reverted_majority():
     ahead = {"data": {"index": 110, "commit": 110}}
-    assert claims.find_reverted_majority(make_survey(db2=ahead, db3=ahead)) is None
+    assert not is_called_reverted(make_survey(db2=ahead, db3=ahead))
 
 
 @pytest.mark.parametrize(("members", "quorum"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)])
@@ -281,7 +285,7 @@ def test_every_member_outside_the_largest_group_has_diverged(hashes):
 
 def test_hashes_of_members_that_were_given_up_do_not_outvote_the_chosen_data():
     survey = make_survey(lost=["db2", "db3"], db1=observe_peers({"hash": "a"}, {"hash": "b"}, {"hash": "b"}))
-    assert sources.choose_source(survey).report.host == "db1"
+    assert sources.choose_source(survey).copy.report.host == "db1"
 
 
 @pytest.mark.parametrize(
@@ -327,16 +331,16 @@ def test_database_file_has_an_unknown_loss_even_if_every_other_wal_was_compared(
 def test_database_of_a_serving_or_foreign_member_discredits_no_other():
     """The two numbers of a database in use are not read at the same moment."""
     for edits in (SERVING, {"data": {"cluster_id": "abc"}}):
-        assert choose(db2={**edits, "database": {"revision": 60}}) == (SourceKind.WAL, "db1")
+        assert choose(db2={**edits, "database": {"revision": 60}}) == (Form.DATA_DIR, "db1")
 
 
 @pytest.mark.parametrize(
     ("index", "seconds_later", "kind"),
     [
-        (101, -1, SourceKind.OTHER_DATA),
-        (100, 1, SourceKind.DATABASE),
-        (0, 1, SourceKind.OTHER_DATA),
-        (0, 0, SourceKind.DATABASE),
+        (101, -1, Form.OTHER_DATA),
+        (100, 1, Form.DATABASE),
+        (0, 1, Form.OTHER_DATA),
+        (0, 0, Form.DATABASE),
     ],
 )
 def test_copy_is_compared_with_a_database_file_by_index_and_else_by_time(index, seconds_later, kind):
@@ -347,7 +351,7 @@ def test_copy_is_compared_with_a_database_file_by_index_and_else_by_time(index, 
 def test_loss_reaches_as_far_as_the_furthest_witness():
     second, third = ({"data": {"index": index, "commit": index}} for index in (120, 110))
     survey = make_survey(db2=second, db3=third, lost=["db2", "db3"])
-    assert claims.find_gap(survey, [survey.members[0].report]).data.index == 120
+    assert rivals.list_newer_copies(survey, survey.list_data_dirs(survey.members[:1]))[0].index == 120
 
 
 def test_serving_member_that_is_behind_its_own_record_proves_a_loss():
@@ -361,7 +365,7 @@ def test_data_from_before_a_restore_is_the_last_choice_and_never_complete():
     site, _ = report_stopped_cluster(3, "cluster_restored")
     earlier = {"data": {"cluster_id": site.changes[0].cluster_id, "term": 9, "index": 900}, "recorded_data": None}
     options = {"faults": ["cluster_restored"], "db1": earlier, "db2": earlier}
-    assert choose(**options) == (SourceKind.WAL, "db3")
+    assert choose(**options) == (Form.DATA_DIR, "db3")
     survey = make_survey(**options, lost=["db3"])
     assert (survey.is_earlier_cluster, sources.has_every_write(survey)) == (True, False)
     assert "before the latest restore" in claims.assess_restore(survey, sources.choose_source(survey)).description

@@ -103,9 +103,9 @@ def leader_stopped_with_unacknowledged_writes(model, host):
         model.depose_leader()
 
 
-def damage_data(model: Model, host: str, damage: str) -> None:
+def damage_data(model: Model, host: str, damage: str, absence: str = "") -> None:
     if machine := find_member(model, host):
-        machine.data.damage = damage
+        machine.data.damage, machine.data.absence = damage, absence
 
 
 @fault
@@ -522,3 +522,17 @@ def passphrase_lost(model, _):
     model.has_passphrase = model.choices.ca == "generated" or not (
         model.has_store or model.choices.ca == "intermediate"
     )
+
+
+def data_archived(model, host):
+    if machine := find_member(model, host):
+        machine.data, machine.archived_at = None, model.now
+
+
+# These matter only once a majority has lost its data, so they have a test of their own.
+PARTIAL_LOSSES = {
+    "database_deleted": lambda model, host: damage_data(model, host, "database", "deleted"),
+    "database_moved": lambda model, host: damage_data(model, host, "database", "moved"),
+    "wal_moved": lambda model, host: damage_data(model, host, "no-wal", "moved"),
+    "data_archived": data_archived,
+}

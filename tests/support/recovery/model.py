@@ -40,6 +40,7 @@ class Data:
         restored: The writes that came from a snapshot, and so are not in the log.
         damage: ``wal`` or ``database`` if etcd names that part when it exits, ``no-wal`` if the WAL is gone, and
             ``unknown`` if etcd exits with a message that names nothing.
+        absence: ``deleted`` or ``moved`` if the part that ``damage`` names is not in its place.
     """
 
     cluster_id: str
@@ -49,6 +50,7 @@ class Data:
     restored: frozenset[int] = frozenset()
     written_at: datetime = START
     damage: str = ""
+    absence: str = ""
     is_set_aside: bool = False
     is_diverged: bool = False
     is_full: bool = False
@@ -108,6 +110,7 @@ class Machine:
     data: Data | None = None
     other_data: Data | None = None
     hidden_data: Data | None = None
+    archived_at: datetime | None = None
     record: tuple[str, str] | None = None
     has_foreign_key: bool = False
     is_started: bool = False

@@ -106,6 +106,14 @@ def _describe_disk(machine: Machine) -> dict[str, object]:
     if data and data.damage != "no-wal":
         sizes = {"database_bytes": 1000 if data.is_full else 1, "quota_bytes": 1000}
         facts["data"] = {**_describe_data(machine, data), **sizes}
+    if data and data.absence and data.damage == "database":
+        facts["lone_wal"], database = facts.pop("data"), facts.pop("database")
+        if data.absence == "moved":
+            facts["misplaced_database"] = {"path": "/lost+found/db", "index": database["applied_index"]}
+    elif data and data.absence:
+        facts["misplaced_wal"] = {"path": "/lost+found/wal", "index": len(data.log)}
+    if machine.archived_at:
+        facts["archives"] = [{"path": "/root/etcd.tgz", "modified_at": _count_seconds(machine, machine.archived_at)}]
     if machine.other_data and machine.other_data.damage != "no-wal":
         facts["other_data"] = [{**_describe_data(machine, machine.other_data), "path": OTHER_DATA_DIR}]
     if machine.hidden_data:

@@ -35,9 +35,10 @@ def require(condition: object, reason: str) -> None:
 
 
 def fail(machine: Machine, verb: str, change: str = "") -> None:
-    hint = "To save the database alone, add --without-wal." if verb == "snapshot" else ""
-    error = "etcd keeps crashing: an error"
-    machine.failed_runs.append({"verb": verb, "change": change, "exit_code": 13, "error": error, "hint": hint})
+    code = {"snapshot": "unreadable-data", "install": "etcd-crashed"}.get(verb, "unknown")
+    machine.failed_runs.append(
+        {"verb": verb, "change": change, "exit_code": 13, "code": code, "has_remedy": verb == "snapshot"}
+    )
     raise HiddenFaultError(verb)
 
 
@@ -226,6 +227,9 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         machine.files[command.rsplit(" ", 1)[1]] = machine.installed
     elif command.startswith("ls "):
         machine.files |= {"ca.crt": "certificate", "ca.key": "key"}
+    elif "/lost+found/" in command:
+        assert not machine.is_started, "etcd could start on a part of its files"
+        machine.data.damage = machine.data.absence = ""
     elif command.startswith("umount "):
         require(machine.hidden_data, "it is not mounted")
         require(not model.is_running(machine), "it is busy")
@@ -294,8 +298,8 @@ def _check_expected_data(model: Model, machine: Machine, words: list[str]) -> No
         return
     expected, data = words[words.index("--expect-data") + 1].split(":"), machine.data
     data = machine.other_data if OTHER_DATA_DIR in words else data
-    if data is None or data.damage == "no-wal" or machine.unmounted == "data":
-        require(words[0] != "snapshot", "the data is gone")
+    if data is None or data.damage == "no-wal" or data.absence or machine.unmounted == "data":
+        require(words[0] != "snapshot" or expected == ["none"], "the data is gone")
         return
     actual = [data.cluster_id, data.member_id, *map(str, data.position)]
     require(expected == actual[: len(expected)], "the data has changed since the report")
@@ -428,7 +432,7 @@ def _install(model: Model, machine: Machine, name: str, built: Built, words: lis
     else:
         if not model.has_member_data(machine) or model.is_blocked(machine):
             # Without a member list or the guard's record, no report can show that.
-            machine.failed_runs.append({"verb": "install", "change": built.name, "exit_code": 11, "error": "foreign"})
+            machine.failed_runs.append({"verb": "install", "change": built.name, "exit_code": 11, "code": "data-dir"})
             raise (StepError if machine.record else HiddenFaultError)("this is not the member's data")
         if machine.data.damage or machine.obstacle:
             machine.is_started = True
@@ -453,7 +457,7 @@ def _update_serving_member(model: Model, machine: Machine, built: Built, words: 
     else:
         require(machine.installed.ca == built.ca, "another CA")
         if machine.settings != built.settings and "configuration" not in words:
-            run = {"verb": "install", "change": built.name, "exit_code": 11, "error": "configuration: it differs"}
+            run = {"verb": "install", "change": built.name, "exit_code": 11, "code": "configuration"}
             machine.failed_runs.append(run)
             # Once the store has been replaced, nothing shows that a change of the earlier one was missed.
             has_evidence = "history" not in words or any(

@@ -11,7 +11,7 @@ from datetime import timedelta
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import NoLoss, Recovery
-from tests.support.recovery.faults import FAULTS
+from tests.support.recovery.faults import FAULTS, PARTIAL_LOSSES
 from tests.support.recovery.model import Machine, Model
 from tests.support.recovery.observations import describe_site, write_report
 from tests.support.recovery.operator import HiddenFaultError, StepError, carry_out, has_hidden_fault
@@ -45,7 +45,7 @@ class Rehearsal:
         host = host or self.random.choice(list(self.model.spec))
         self.transcript.append(f"fault: {fault} {host}")
         self.model.now += timedelta(minutes=self.random.choice((1, 5, 300)))
-        FAULTS[fault](self.model, host)
+        (FAULTS | PARTIAL_LOSSES)[fault](self.model, host)
         self.model.replicate()
         self.model.write(2)
         self.is_current = False
@@ -124,7 +124,9 @@ class Rehearsal:
         available = [machine for machine in model.machines if machine.host not in model.lost]
         if end == "no-data":
             is_named = "so it was not examined" in str(self.diagnoses[-1].loss)
-            assert not any(machine.data and not (machine.unmounted and is_named) for machine in model.machines)
+            assert not any(
+                m.data and not (m.data.absence == "deleted" or (m.unmounted and is_named)) for m in model.machines
+            )
             assert not any(machine.other_data and machine.other_data.damage != "no-wal" for machine in available)
             assert not any(snapshot.is_intact for machine in available for snapshot in machine.snapshots.values())
             return
