@@ -17,6 +17,7 @@ from functools import cache
 from typing import Final
 
 from bundlegen.bundle import conf, restart_effects
+from bundlegen.bundle.script_layout import join_with_contents, sort_parts
 from bundlegen.spec import etcd_flags
 from bundlegen.system.resources import list_templates, read_template
 
@@ -136,7 +137,7 @@ SHARED_PARTS: Final = (
     "verbs/report.sh",
     "verbs/rollback.sh",
 )
-"""The files in ``templates/install`` that the control plane's installer also includes, in script order.
+"""The files in ``templates/install`` that the control plane's installer also includes.
 
 These files may only use functions and variables that are defined in each other or in :data:`CONTROL_PLANE_PARTS`.
 """
@@ -144,13 +145,11 @@ These files may only use functions and variables that are defined in each other 
 CALL: Final = 'main "$@"\n'
 """The last line of an installer. All other code is in functions, so a truncated script does nothing."""
 
-# These parts come first, so that a reader starts with the overview and the entry point.
-_LEADING_PARTS: Final = ("golden/header.sh", "header.sh", "main.sh")
 _SHELLCHECK_DIRECTIVE: Final = "# shellcheck shell=bash\n"
 
 
 def join_script_parts(names: Iterable[str], parts: Mapping[str, str]) -> str:
-    """Concatenate the named parts into one script.
+    """Concatenate the named parts into one script, with a table of contents after the first one.
 
     Each part loses its shellcheck directive, and its opening comment is prefixed with its name.
 
@@ -173,7 +172,7 @@ def join_script_parts(names: Iterable[str], parts: Mapping[str, str]) -> str:
         if body.startswith("# "):
             body = f"# {name}: {body.removeprefix('# ')}"
         texts.append(body.strip("\n") + "\n")
-    return "\n".join(texts)
+    return join_with_contents(texts[0], texts[1:])
 
 
 @cache
@@ -184,9 +183,9 @@ def load_script_parts() -> Mapping[str, str]:
         for name in list_templates()
         if name.startswith("install/") and name.endswith(".sh")
     }
-    leading = {name: files.pop(name) for name in _LEADING_PARTS}
     tables = {name: f"{_SHELLCHECK_DIRECTIVE}{render()}" for name, render in GENERATED_TABLES.items()}
-    return leading | tables | files
+    parts = files | tables
+    return {name: parts[name] for name in sort_parts(parts)}
 
 
 def _is_golden_image_part(name: str) -> bool:
@@ -212,11 +211,7 @@ def build_image_script() -> bytes:
 def build_control_plane_script() -> bytes:
     """Return the install.sh for control planes."""
     own_parts = {name: read_template(f"control-plane/{name}") for name in CONTROL_PLANE_PARTS}
-    sections = (
-        join_script_parts(CONTROL_PLANE_PARTS, own_parts),
-        conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS),
-        restart_effects.render_effects_shell_table(),
-        join_script_parts(SHARED_PARTS, load_script_parts()),
-        CALL,
-    )
-    return "\n".join(sections).encode()
+    keys = _SHELLCHECK_DIRECTIVE + conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)
+    names = (*CONTROL_PLANE_PARTS, *sort_parts([*SHARED_PARTS, "keys", "effects"]))
+    script = join_script_parts(names, {**load_script_parts(), **own_parts, "keys": keys})
+    return f"{script}\n{CALL}".encode()
