@@ -48,7 +48,7 @@ If /dev/null was replaced with a file, create it again: rm -f /dev/null && mknod
   fi
 }
 
-# Checks that every tool that this run needs is installed.
+# Checks that every tool that this run needs is installed, and warns if `find` is missing, which reports need.
 check_tools() {
   local missing output
   local -a tools=("${REQUIRED_TOOLS[@]}")
@@ -65,6 +65,9 @@ check_tools() {
       "Install the packages ${REQUIRED_PACKAGES}. Importing images also requires containerd or podman."
   elif [[ ${VERB} == health ]] && ! output=$(openssl dgst -sha256 < /dev/null 2>&1); then
     fail_check "openssl does not work: ${output%%$'\n'*}" "Repair its configuration, or install the package again."
+  elif [[ -n $(list_missing_tools find) ]]; then
+    warn_check "GNU find is missing, so a report cannot search this host's disks for snapshots and etcd data" \
+      "Install the findutils package."
   fi
   pass_check_by_default tools "the ${#tools[@]} tools that the installer runs are installed"
 }

@@ -6,12 +6,19 @@
 
 readonly DATABASE_MAGIC=3977042669 # 0xED0CDAED
 
+# Prints a part of a file. `od -j` is no substitute, because uutils before 0.10 reads all the bytes that it skips.
+# Arguments: file, offset, size in bytes.
+print_file_bytes() {
+  local file=$1 offset=$2 size=$3
+  dd if="${file}" iflag=skip_bytes,count_bytes skip="${offset}" count="${size}" status=none 2> /dev/null
+}
+
 # Reads an unsigned integer from a file.
 # Arguments: result variable, file, offset, size in bytes.
 # Returns: 1 if the file ends before it, or if it is implausibly large.
 read_file_integer() {
   local _result=$1 _file=$2 _offset=$3 _size=$4 _text
-  _text=$(exec od -An -v "-tu${_size}" -j "${_offset}" -N "${_size}" -- "${_file}" 2> /dev/null) || return 1
+  _text=$(print_file_bytes "${_file}" "${_offset}" "${_size}" | od -An -v "-tu${_size}") || return 1
   parse_number "${_result}" "${_text//[[:space:]]/}"
 }
 
@@ -20,8 +27,7 @@ read_file_integer() {
 print_file_part() {
   local file=$1 offset=$2 size
   parse_number size "$3" || return 1
-  dd if="${file}" iflag=skip_bytes,count_bytes skip="${offset}" count="$((size > 4096 ? 4096 : size))" status=none \
-    2> /dev/null | tr -d '\0'
+  print_file_bytes "${file}" "${offset}" "$((size > 4096 ? 4096 : size))" | tr -d '\0'
 }
 
 # Tests whether a file starts like an etcd database.
@@ -148,7 +154,7 @@ print_database_revision() {
   for location in "$(find_last_database_key "${file}" key || true)" \
     "$(find_database_value "${file}" meta finishedCompactRev || true)"; do
     [[ -n ${location} ]] || continue
-    bytes=$(exec od -An -v -tx1 -j "${location% *}" -N 9 -- "${file}" 2> /dev/null) || continue
+    bytes=$(print_file_bytes "${file}" "${location% *}" 9 | od -An -v -tx1) || continue
     [[ ${bytes// /} =~ ^(0[0-9a-f]{15})5f$ ]] || continue
     printf -v revision '%d' "0x${BASH_REMATCH[1]}"
     newest=$((revision > newest ? revision : newest))
@@ -162,7 +168,7 @@ print_database_revision() {
 print_database_index() {
   local file=$1 key=${2:-consistent_index} location bytes=''
   if location=$(find_database_value "${file}" meta "${key}"); then
-    bytes=$(od -An -v -tx1 -j "${location% *}" -N 8 -- "${file}" 2> /dev/null) || bytes=''
+    bytes=$(print_file_bytes "${file}" "${location% *}" 8 | od -An -v -tx1) || bytes=''
   fi
   if [[ ${bytes// /} =~ ^0[0-9a-f]{15}$ ]]; then
     printf '%d' "0x${BASH_REMATCH[0]}"
