@@ -153,20 +153,40 @@ def test_serving_member_is_started_again_if_etcd_rejects_its_removal(serving):
     assert serving.path(WAL_FILE).read_bytes() == before
 
 
-@pytest.mark.long("the test of the refusals covers the quorum")
-def test_with_another_voter_down_only_a_broken_member_leaves_and_it_joins_later(serving):
+FOURTH = {"ID": "3", "name": "infra3", "peerURLs": ["https://10.0.0.9:2380"]}
+FIFTH = {"ID": "4", "name": "infra4", "peerURLs": ["https://10.0.0.10:2380"]}
+
+
+@pytest.fixture
+def with_fifth_down(serving):
     serving.start_peer("infra3", "10.0.0.9")
     set_peer_status(serving, "infra3", 3)
-    fourth = {"ID": "3", "name": "infra3", "peerURLs": ["https://10.0.0.9:2380"]}
-    fifth = {"ID": "4", "name": "infra4", "peerURLs": ["https://10.0.0.10:2380"]}
-    serving.set_stub("members", member_list_json(LOCAL_MEMBER, fourth, fifth))
-    assert_refused(serving, "infra4")
-    halt(serving)
-    assert "infra4" in rejoin(serving, "--expect-data", POSITION, expect=14)
-    assert (read_membership_requests(serving), list_kept_databases(serving)) == (["remove"], [])
-    serving.set_stub("members", member_list_json(fourth))
-    rejoin(serving, "--expect-data", POSITION)
-    assert_rejoined(serving)
+    serving.set_stub("members", member_list_json(LOCAL_MEMBER, FOURTH, FIFTH))
+    return serving
+
+
+def test_with_another_voter_down_only_a_stopped_member_rejoins(with_fifth_down):
+    host = with_fifth_down
+    assert_refused(host, "infra4")
+    halt(host)
+    host.set_stub("refuse-add", "14 etcdserver: unhealthy cluster\n")
+    rejoin(host, "--expect-data", POSITION)
+    assert_rejoined(host)
+    assert read_membership_requests(host) == ["remove", "add", "promote"]
+
+
+@pytest.mark.parametrize("error", ["too many learner members", pytest.param("unhealthy cluster", marks=LONG)])
+def test_member_that_etcd_does_not_admit_keeps_its_data_and_joins_later(with_fifth_down, error):
+    host = with_fifth_down
+    halt(host)
+    host.set_stub("refuse-add", f"14 etcdserver: {error}\n" * 999)
+    output = rejoin(host, "--expect-data", POSITION, expect=14)
+    assert ("infra4" in output, error in output) == (True, True)
+    assert (read_membership_requests(host), list_kept_databases(host)) == (["remove"], [])
+    host.set_stub("refuse-add", "")
+    host.set_stub("members", member_list_json(FOURTH))
+    rejoin(host, "--expect-data", POSITION)
+    assert_rejoined(host)
 
 
 def reboot_and_assert_no_impostor(host):

@@ -30,25 +30,37 @@ join_cluster() {
     if [[ -n ${member_id} ]]; then
       break
     fi
-    request_learner "${voter_address}" "${started_at}"
+    request_learner "${voter_address}" "${started_at}" "${JOIN_SECONDS}" || fail_to_add_member
   done
   log_info "  ${CONF[HOST]} is in the member list as a ${MEMBER_ROLE_BY_ID[${member_id}]}"
 }
 
 # Makes one attempt to add this host as a learner. Only the member list shows whether it has succeeded.
-# Exits with EXIT_FAILED if another attempt would not help, or if JOIN_SECONDS have passed.
-# Arguments: the address of a voting member; the uptime in seconds at the first attempt.
+# Arguments: the address of a voting member; the uptime in seconds at the first attempt; the seconds to keep trying.
+# Globals: sets MEMBER_CHANGE_ERROR.
+# Returns: 1 if another attempt would not help, or if the time is up.
 request_learner() {
-  local voter_address=$1 started_at now status=0
+  local voter_address=$1 started_at time_limit now status=0
   parse_number started_at "$2" || true
+  parse_number time_limit "$3" || true
   request_member_change "${voter_address}" add "{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}" || status=$?
   get_uptime_seconds now
-  if ((now - started_at >= JOIN_SECONDS)) \
-    || { ((status == 1)) && ! is_temporary_join_error "${MEMBER_CHANGE_ERROR}"; }; then
-    fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
-  elif ((status != 0)); then
+  if ((status == 0)); then
+    # A success counts even at the last moment, but the caller must not repeat it forever.
+    MEMBER_CHANGE_ERROR='etcd accepts the request, but does not list the member'
+    ((now - started_at < time_limit + JOIN_SECONDS))
+  elif ((now - started_at >= time_limit)); then
+    return 1
+  elif ((status == 1)) && ! is_temporary_join_error "${MEMBER_CHANGE_ERROR}"; then
+    return 1
+  else
     sleep 1
   fi
+}
+
+# Exits with EXIT_FAILED after request_learner has given up.
+fail_to_add_member() {
+  fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
 }
 
 # Waits for the local learner to catch up and promotes it to a voting member. Exits with EXIT_FAILED on timeout.

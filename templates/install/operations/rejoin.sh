@@ -4,6 +4,8 @@
 # A rejoin is never rolled back, and a second run simply starts over unless the new member's WAL is complete. In
 # between, the host is an ordinary member that has lost its data: neither the guard nor the Pod manifest starts etcd.
 
+readonly ADMISSION_SECONDS=10 # etcd counts a peer as connected only after 5 seconds, so an earlier refusal may pass.
+
 # Tests whether an earlier run has created the WAL of the member that etcd lists for this host.
 # Call read_rejoin_state first.
 has_rejoined_wal() {
@@ -94,7 +96,7 @@ retire_member_data() {
   done
 }
 
-# Adds this host to the member list as a learner. Exits with EXIT_FAILED if etcd does not admit it.
+# Adds this host to the member list as a learner, unless it is listed. Exits if etcd does not admit it.
 # Globals: loads the member list, and sets OWN_MEMBER_ID.
 add_own_learner() {
   local started_at
@@ -102,12 +104,27 @@ add_own_learner() {
   while true; do
     retry 15 1 survey_peers || fail "${REJOIN_ERROR}" "${REJOIN_HINT}"
     [[ -z ${OWN_MEMBER_ID} ]] || break
-    request_learner "${PEER_ADDRESS}" "${started_at}"
+    if [[ -n ${ABSENT_PEERS} ]]; then
+      request_learner "${PEER_ADDRESS}" "${started_at}" "${ADMISSION_SECONDS}" || postpone_rejoin
+    else
+      request_learner "${PEER_ADDRESS}" "${started_at}" "${JOIN_SECONDS}" || fail_to_add_member
+    fi
   done
   # An ID that has been used before must never start without its data.
   if [[ ${MEMBER_ROLE_BY_ID[${OWN_MEMBER_ID}]} != learner || -n ${MEMBER_NAME_BY_ID[${OWN_MEMBER_ID}]-} ]]; then
     fail "another member has appeared at ${LOCAL_PEER_URL}" "$(print_diagnose_hint)"
   fi
+}
+
+# Exits with EXIT_UNHEALTHY, because etcd has not admitted this host while other members are absent. Before 3.5.30 and
+# 3.6.11, it never does (etcd-io/etcd#21667), so of several broken members, all but the last have to leave first.
+postpone_rejoin() {
+  # `diagnose` must advise this command again, which it does not after a failure.
+  IS_RUN_RECORDED=no
+  die "${EXIT_UNHEALTHY}" \
+    "${CONF[HOST]} has left the member list, and etcd has not admitted it again: ${MEMBER_CHANGE_ERROR}" \
+    "These members are not serving: ${ABSENT_PEERS}" \
+    "Start them, or run \`rejoin\` on them if they are broken. Then run this command again here."
 }
 
 # Prints the value of --initial-cluster with which this host joins the loaded member list.

@@ -4,11 +4,11 @@
 readonly NEW_WAL_KIB=131072 # etcd allocates two WAL segments of 64 MiB.
 
 # What survey_peers found.
-SERVING_PEERS=()  # The other voting members that have a leader in the installed cluster.
-BLOCKING_PEERS='' # The other members that keep etcd from admitting a new one, separated by commas.
-PEER_ADDRESS=''   # The address of a serving peer.
-OWN_MEMBER_ID=''  # The decimal ID that is listed with this host's peer URL; empty if there is none.
-PEER_RAFT_TERM=0  # The highest term, commit index and database size among the serving peers.
+SERVING_PEERS=() # The other voting members that have a leader in the installed cluster.
+ABSENT_PEERS=''  # The remaining other members, separated by commas.
+PEER_ADDRESS=''  # The address of a serving peer.
+OWN_MEMBER_ID='' # The decimal ID that is listed with this host's peer URL; empty if there is none.
+PEER_RAFT_TERM=0 # The highest term, commit index and database size among the serving peers.
 PEER_RAFT_INDEX=0
 PEER_DATABASE_BYTES=0
 REJOIN_ERROR='' # Why survey_peers failed.
@@ -113,7 +113,7 @@ survey_peers() {
   local id member
   local -a others=()
   local -A id_by_member=()
-  SERVING_PEERS=() BLOCKING_PEERS='' OWN_MEMBER_ID='' PEER_RAFT_TERM=0 PEER_RAFT_INDEX=0 PEER_DATABASE_BYTES=0
+  SERVING_PEERS=() ABSENT_PEERS='' OWN_MEMBER_ID='' PEER_RAFT_TERM=0 PEER_RAFT_INDEX=0 PEER_DATABASE_BYTES=0
   fetch_installed_member_list || return 1
   REJOIN_HINT=$(print_diagnose_hint)
   find_member_id "${LOCAL_PEER_URL}" OWN_MEMBER_ID || true
@@ -135,12 +135,12 @@ survey_peers() {
     if record_serving_peer "${member}" "${id_by_member[${member}]}"; then
       SERVING_PEERS+=("${member}")
     else
-      BLOCKING_PEERS+="${BLOCKING_PEERS:+, }$(format_member "${member}")"
+      ABSENT_PEERS+="${ABSENT_PEERS:+, }$(format_member "${member}")"
     fi
   done
   if ((${#SERVING_PEERS[@]} <= VOTER_COUNT / 2)); then
     REJOIN_ERROR="the cluster cannot spare ${CONF[HOST]}: a quorum is $((VOTER_COUNT / 2 + 1)) members"
-    REJOIN_ERROR+=", and the others have ${#SERVING_PEERS[@]}${BLOCKING_PEERS:+; not serving: }${BLOCKING_PEERS}"
+    REJOIN_ERROR+=", and the others have ${#SERVING_PEERS[@]}${ABSENT_PEERS:+; not serving: }${ABSENT_PEERS}"
     return 1
   fi
 }
@@ -167,9 +167,11 @@ record_serving_peer() {
 require_capable_peers() {
   local is_serving=$1 alarm
   survey_peers || refuse "${REJOIN_ERROR}" "${REJOIN_HINT}"
-  if [[ -n ${BLOCKING_PEERS} && ${is_serving} == yes ]]; then
-    refuse "${CONF[HOST]} is serving, and etcd would not admit it again while these are not: ${BLOCKING_PEERS}" \
-      "Repair those members first. $(print_diagnose_hint)"
+  if [[ -n ${ABSENT_PEERS} && ${is_serving} == yes ]]; then
+    # etcd can be asked only after the removal, when a refusal would leave the cluster with one working member less.
+    refuse "${CONF[HOST]} is serving, and etcd might not admit it again while these are not: ${ABSENT_PEERS}" \
+      "Repair those members first. $(print_diagnose_hint)" \
+      "etcd 3.5.30, 3.6.11 and later admit it. To go ahead, first stop this member: $(print_verb_command stop --local)"
   fi
   if ! fetch_alarms "${PEER_ADDRESS}"; then
     refuse "cannot read the alarms from ${PEER_ADDRESS}" "$(print_diagnose_hint)"

@@ -31,9 +31,6 @@ recreate_member() {
   require_capable_peers "${is_serving}"
   require_peers_up_to_date
   require_rejoin_space
-  if [[ -n ${BLOCKING_PEERS} ]]; then
-    leave_until_peers_rejoin
-  fi
 
   log_info "Re-creating ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) from the other members ..."
   if [[ ${is_serving} == yes ]]; then
@@ -45,21 +42,11 @@ recreate_member() {
   done
   begin_rejoin
   remove_own_member "${is_serving}"
+  # etcd may refuse while another member is down. The data then stays in place until the next attempt.
+  if [[ -n ${ABSENT_PEERS} ]]; then
+    add_own_learner
+  fi
   retire_member_data "${suffix}"
   add_own_learner
   create_rejoined_wal
-}
-
-# Removes this broken member from the member list, and exits with EXIT_UNHEALTHY. etcd admits no new member while a
-# voter is down, so of several broken members, all but the last have to leave first.
-leave_until_peers_rejoin() {
-  local blocking_peers=${BLOCKING_PEERS}
-  begin_rejoin
-  remove_own_member no
-  # `diagnose` must advise this command again, which it does not after a failure.
-  IS_RUN_RECORDED=no
-  die "${EXIT_UNHEALTHY}" \
-    "${CONF[HOST]} has left the member list, and cannot join again while these are not serving: ${blocking_peers}" \
-    "Its data has not been moved. Start those members, or run \`rejoin\` on them if they are broken." \
-    "Then run this command again here."
 }
