@@ -18,6 +18,8 @@
 #   accept_downtime  Must be true, because the playbook stops the API servers.
 #   snapshot         The local snapshot, if the change was built for one.
 #   snapshots        The local directory for a snapshot that the change takes. Default: snapshots
+#   transfer_dir     Where the login user can read that snapshot on its host during the transfer. It needs room for a
+#                    copy, unless it is on the file system of /root. Default: /var/tmp
 #   allowed_signers  The local allowed signers file, if the hosts require a signature.
 #   confirm_switch   If true, the playbook does not ask before the step after which a rollback loses writes.
 #   start_at_step    The number of the step at which to resume.

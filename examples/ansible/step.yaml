@@ -104,10 +104,56 @@
         msg: "{{ (result.stdout_lines + result.stderr_lines) | reject('match', ' +ok ') | list }}"
       when: result is not skipped and result.stdout ~ result.stderr != ''
 
-    - name: Fetch the files
-      ansible.builtin.fetch:
-        src: "{{ work_dir }}/{{ item }}"
-        dest: "{{ snapshot_dir }}/"
-        flat: true
-      loop: "{{ host_action.fetchFiles }}"
-      changed_when: false
+    # With `become`, the fetch module needs eight times a file's size in memory. Without it, the file is streamed, so
+    # the login user gets to read it in a private directory. The variable takes precedence over the inventory.
+    - name: Fetch the files as the login user
+      when: host_action.fetchFiles | length > 0
+      block:
+        - name: Identify the login user
+          ansible.builtin.command: id -u
+          vars:
+            ansible_become: false
+          register: login_user
+          changed_when: false
+
+        - name: Create a private directory for the transfer
+          ansible.builtin.tempfile:
+            state: directory
+            path: "{{ transfer_dir | default('/var/tmp') }}"
+            prefix: bundlegen-fetch.
+          register: transfer
+          changed_when: false
+
+        # A hard link takes neither time nor space. The files stay root's, and only their directories protect them.
+        - name: Let the login user read the files
+          ansible.builtin.shell:
+            cmd: |
+              set -e
+              target={{ transfer.path | quote }}
+              for file in {{ host_action.fetchFiles | map('quote') | join(' ') }}; do
+                ln -- "$file" "$target/" 2> /dev/null || cp -- "$file" "$target/"
+              done
+              chmod 0644 -- "$target"/*
+              chown -- {{ login_user.stdout | int }} "$target"
+            chdir: "{{ work_dir }}"
+          changed_when: false
+
+        - name: Fetch the files
+          ansible.builtin.fetch:
+            src: "{{ transfer.path }}/{{ item | basename }}"
+            dest: "{{ snapshot_dir }}/"
+            flat: true
+          vars:
+            ansible_become: false
+          loop: "{{ host_action.fetchFiles }}"
+          changed_when: false
+
+      always:
+        - name: Withdraw the access of the login user
+          ansible.builtin.shell:
+            cmd: >-
+              rm -rf -- {{ transfer.path | quote }}
+              && chmod 0600 -- {{ host_action.fetchFiles | map('quote') | join(' ') }}
+            chdir: "{{ work_dir }}"
+          when: transfer.path is defined
+          changed_when: false
