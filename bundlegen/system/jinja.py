@@ -18,10 +18,23 @@ from bundlegen.system import resources
 _PLAIN_SCALAR: Final = re.compile(r"[A-Za-z/\-][A-Za-z0-9 _./:@=,?&+-]*", re.ASCII)
 _SHORT_BOOLEANS: Final = ("y", "Y", "n", "N")
 """The YAML 1.1 booleans that kubeadm and kubelet recognize, but PyYAML does not."""
+_GO_NUMBER: Final = re.compile(
+    r"""[-+]? (?: 0x[0-9a-f]+ | 0o[0-7]+ | 0b[-+]?[01]+ | (?: \.[0-9]+ | [0-9]+(?:\.[0-9]*)? ) (?: e[-+]?[0-9]+ )? )""",
+    re.ASCII | re.IGNORECASE | re.VERBOSE,
+)
 _UNLIMITED_WIDTH: Final = 1 << 30
 _SCALAR_CACHE_SIZE: Final = 256
 """Most scalars are the same for every host, so a small cache avoids most of the YAML parsing."""
 _CONF_VALUE: Final = re.compile(r"[^'\\\x00-\x1f\x7f]*")
+
+
+def _is_go_number(text: str) -> bool:
+    """Return whether kubeadm and kubelet take ``text`` for a number if it has no quotes.
+
+    Their parser ignores underscores, and knows more notations than PyYAML, such as 089, 1e3 and 0o17 (go-yaml v2,
+    resolve.go). Quoting every string would change the files of existing clusters, and so restart their services.
+    """
+    return not text.startswith("_") and _GO_NUMBER.fullmatch(text.replace("_", "")) is not None
 
 
 @lru_cache(maxsize=_SCALAR_CACHE_SIZE)
@@ -30,6 +43,7 @@ def format_yaml_scalar(text: str) -> str:
     if (
         _PLAIN_SCALAR.fullmatch(text)
         and text not in _SHORT_BOOLEANS
+        and not _is_go_number(text)
         and ": " not in text
         and not text.endswith((" ", ":"))
         and not text.startswith(("- ", "---"))
@@ -69,9 +83,13 @@ class _SingleLineDumper(yaml.CSafeDumper):
 
 
 def _represent_string(dumper: yaml.CSafeDumper, text: str) -> yaml.ScalarNode:
-    """Represent a string in YAML, using double quotes if it contains newlines so that they are escaped."""
-    needs_quotes = "\n" in text or text in _SHORT_BOOLEANS
-    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"' if needs_quotes else None)
+    """Represent a string in YAML, with its newlines escaped, and with quotes if a reader could mistake its type."""
+    style = None
+    if "\n" in text or text in _SHORT_BOOLEANS:
+        style = '"'
+    elif _is_go_number(text):
+        style = "'"
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=style)
 
 
 _SingleLineDumper.add_representer(str, _represent_string)
