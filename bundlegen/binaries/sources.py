@@ -15,6 +15,7 @@ from typing import IO, Final
 from bundlegen import layout
 from bundlegen.addresses import InvalidValueError, escape_for_message, quote_for_message
 from bundlegen.binaries import elf
+from bundlegen.bundle.member import has_cgroup_driver_setting
 from bundlegen.errors import Problem, SpecError
 from bundlegen.images.archive import BoundedTarInfo
 from bundlegen.images.contents import ImageError
@@ -112,15 +113,15 @@ def _find_mismatches(cluster: Cluster, executables: list[Executable]) -> Iterato
             message, hint = f"is the same file as {twin}", "correct the path"
         elif file.name in layout.KUBERNETES_BINARIES and file.version not in ("", cluster.kubernetes_version):
             message = f"is {file.name} {file.version}, but kubernetesVersion is {cluster.kubernetes_version}"
-        elif file.name == "containerd" and (reason := _explain_unusable_containerd(file.version, cluster.minor)):
+        elif file.name == "containerd" and (reason := _explain_unusable_containerd(file.version, cluster)):
             message = f"contains containerd {file.version}, but {reason}"
         else:
             continue
         yield file.name, InvalidValueError(message, hint)
 
 
-def _explain_unusable_containerd(version: str, kubernetes_minor: int) -> str:
-    """Return why this version of containerd is too old for bundlegen or too new for the kubelet, or "" if neither.
+def _explain_unusable_containerd(version: str, cluster: Cluster) -> str:
+    """Return why this version of containerd does not suit bundlegen or the kubelet, or "" if it does.
 
     An unknown version is accepted. containerd and the kubelet must share a version of the CRI (containerd's
     RELEASES.md, "Kubernetes Support").
@@ -128,7 +129,9 @@ def _explain_unusable_containerd(version: str, kubernetes_minor: int) -> str:
     numbers = tuple(map(int, version.removeprefix("v").split("."))) if version else ()
     if numbers and numbers < (1, 6):
         return "bundlegen needs containerd 1.6 or later"
-    if numbers >= (2,) and kubernetes_minor < 23:
+    if numbers and numbers < (2,) and not has_cgroup_driver_setting(cluster):
+        return f"Kubernetes 1.{cluster.minor} needs containerd 2.0 or later, which reports its cgroup driver"
+    if numbers >= (2,) and cluster.minor < 23:
         return "Kubernetes 1.22 needs CRI v1alpha2, which containerd 2 no longer provides"
     return ""
 

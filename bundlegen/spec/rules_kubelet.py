@@ -223,11 +223,13 @@ def _check_feature_gate(name: str, value: Any, path: FieldPath, minor: int) -> I
     gate, consequence = FEATURE_GATES.get(name), f"kubelet 1.{minor} would not start"
     if gate is None:
         suggestion = find_closest_match(name, kubelet_versions.list_feature_gates(minor))
+        message = f"unknown feature gate, so {consequence}"
         hint = f"did you mean {suggestion}?" if suggestion else "remove it"
         is_uncertain = minor >= NEWEST_LISTED_MINOR and not suggestion
-        yield SpecFinding(
-            path, f"unknown feature gate, so {consequence}", hint, depends_on=_VERSION_FIELDS, is_warning=is_uncertain
-        )
+        if is_uncertain:
+            message = f"bundlegen does not know this feature gate, which may be new in kubelet 1.{minor}"
+            hint = "check the release notes, because the kubelet exits on an unknown gate"
+        yield SpecFinding(path, message, hint, depends_on=_VERSION_FIELDS, is_warning=is_uncertain)
     elif not gate.first_minor <= minor <= gate.last_minor:
         availability = (
             f"was added in 1.{gate.first_minor}"

@@ -42,10 +42,11 @@ is_bare_host_without_binaries() {
   [[ ! -e ${CONF[KUBELET_BINARY]} && ! -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]
 }
 
-# Checks that the installed kubelet supports the container runtime flags in the bundle's systemd drop-in.
-# Since 1.27, kubelet reads the runtime endpoint from its configuration file. Older versions need a flag.
+# Checks that the installed kubelet accepts the bundle's flags and configuration. If its minor version is not the
+# bundle's, as after a package upgrade, kubelet itself validates them. From 1.38, they must not include cgroupDriver.
 check_kubelet_flags() {
-  local drop_in flags minor is_supported=yes
+  local drop_in flags minor driver error is_supported=yes
+  local hint="Install kubelet ${CONF[KUBERNETES_VERSION]}, or build a change for the installed kubernetesVersion."
   if ! get_kubelet_minor_version minor; then
     pass_check_by_default kubelet-flags "skipped: the kubelet version is unknown"
     return 0
@@ -56,16 +57,45 @@ check_kubelet_flags() {
     return 0
   fi
   read_text "${drop_in}" flags
+  # Since 1.27, kubelet reads the runtime endpoint from its configuration file. Older versions need a flag.
   if ((minor >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; then
     is_supported=no
   elif ((minor < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; then
     is_supported=no
   fi
+  get_kubelet_setting cgroupDriver '' driver
   if [[ ${is_supported} == no ]]; then
-    fail_check "kubelet 1.${minor} does not work with the flags generated for ${CONF[KUBERNETES_VERSION]}" \
-      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or rebuild the bundle for the installed version."
+    fail_check "kubelet 1.${minor} does not work with the flags generated for ${CONF[KUBERNETES_VERSION]}" "${hint}"
+  elif [[ -n ${driver} ]] && ((minor >= 38)) && needs_cgroup_driver_from_runtime; then
+    fail_check "kubelet 1.${minor} is announced to reject cgroupDriver, which is in ${CONF[KUBELET_CONFIG]}" "${hint}"
+  elif [[ ${CONF[KUBERNETES_VERSION]} != "v1.${minor}".* ]] && error=$(find_rejected_setting "${flags}"); then
+    fail_check "kubelet 1.${minor} would not start with the settings for ${CONF[KUBERNETES_VERSION]}: ${error}" \
+      "${hint}"
   fi
-  pass_check_by_default kubelet-flags "kubelet 1.${minor} supports the bundle's container runtime flags"
+  pass_check_by_default kubelet-flags "found no flag or setting that kubelet 1.${minor} rejects"
+}
+
+# Prints the error with which the installed kubelet rejects the bundle's flags or configuration.
+# Arguments: the text of the bundle's systemd drop-in.
+# Returns: 1 if there is none.
+find_rejected_setting() {
+  local drop_in_text=$1 config
+  local -a command_line
+  get_payload_path "${CONF[KUBELET_CONFIG]}" config
+  [[ -r ${config} ]] || return 1
+  read -r -a command_line <<< "${drop_in_text##*ExecStart=}"
+  find_kubelet_settings_error "${CONF[KUBELET_BINARY]}" "${command_line[@]:1}" "--config=${config}"
+}
+
+# Tests whether kubelet has no cgroup driver of its own, because it or the bundle is of version 1.38 or later
+# (kubernetes#136731). A temporary feature gate restores the earlier behavior.
+needs_cgroup_driver_from_runtime() {
+  local kubelet_minor=0 bundle_minor has_fallback
+  get_kubelet_minor_version kubelet_minor || true
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
+  ((kubelet_minor >= 38 || bundle_minor >= 38)) || return 1
+  get_kubelet_setting LegacyCgroupDriverFallback false has_fallback
+  [[ ${has_fallback} != true ]]
 }
 
 # Checks that the files referenced by the kubelet configuration exist on the host or are in the bundle.
@@ -243,9 +273,15 @@ check_cri() {
   pass_check_by_default cri "containerd's CRI plugin is not disabled"
 }
 
-# Checks that kubelet and the container runtime will use the same cgroup driver.
+# Checks that kubelet and the container runtime will use the same cgroup driver. From Kubernetes 1.38, the runtime must
+# report its driver, which takes containerd 2.0 or CRI-O 1.28.
 check_cgroup_driver() {
   local driver line_count is_invalid systemd_cgroup runtime_name hint
+  if needs_cgroup_driver_from_runtime && is_runtime_too_old_to_report_driver; then
+    fail_check "the container runtime is too old to report its cgroup driver, which Kubernetes 1.38 and later need" \
+      "Upgrade to containerd 2.0 or CRI-O 1.28 or later, or use an earlier version of Kubernetes."
+    return 0
+  fi
   hint="The runtime must use the same driver as kubelet (${CONF[CGROUP_DRIVER]})."
   get_runtime_setting lines line_count
   get_runtime_setting dump_failed is_invalid
@@ -275,24 +311,38 @@ check_cgroup_driver() {
 }
 
 # Succeeds if kubelet takes its cgroup driver from the runtime instead of from its own configuration.
-# That requires kubelet 1.31 or later, and either CRI-O or containerd 2.0 or later.
+# That requires kubelet 1.31 or later, and CRI-O 1.28 or containerd 2.0 or later.
 can_kubelet_detect_cgroup_driver() {
   local kubelet_minor containerd_version
   get_kubelet_minor_version kubelet_minor || return 1
   ((kubelet_minor >= 31)) || return 1
   if is_runtime crio; then
-    return 0
+    ! is_runtime_too_old_to_report_driver
+  else
+    get_containerd_version containerd_version && ((containerd_version >= 2000))
   fi
-  get_containerd_version containerd_version && ((containerd_version >= 2000))
+}
+
+# Tests whether the container runtime is known to be older than containerd 2.0 or CRI-O 1.28.
+is_runtime_too_old_to_report_driver() {
+  local version_line version
+  if is_runtime crio; then
+    read_tool_version version_line crio --version
+    [[ ${version_line} =~ \ v?1\.([0-9]+)\. ]] && parse_number version "${BASH_REMATCH[1]}" && ((version < 28))
+  else
+    is_runtime containerd && get_containerd_version version && ((version < 2000))
+  fi
 }
 
 # Checks that kubelet will start with this host's cgroup version. Since 1.35, kubelet refuses cgroup v1 by default.
 check_cgroup_version() {
-  local kubelet_minor
+  local kubelet_minor fails_on_v1
   if ! get_kubelet_minor_version kubelet_minor; then
     read_minor_version "${CONF[KUBERNETES_VERSION]}" kubelet_minor
   fi
-  if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true ]] || ((kubelet_minor < 35)); then
+  # bundle.conf has the default of the bundle's version, which an upgraded kubelet does not share.
+  get_kubelet_setting failCgroupV1 true fails_on_v1
+  if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true && ${fails_on_v1} == false ]] || ((kubelet_minor < 35)); then
     pass_check_by_default cgroup-version "kubelet 1.${kubelet_minor} supports both cgroup v1 and v2"
   elif [[ $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]]; then
     pass_check_by_default cgroup-version "this host uses cgroup v2"
