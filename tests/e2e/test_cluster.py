@@ -1,7 +1,8 @@
-"""Creating a three-member cluster by running its bundles one host at a time."""
+"""Creating a three-member cluster by running its bundles one host at a time, and rebooting a member."""
 
 from __future__ import annotations
 
+import json
 import re
 import sys
 from collections.abc import Callable
@@ -18,6 +19,8 @@ from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
+from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.shutdown import shut_down, stop_network_at_shutdown
 from tests.support.parametrization import mark_long_except_sample
 
 KINDS: dict[str, dict[str, Any]] = {
@@ -66,7 +69,7 @@ def test_last_host_reports_a_healthy_cluster(installed: Installed) -> None:
 
 def test_health_passes_on_every_host(installed: Installed) -> None:
     for host in installed.hosts:
-        result = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"], check=False)
+        result = host.exec([HEALTH, "--cluster", "--wait", "60"], check=False)
         assert result.returncode == 0, result.stdout + result.stderr
 
 
@@ -145,6 +148,32 @@ def test_second_run_changes_nothing(installed: Installed) -> None:
         run_bundle(host, installed.cluster.bundle(host.name))
         assert difference(before, host.snapshot(without=without)) == []
         assert _processes(host) == processes
+
+
+def test_new_member_passes_the_reboot_check_and_comes_back(installed: Installed) -> None:
+    host = installed.hosts[2]
+    assert _list_reboot_failures(host) == []
+    host.exec(["bundlegen-etcdctl", "put", "before", "the reboot"])
+    stop_network_at_shutdown(host)
+    shut_down(host)
+    host.boot()
+    host.exec([HEALTH, "--cluster", "--wait", "120"], timeout=180)
+    assert "the reboot" in host.exec(["bundlegen-etcdctl", "get", "before", "--consistency=s"]).stdout
+
+
+def test_reboot_check_tells_an_edited_unit_from_another_unit_that_was_enabled(installed: Installed) -> None:
+    """One host has reloaded systemd since its boot, and the other has not."""
+    for host in installed.hosts[1:]:
+        host.exec(["systemctl", "enable", "--no-reload", "ssh.service"])
+        assert _list_reboot_failures(host) == []
+    host.exec(["touch", "/usr/lib/systemd/system/containerd.service"])
+    host.write("/run/systemd/system/kubelet.service.d/new.conf", "[Service]\nNice=1\n")
+    assert _list_reboot_failures(host) == ["units", "units"]
+
+
+def _list_reboot_failures(host: Host) -> list[str]:
+    report = json.loads(host.exec([HEALTH, "--before-reboot", "--no-hash", "--json"], check=False).stdout)
+    return [check["name"] for check in report["checks"] if check["verdict"] == "failed"]
 
 
 def _processes(host: Host) -> list[str]:

@@ -74,7 +74,7 @@ report_reboot_readiness() {
 # Arguments: the unit.
 report_unit_problems() {
   local unit=$1 binary version
-  if [[ $(systemctl show -p NeedDaemonReload "${unit}" 2> /dev/null || true) == *=yes ]]; then
+  if has_unloaded_unit_files "${unit}"; then
     fail_check "the files of ${unit} have changed on disk, so the next start cannot be judged" \
       "Load them, and then check again: systemctl daemon-reload"
   elif [[ $(systemctl show -p ExecStart "${unit}" 2> /dev/null || true) =~ argv\[\]=(/[^ ]+) ]]; then

@@ -18,6 +18,10 @@ reload_units() {
       "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart. To find it: systemctl cat kubelet"
   fi
   start_bundlegen_units "${CONF[BACKUP_SCHEDULE]}"
+  # Otherwise, systemctl would warn about every unit on this host until the next reload.
+  if is_reload_requested_for_all_units; then
+    reload_systemd || warn "systemctl daemon-reload failed"
+  fi
 }
 
 # Reloads systemd if this run changed a bundlegen unit, and starts bundlegen's units. kubelet is not affected.
