@@ -24,6 +24,7 @@ copy_member_data() {
 # Copies a member's WAL, with a snapshot of the cluster in place of its database.
 # etcd replays the WAL from the newest .snap file, and exits if its database is older than that, so later ones are left
 # out. It also exits if the WAL does not go back far enough (etcd server/etcdserver/bootstrap.go, recoverSnapshot).
+# etcd 3.7 ignores the .snap files, and always starts at the last snapshot record in the WAL.
 # Arguments: the `member` directory; its WAL directory; the data directory to create; the snapshot.
 copy_wal_onto_snapshot() {
   local source=$1 wal_dir=$2 target=$3/member snapshot=$4 file last_index size

@@ -101,10 +101,23 @@ take_snapshot_onto_base() {
   choose_snapshot_file "${SNAPSHOT_OUTPUT}" file
   require_snapshot_space "${file%/*}/" _ "$((size / 1024 + $(print_snapshot_source_kib)))"
   if ! save_snapshot_from_data "${file}"; then
-    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" \
-      "The WAL may not go back as far as that snapshot. Use a later one, or restore the snapshot alone."
+    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "$(print_onto_failure_hint)"
   fi
   report_snapshot "${file}"
+}
+
+# Prints the cause and the remedy for the DATA_SNAPSHOT_ERROR of --onto. Only etcd's error shows that the snapshot is
+# too old (etcd server/etcdserver/bootstrap.go, recoverSnapshot; server/storage/wal/wal.go, selectWALFiles).
+print_onto_failure_hint() {
+  local remedy='Use a later snapshot, try the WAL of another member, or restore the snapshot alone.'
+  case ${DATA_SNAPSHOT_ERROR} in
+    *'failed to recover v3 backend from snapshot'*)
+      printf '%s\n' "${BASE_SNAPSHOT} is older than this member's last Raft snapshot, at which etcd 3.7 and later" \
+        'start to replay the WAL. By default, they take one every 10,000 entries.' "${remedy}"
+      ;;
+    *'wal: file not found'*) printf '%s\n' "etcd cannot replay the WAL as far back as that snapshot." "${remedy}" ;;
+    *) printf '%s\n' "${DATA_SNAPSHOT_HINT}" ;;
+  esac
 }
 
 # Exits unless the --onto snapshot is intact, belongs to this member's cluster, and is older than the WAL's last entry.
