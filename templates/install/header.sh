@@ -15,7 +15,7 @@
 #   effects/     Every change to the host or the cluster.
 #   health/      The checks of a running member.
 #   checks/      The preflight checks.
-#   scratch/     Files in memory and containers that end with the run.
+#   scratch/     Temporary files, processes and containers that end with the run.
 #   facts/       Questions to the host and to etcd.
 #   bundle/      The settings and contents of this bundle.
 #   core/        Messages, numbers, files and time limits.

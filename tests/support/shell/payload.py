@@ -42,13 +42,15 @@ NOW = int(time.time())  # Fixed for the test run, so that equal payloads have id
 
 SHORT_TIMEOUTS = {"REQUEST_TIMEOUT_SECONDS": 3, "PEER_DISCOVERY_SECONDS": 5, "CERT_RELOAD_SECONDS": 5}
 """Shortened installer timeouts, in seconds. stubs/sleep shortens the polling intervals."""
+LONG_TIMEOUTS = {"SYNC_TRIAL_WAIT_SECONDS": 30}
+"""Extended timeouts, so that busy CPUs cause no warning."""
 
 
 @cache
 def fast_install_script():
     """Return the real install.sh with shortened timeouts."""
     text = build_install_script().decode()
-    for name, seconds in SHORT_TIMEOUTS.items():
+    for name, seconds in (SHORT_TIMEOUTS | LONG_TIMEOUTS).items():
         text, count = re.subn(f"^((?:readonly )?{name})=[0-9]+", rf"\1={seconds}", text, flags=re.MULTILINE)
         assert count == 1, name
     return text
