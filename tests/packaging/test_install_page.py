@@ -1,4 +1,4 @@
-"""The ways to install bundlegen with pip that docs/install.md describes, run as printed."""
+"""The ways to install bundlegen with pip, pipx or uv that docs/install.md describes, run as printed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ DOCUMENTED_URL = "https://git.example.net/bundlegen.git"
 def run_section(section: str, home: Path, **variables: str) -> str:
     """Run the workstation commands of a section in ``home``, and return the last line of the output."""
     script = "".join(text for kind, text in read_code_blocks(INSTALL_PAGE, section) if kind == "sh")
-    path = f"{sys.base_prefix}/bin:{os.defpath}"
+    path = f"{home}/tools/bin:{sys.base_prefix}/bin:{os.defpath}"
     # Only the shell gets another home directory, so that pip still finds the user's settings for the package index.
     result = subprocess.run(
         ["bash", "-euc", script.replace("$HOME", str(home))],
@@ -42,7 +42,14 @@ def test_installation_from_the_wheel_provides_the_command(section: str, wheel: P
     assert run_section(section, tmp_path) == f"bundlegen {bundlegen.__version__}"
 
 
-def test_installation_from_a_git_url_provides_the_command(tmp_path: Path) -> None:
+@pytest.mark.parametrize("tool", ["pipx", "uv"])
+def test_installation_from_a_git_url_provides_the_command(tool: str, tmp_path: Path) -> None:
+    subprocess.run([sys.executable, "-m", "venv", tmp_path / "tools"], check=True)
+    subprocess.run([tmp_path / "tools/bin/pip", "install", "--quiet", tool], check=True)
+    directories = {
+        name: str(tmp_path / name) for name in ("PIPX_HOME", "PIPX_MAN_DIR", "XDG_DATA_HOME", "UV_CACHE_DIR")
+    }
+    directories |= dict.fromkeys(("PIPX_BIN_DIR", "UV_TOOL_BIN_DIR"), f"{tmp_path}/.local/bin")
     project = copy_project(tmp_path / "repository")
     identity = ("-c", "user.name=Test", "-c", "user.email=test@example.net")
     for arguments in (("init", "-q"), ("add", "--", ":!.venv"), (*identity, "commit", "-qm", "Import")):
@@ -52,4 +59,4 @@ def test_installation_from_a_git_url_provides_the_command(tmp_path: Path) -> Non
         "GIT_CONFIG_KEY_0": f"url.{project.as_uri()}.insteadOf",
         "GIT_CONFIG_VALUE_0": DOCUMENTED_URL,
     }
-    assert run_section("From a Git URL", tmp_path, **redirect) == f"bundlegen {bundlegen.__version__}"
+    assert run_section(f"With {tool}", tmp_path, **redirect, **directories) == f"bundlegen {bundlegen.__version__}"
