@@ -26,6 +26,7 @@ from tests.bench import (
     leader_stops,
     move_in,
     one_file,
+    playbook,
     sites,
     snapshots,
     stores,
@@ -57,6 +58,7 @@ def main() -> int:
         snapshots.main(work)
         leader_stops.main(work)
         move_in.main(work)
+        playbook.main(work)
     return 0
 
 

@@ -1,4 +1,4 @@
-"""The everyday operations of a three-member cluster on hosts with containerd 2, and with the uutils coreutils."""
+"""The everyday operations of a three-member cluster on Debian 12, with containerd 2, and with the uutils coreutils."""
 
 from __future__ import annotations
 
@@ -17,13 +17,14 @@ from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.clusters import BuiltCluster, etcdctl
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all, served_cert_serials
 
-pytestmark = pytest.mark.long("other tests cover the same operations on Debian 12")
+pytestmark = pytest.mark.long("other tests cover the same operations on Debian 13")
 
-COREUTILS_BY_SYSTEM = {"forky": "GNU", "forky+uutils": "uutils"}
+TOOLS_BY_SYSTEM = {"bookworm": ("GNU", "1.6."), "forky": ("GNU", "2."), "forky+uutils": ("uutils", "2.")}
+"""The kind of coreutils, and the start of containerd's version."""
 KEY, VALUE = "written-first", "kept"
 
 
-@pytest.fixture(scope="module", params=COREUTILS_BY_SYSTEM)
+@pytest.fixture(scope="module", params=TOOLS_BY_SYSTEM)
 def running(
     request: pytest.FixtureRequest,
     session: Session,
@@ -41,8 +42,9 @@ def running(
     booted = session.boot(specs, (binaries.layer(), *systems.layers(request.param)))
     try:
         hosts = {host.name: host for host in booted}
-        assert f"({COREUTILS_BY_SYSTEM[request.param]} coreutils)" in booted[0].exec(["sync", "--version"]).stdout
-        assert int(booted[0].exec(["containerd", "--version"]).stdout.split()[2].lstrip("v").split(".")[0]) >= 2
+        coreutils, containerd = TOOLS_BY_SYSTEM[request.param]
+        assert f"({coreutils} coreutils)" in booted[0].exec(["sync", "--version"]).stdout
+        assert booted[0].exec(["containerd", "--version"]).stdout.split()[2].lstrip("v").startswith(containerd)
         install_all(cluster, hosts)
         result = RunningCluster(cluster, hosts, session, keys_of(booted[0], tmp_path_factory.mktemp("client")))
         run_etcdctl(result, 0, "put", KEY, VALUE)
@@ -58,6 +60,7 @@ def run_etcdctl(running: RunningCluster, member: int, *arguments: str) -> str:
 
 def test_create_leaves_a_healthy_cluster_and_nothing_to_repeat(running: RunningCluster) -> None:
     assert running.hosts["infra0"].exec([HEALTH, "--cluster", "--wait", "60"]).stderr == ""
+    running.hosts["infra0"].exec([HEALTH, "--before-reboot"])
     assert "Already installed; nothing changed." in running.run(running.cluster, "infra0").stdout
     output = running.hosts["infra2"].exec(["bundlegen-etcdctl", "get", KEY, "--print-value-only"]).stdout
     assert output == f"{VALUE}\n"

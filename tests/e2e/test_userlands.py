@@ -1,4 +1,4 @@
-"""Install, health check and rollback on hosts whose tools differ from those of Debian 12."""
+"""Install, health check and rollback on hosts whose tools differ from those of Debian 13."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def uutils(_: Path) -> list[Path]:
 
 
 def busybox(target: Path) -> list[Path]:
-    """Return the layers of Debian 12 with all BusyBox applets in /usr/local/bin, which comes first in PATH."""
+    """Return the layers of Debian 13 with all BusyBox applets in /usr/local/bin, which comes first in PATH."""
     names = run([rootfs() / "usr/bin/busybox", "--list"]).stdout.split()
     _create_links(target / "usr/local/bin", "/usr/bin/busybox", names)
     return [target, rootfs()]
@@ -77,7 +77,7 @@ def test_install_health_and_rollback_succeed(userland: Userland) -> None:
     host, bundle = userland.host, userland.cluster.bundle(0)
     without = [USB_DIR, "/var/lib/bundlegen", DATA]
     before = host.snapshot(without=without, times=False)
-    run_bundle(host, bundle, "preflight")
+    assert "a synchronous write in /var/lib/ takes" in run_bundle(host, bundle, "preflight").stdout
     result = run_bundle(host, bundle)
     print(result.stdout, result.stderr)
     assert "Already installed; nothing changed." in run_bundle(host, bundle).stdout

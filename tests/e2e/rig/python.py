@@ -8,8 +8,8 @@ from pathlib import Path
 from tests.e2e.rig import cache
 from tests.e2e.rig.images import extracted
 
-SUITE = "bookworm"
-_PATTERNS = ("usr/bin/python3*", "usr/lib/python3*", "usr/lib/*/libffi.so*", "lib/*/libexpat.so*")
+SUITE = "trixie"
+_PATTERNS = ("usr/bin/python3*", "usr/lib/python3*", "usr/lib/*/libffi.so*", "usr/lib/*/libexpat.so*")
 
 
 def python_layer() -> Path:
@@ -20,8 +20,7 @@ def python_layer() -> Path:
 def _extract_python(target: Path) -> None:
     with extracted(target, SUITE, "python3") as root:
         for source in [path for pattern in _PATTERNS for path in root.glob(pattern)]:
-            # On the hosts, /lib is a link to /usr/lib, which a directory in this layer would hide.
-            destination = target / "usr" / str(source.relative_to(root)).removeprefix("usr/")
+            destination = target / source.relative_to(root)
             destination.parent.mkdir(parents=True, exist_ok=True)
             shutil.move(source, destination)
     target.chmod(0o755)
