@@ -26,6 +26,7 @@ disabled_plugins = []
 # Stubs for the commands that need a network or would change the machine that runs the tests.
 STUB_COMMANDS = {
     "apt-get": "",
+    "apt-mark": 'echo "$*" > /var/stub/marked',
     "curl": "echo key",
     "gpg": 'cat > "${@: -1}"',
     "swapoff": "echo Filename Type Size Used Priority > /var/stub/swaps",
@@ -57,6 +58,7 @@ def test_new_host_passes_preflight_after_the_documented_commands(host):
     result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
     assert result.returncode == 0, result.stderr
     assert failed_checks(host) == set()
+    assert host.read_stub("marked") == "hold containerd kubelet kubeadm\n"
     assert f"registry.k8s.io/etcd:{ETCD_TAG}" in host.read_stub("images").split()
 
 
@@ -99,6 +101,7 @@ def test_air_gap_commands_download_and_install_packages(host):
         done
         """,
     ).chmod(0o755)
+    host.write("/usr/local/sbin/apt-mark", "#!/bin/sh\n").chmod(0o755)
     download, install = read_online_blocks("Hosts without internet access")
     env = {"PATH": "/usr/local/sbin:/usr/bin:/bin"}
     result = host.execute("/bin/bash", "-euc", f"cd /media\n{download}\n{install}", env=env)
