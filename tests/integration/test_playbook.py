@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -146,3 +147,17 @@ def test_restore_stops_on_all_hosts_at_the_first_failure(tmp_path: Path) -> None
     assert run_locally(tmp_path, fields, "-e", "accept_downtime=true").returncode != 0
     assert (tmp_path / "failed").exists()
     assert not (tmp_path / "reached").exists()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="become needs root")
+def test_snapshot_is_streamed_even_if_the_inventory_asks_for_become(tmp_path: Path) -> None:
+    """Ansible would otherwise read it with the slurp module, which holds it in memory."""
+    save = make_step("Save.", "infra0", command="echo data > final.db", fetch_files=("final.db",))
+    fields = {"operation": "restore", "members": [{"name": "other"}]} | with_steps(save)
+    (tmp_path / "change.json").write_text(json.dumps(RECORD | fields))
+    write_inventory(tmp_path, {"infra0": f"ansible_connection=local ansible_become=true ansible_remote_tmp={tmp_path}"})
+    variables = f"change=. accept_downtime=true work_dir={tmp_path}/host transfer_dir={tmp_path}"
+    argv = make_playbook_argv(tmp_path, "-vvv", "-e", variables)
+    output = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=True).stdout
+    assert (f"FETCH {tmp_path}/bundlegen-fetch." in output, "slurp.py" in output) == (True, False)
+    assert [file.read_text() for file in tmp_path.rglob("final.db")] == ["data\n"]

@@ -49,7 +49,7 @@ measure_disk_sync() {
     time_synchronous_writes "${dir}" || true
   ) || status=$?
   if ((status > 128)); then
-    DISK_SYNC_VERDICT=(warning "a test of synchronous writes in ${dir} had not ended after ${SYNC_TRIAL_WAIT_SECONDS} s")
+    DISK_SYNC_VERDICT=(warning "synchronous test writes in ${dir} had not ended after ${SYNC_TRIAL_WAIT_SECONDS} s")
     return 0
   elif ((${#fields[@]} != 3)); then
     DISK_SYNC_VERDICT=(ok "skipped: cannot write a test file in ${dir}")
