@@ -22,7 +22,7 @@
 #                    copy, unless it is on the file system of /root. Default: /var/tmp
 #   allowed_signers  The local allowed signers file, if the hosts require a signature.
 #   confirm_switch   If true, the playbook does not ask before the step after which a rollback loses writes.
-#   start_at_step    The number of the step at which to resume.
+#   start_at_step    The step at which to resume, as the playbook numbers it. CHANGE.md does not count optional steps.
 
 - name: Read the change
   hosts: all
