@@ -9,7 +9,11 @@ from bundlegen.manual.markdown import Section, parse_page
 from bundlegen.system.resources import find_resource_dir
 
 PAGE_GROUPS: Final = {
-    "If the cluster is down": {"recovery": "end an outage, or look up an error message"},
+    "If the cluster is down": {
+        "recovery": "end an outage, or look up an error message",
+        "troubleshooting": "find out why etcd is slow or unstable",
+        "diagnosis": "read the output of diagnose, and know its limits",
+    },
     "Create a cluster": {
         "requirements": "size and prepare the hosts",
         "getting-started": "create a three-member cluster",
