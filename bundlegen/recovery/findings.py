@@ -61,8 +61,10 @@ def _list_member_findings(runbook: Runbook, member: Member) -> Iterator[Finding]
         etcd = member.report.etcd if member.report else EtcdProcess()
         has_cause = any(finding.kind != "missed-change" for finding in causes)
         lacks_peers = bool(etcd.members) and not survey.has_quorum([item for item in survey.members if item.is_running])
-        is_consequence = member.is_startable and not etcd.error_class and (has_cause or lacks_peers)
-        yield Finding(name, member.state, f"{name} {member.reason}.", is_consequence)
+        is_explained = has_cause or lacks_peers
+        if etcd.error_class and member.report:
+            is_explained = etcd.error_class in ("disk", "full-disk") and member.report.has_failed("disk", "data-dir")
+        yield Finding(name, member.state, f"{name} {member.reason}.", member.is_startable and is_explained)
     yield from causes
 
 

@@ -104,4 +104,7 @@ def _find_first_match(patterns: Mapping[str, str], text: str) -> str:
 
 def _read_hint(facts: Facts) -> str:
     """Return the hint without the sentence that asks for a report."""
-    return " ".join(re.sub(_POINTER, "", str(facts.get("hint", ""))[:2000]).split())
+    hint = " ".join(re.sub(_POINTER, "", str(facts.get("hint", ""))[:2000]).split())
+    # These commands would undo the site's own settings of the API server.
+    is_harmful = facts.get("name") == "api-server" and re.search("kubeadm (init phase|upgrade)", hint)
+    return "Run this on the control plane: sh report.run -- link" if is_harmful else hint

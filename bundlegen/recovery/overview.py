@@ -39,7 +39,8 @@ def _judge_downtime(survey: Survey, recovery: Recovery, serving: Answer) -> Answ
     # A host gives up the quorum only with this option.
     if numbers := [number for number, step in steps if "--accept-downtime" in (step.command or "").split()]:
         return Answer("yes", f"from step {numbers[0]}")
-    if steps and recovery.outcome == "recoverable" and len(survey.voters) < 3:
+    runs_bundle = any(step.copy for _, step in steps) and recovery.outcome == "recoverable"
+    if runs_bundle and len(survey.voters) < 3:
         return Answer("unknown", "it pauses if a step restarts a member")
     return Answer("no", "" if recovery.steps else "there are no steps")
 

@@ -18,7 +18,8 @@ from bundlegen.recovery.survey import STATUS_SKEW_ENTRIES, Survey
 
 def list_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy]:
     """Return the copies with committed writes beyond the ``kept`` log that Raft would elect, the furthest first."""
-    if not kept:
+    # Members that serve without their files have a position that no report shows, and the others catch up with it.
+    if not kept or (survey.members_serving_from_memory and not any(copy.report.etcd.has_leader for copy in kept)):
         return []
     best = max(kept, key=lambda copy: copy.position)
     earlier = (copy for item in survey.set_aside for copy in list_copies(item.report))

@@ -408,3 +408,8 @@ def test_lasting_problem_of_a_member_that_answers_gets_its_remedy():
     )
     edit_report(rehearsal, "db2", checks=(symptom, cause))
     assert cause.hint in rehearsal.diagnose().steps[0].description
+
+
+def test_advice_of_an_earlier_release_to_rewrite_the_api_server_manifest_is_not_passed_on():
+    check = read_old_check(name="api-server", verdict="warning", hint="Run: kubeadm init phase control-plane apiserver")
+    assert check.hint.endswith("report.run -- link")

@@ -104,7 +104,7 @@ def run_workstation_steps(site, diagnosis):
             else:
                 shutil.copy(site.directory / "backup/prod/ca" / destination.name, destination)
     names = [change.name for change in load_history(site.directory / PKI / "prod").changes]
-    if any(f"/{names[-1]}/. " in step["expected"] for step in diagnosis["steps"]):
+    if any(f"/{names[-1]}/." in step["expected"] for step in diagnosis["steps"]):
         require_steps_of_record(diagnosis, site.directory / OUTPUT / "prod" / names[-1])
     return names
 
