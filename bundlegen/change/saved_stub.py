@@ -14,6 +14,7 @@ from typing import Final
 from bundlegen.bundle.stub import MakeselfStub, make_stub, reuse_stub
 from bundlegen.errors import ToolError
 from bundlegen.store.private_files import replace_private_file
+from bundlegen.store.storage_states import normalize_text
 from bundlegen.system.files import open_regular_file
 
 STUB_FILE: Final = "makeself-stub"
@@ -57,6 +58,6 @@ def _make_shared_stub() -> MakeselfStub:
 def _read_stub(path: Path) -> MakeselfStub | None:
     try:
         with open_regular_file(path) as stream:
-            return reuse_stub(stream.read(_MAX_STUB_BYTES))
+            return reuse_stub(normalize_text(stream.read(_MAX_STUB_BYTES)))
     except OSError:
         return None

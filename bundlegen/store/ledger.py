@@ -129,6 +129,8 @@ def load_ledger(path: Path) -> LedgerContents:
     except FileNotFoundError:
         return LedgerContents({}, frozenset(), ())
     for number, line in enumerate(split_json_lines(content), start=1):
+        if not line.strip():
+            continue
         entry = _parse_entry(line)
         if entry is None:
             warnings.append(f"{path}:{number}: ignoring a line that is not a ledger entry")

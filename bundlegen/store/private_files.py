@@ -16,6 +16,7 @@ from typing import Final, Self
 
 from bundlegen.errors import BundlegenError, OutputError, StoreError
 from bundlegen.store.filesystems import can_change_mode, describe_filesystem_without_modes, is_secret_mount
+from bundlegen.store.storage_states import normalize_text, require_checked_out, require_no_encrypted_copy
 from bundlegen.system.files import MAX_KEY_FILE_BYTES
 
 MAX_LOG_BYTES: Final = 512 << 20
@@ -71,7 +72,12 @@ def hold_lock(lock: Path) -> Iterator[None]:
         with suppress(OSError):
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
-        yield
+        try:
+            yield
+        finally:
+            # A PID that stayed in the file would be a merge conflict between any two copies of the store.
+            with suppress(OSError):
+                os.ftruncate(descriptor, 0)
     finally:
         os.close(descriptor)
 
@@ -111,7 +117,7 @@ def require_secure_pki_root(path: Path) -> None:
 
 
 def read_private_file(path: Path, *, dir_fd: int | None = None) -> bytes:
-    """Read a file that only the current user can access.
+    """Read a text file that only the current user can access, whatever its line ends are.
 
     Args:
         path: The file.
@@ -126,6 +132,7 @@ def read_private_file(path: Path, *, dir_fd: int | None = None) -> bytes:
         # Without O_NONBLOCK, opening a named pipe would block forever.
         descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=dir_fd)
     except FileNotFoundError:
+        require_no_encrypted_copy(path)
         raise
     except OSError as error:
         if error.errno == errno.ELOOP:
@@ -140,9 +147,11 @@ def read_private_file(path: Path, *, dir_fd: int | None = None) -> bytes:
         if status.st_size > (MAX_LOG_BYTES if path.suffix == ".jsonl" else MAX_KEY_FILE_BYTES):
             raise StoreError(f"{path} is too large to be this file of a store", hint="restore it from a backup")
         with translate_os_errors("read", path), os.fdopen(descriptor, "rb", buffering=0, closefd=False) as stream:
-            return stream.read()
+            content = normalize_text(stream.read())
     finally:
         os.close(descriptor)
+    require_checked_out(path, content)
+    return content
 
 
 class StagedFiles:

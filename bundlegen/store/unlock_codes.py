@@ -50,16 +50,19 @@ def load_unlock_codes(store: Path) -> dict[str, str]:
     """
     directory = store / UNLOCK_DIR
     if not os.path.lexists(directory):
-        raise StoreError(f"{store} has no unlock codes", hint="add --seal to the command that builds the next change")
+        raise StoreError(
+            f"{store} has no unlock codes",
+            hint="add --seal to the command that builds the next change, or set pki.seal: true",
+        )
     require_private_dir(store)
     require_private_dir(directory)
     with translate_os_errors("read", directory):
-        hosts = sorted(path.name for path in directory.iterdir())
+        hosts = sorted(path.name for path in directory.iterdir() if not path.name.startswith("."))
     return {host: _read_unlock_code(directory / host) for host in hosts}
 
 
 def _read_unlock_code(path: Path) -> str:
-    text = read_private_file(path).decode("ascii", "replace").removesuffix("\n")
+    text = read_private_file(path).decode("ascii", "replace").strip()
     try:
         sealing.parse_unlock_code(text)
     except ValueError:
