@@ -1,5 +1,6 @@
 """Ordering of changes on a host, where the installed change determines which bundles may run."""
 
+import hashlib
 import json
 
 import pytest
@@ -89,3 +90,12 @@ def test_metrics_port_change_and_rollback_probe_active_port(host):
     payload = configure_payload(etcd_argument="--listen-metrics-urls=http://127.0.0.1:12381", conf=new_port)
     host.expect_exit(0, payload)
     host.expect_exit(0, payload, "rollback")
+
+
+def test_bundle_from_another_copy_of_the_store_is_refused(host):
+    host.ensure_installed(Payload())
+    installed_id = hashlib.sha256(host.path(f"{CLUSTER_STATE_DIR}/bundle/MANIFEST").read_bytes()).hexdigest()[:16]
+    lineage = {"HISTORY_STARTED_AT": "1", "KNOWN_CHANGE_IDS": installed_id}
+    host.expect_exit(0, configure_payload(conf={**lineage, "CHANGE_ID": "a" * 16}))
+    assert json.loads(host.receipts()[-1].read_text())["changeId"] == "a" * 16
+    assert host.expect_refusal(configure_payload(conf={**lineage, "CHANGE_ID": "b" * 16})) == {"history"}

@@ -85,6 +85,8 @@ check_history() {
   elif ((installed_number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
     fail_check "this bundle is for change ${change}, but the newer change ${installed} is installed" \
       "Use the bundle from the newest change. To roll this host back instead, run: ${INSTALLED_COMMAND} rollback"
+  elif [[ ${CONF[OPERATION]} != adopt ]] && has_forked_change; then
+    report_forked_change
   elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
     hint="Build from the PKI store that this cluster was created with."
     hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"
@@ -114,6 +116,9 @@ check_history() {
   elif [[ -n ${previous} ]] && ((installed_number < $(get_change_number "${previous}"))); then
     INCLUDED_SKIPPED_CHANGE=${previous}
     summary+="; this bundle also applies the skipped change ${previous}"
+  fi
+  if ! has_check_problem history; then
+    warn_about_withdrawn_change
   fi
   pass_check_by_default history "${summary}"
 }

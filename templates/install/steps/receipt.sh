@@ -100,10 +100,14 @@ print_receipt_body() {
   fi
   json_printf '{\n  "format": 1,\n  "bundlegenVersion": %s,\n  "cluster": %s,\n  "change": %s,\n' \
     "${CONF[BUNDLEGEN_VERSION]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}"
+  json_printf '  "changeId": %s,\n' "${CONF[CHANGE_ID]-}"
   json_printf '  "host": %s,\n  "address": %s,\n  "payloadDigest": %s,\n  "verb": %s,\n' \
     "${CONF[HOST]}" "${CONF[ADDRESS]}" "${PAYLOAD_DIGEST}" "${VERB}"
   json_printf '  "startedAt": %s,\n  "endedAt": %s,\n' "$(iso_time "${RUN_STARTED_AT}")" "$(iso_time "${ended_at}")"
   json_printf "  \"exitCode\": ${exit_code},"'\n  "outcome": %s,\n  "error": %s,\n' "${outcome}" "${FIRST_ERROR}"
+  if [[ -n ${FIRST_ERROR} ]]; then
+    json_printf '  "errorCode": %s,\n' "${FAILURE_CODE:-unknown}"
+  fi
   json_printf '  "machineId": %s,\n  "hostname": %s,\n' "$(machine_id)" "$(host_name)"
   printf '  "undone": ' && json_list "${ROLLED_BACK_CHANGES[@]}"
   printf ',\n  "changed": ' && print_changed_files_json

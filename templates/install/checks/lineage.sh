@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# The comparison of the installed change with the history that this bundle was built on.
+
+# Prints the ID of the installed change. A bundle of release 0.6 or earlier is known by the start of its payload digest.
+print_installed_change_id() {
+  local id=''
+  get_installed_conf_value CHANGE_ID id || true
+  if [[ -z ${id} ]]; then
+    id=$(sha256 "${HOST_STATE_DIR}/bundle/MANIFEST") || return 1
+  fi
+  printf '%.16s' "${id}"
+}
+
+# Succeeds if the installed change is older than this bundle's store, which was then rebuilt and cannot know it.
+is_installed_from_earlier_store() {
+  local text='' installed_at started_at
+  parse_number started_at "${CONF[HISTORY_STARTED_AT]}" || return 0
+  get_installed_conf_value HISTORY_STARTED_AT text || true
+  if [[ -z ${text} ]]; then
+    get_installed_conf_value ISSUED_AT text || true
+  fi
+  parse_number installed_at "${text}" && ((installed_at < started_at))
+}
+
+# Succeeds if the installed change was built by another copy of the store, so that this bundle would undo it.
+has_forked_change() {
+  local id
+  if ! is_same_host_installed || is_installed_from_earlier_store; then
+    return 1
+  fi
+  id=$(print_installed_change_id) || return 1
+  [[ " ${CONF[CHANGE_ID]} ${CONF[KNOWN_CHANGE_IDS]} ${CONF[WITHDRAWN_CHANGE_IDS]} " != *" ${id} "* ]]
+}
+
+# Fails the history check with both sides of the fork and the ways out.
+report_forked_change() {
+  local installed message hint
+  installed=$(installed_conf_value CHANGE) || installed=create
+  message="this host has run change ${installed} (ID $(print_installed_change_id)), but change ${CONF[CHANGE]}"
+  message+=" (ID ${CONF[CHANGE_ID]}) is from a copy of the PKI store that lacks it"
+  hint="The store has forked or is out of date. Build again from the copy that built the installed change."
+  hint+=$'\n'"For the steps, import this host's receipts: bundlegen reconcile cluster.yaml receipts"
+  hint+=$'\n'"To discard the installed change instead, first run: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
+  record_verdict history failed "${message}" "${hint}"
+}
+
+# Warns if the installed change was withdrawn on the workstation.
+warn_about_withdrawn_change() {
+  local id
+  if [[ -z ${CONF[WITHDRAWN_CHANGE_IDS]} ]] || ! is_same_host_installed; then
+    return 0
+  fi
+  if id=$(print_installed_change_id) && [[ " ${CONF[WITHDRAWN_CHANGE_IDS]} " == *" ${id} "* ]]; then
+    record_verdict history warning \
+      "this host has run change $(installed_conf_value CHANGE), which was withdrawn; ${CONF[CHANGE]} takes its place"
+  fi
+}
