@@ -60,8 +60,14 @@ def plan_amendment(history: History, name: str, spec: Cluster, request: Request,
             hint=f"to correct it, run: {make_amend_command(change, request)}",
         )
     if active and active[0] != change:
-        _require_repetition(history, change, spec, now)
-        return Amendment(history, _inherit_options(request, active[-1].request, spec), (change,))
+        if _is_repetition(history, change, active[0], spec, now):
+            # Other options or images are a correction too.
+            request = _inherit_options(request, active[-1].request, spec).model_copy(update={"replace": True})
+            return Amendment(history, request, (change,))
+        # A cluster has only one first change, so its name also stands for each correction of it.
+        if active != history.changes or active[0].operation != change.operation:
+            raise _make_superseded_error(history, change, active)
+        change = active[0]
 
     changes = active or (change,)
     _require_no_evidence_of_run(history, changes, now)
@@ -89,17 +95,20 @@ def find_change(history: History, name: str, spec: Cluster) -> HistoryEntry:
     raise UsageError(f"--amend {name}: the cluster {spec.name} has no such change", hint=hint)
 
 
-def _require_repetition(history: History, withdrawn: HistoryEntry, spec: Cluster, now: datetime) -> None:
-    """Raise ConflictError unless the latest change is the one that the same command has just built."""
-    successor, *later = (entry for entry in history.changes if entry.number > withdrawn.number)
+def _is_repetition(
+    history: History, withdrawn: HistoryEntry, successor: HistoryEntry, spec: Cluster, now: datetime
+) -> bool:
+    """Return whether ``successor`` is the latest change, and the same command has just built it."""
     is_same_command = successor.request.operation == withdrawn.request.operation
     is_recent = find_recent_change(history, successor.operation, now) == successor
-    if is_same_command and is_recent and not has_edits(successor, spec):
-        return
+    return is_same_command and is_recent and not has_edits(successor, spec)
+
+
+def _make_superseded_error(history: History, withdrawn: HistoryEntry, later: Sequence[HistoryEntry]) -> ConflictError:
     hint = "to build the next change, remove --amend"
-    if not any(map(history.hosts_that_ran, (successor, *later))):
-        hint += f"; {format_amend_hint((successor, *later), Request())}"
-    raise ConflictError(f"--amend: {withdrawn.name} was already withdrawn, and {successor.name} followed it", hint=hint)
+    if not any(map(history.hosts_that_ran, later)):
+        hint += f"; {format_amend_hint(later, Request())}"
+    return ConflictError(f"--amend: {withdrawn.name} was already withdrawn, and {later[0].name} followed it", hint=hint)
 
 
 def _require_no_evidence_of_run(history: History, changes: Sequence[HistoryEntry], now: datetime) -> None:

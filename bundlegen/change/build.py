@@ -11,7 +11,17 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change import ca_keys, contents, correction, legacy_store, preparation, regeneration, saved_stub
+from bundlegen.change import (
+    ca_keys,
+    contents,
+    correction,
+    identity,
+    lapses,
+    legacy_store,
+    preparation,
+    regeneration,
+    saved_stub,
+)
 from bundlegen.change.amendment import Amendment, find_change
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
@@ -22,15 +32,15 @@ from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_location import confirm_new_ca
 from bundlegen.change.withdraw import format_kept_directory_warning, remove_change_directory
 from bundlegen.errors import StoreError
-from bundlegen.output.directory import staging_directory
+from bundlegen.output.directory import remove_unfinished_changes, staging_directory
 from bundlegen.payload.change_payload import ChangePayload, prepare_payload
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import require_snapshot
-from bundlegen.plan.request import warn_about_omitted_options
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.status.contradictions import list_clock_warnings
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
@@ -131,6 +141,7 @@ def build_change(
     now = clock.issuing_time(allow_skew=settings.source_date)
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
+        remove_unfinished_changes(settings.output / loaded.cluster.name)
         history, migration_warnings = legacy_store.migrate_if_legacy(
             loaded, request, settings, store.load_history(), now
         )
@@ -183,7 +194,8 @@ def _remove_amended_directories(build: _Build) -> Iterator[str]:
 
 def _keep_directory(build: _Build) -> BuildResult:
     """Leave the directory that another version wrote as it is."""
-    return BuildResult(build.directory, files.load_change_record(build.directory), (), (), False, build.plan)
+    warnings = tuple(lapses.warn_about_lapses(build.plan, ()))
+    return BuildResult(build.directory, files.load_change_record(build.directory), (), warnings, False, build.plan)
 
 
 def _write_directory(build: _Build) -> BuildResult:
@@ -192,6 +204,9 @@ def _write_directory(build: _Build) -> BuildResult:
     issued = _add_leaving_hosts(_obtain_certificates(build), plan, store)
     build.on_issued(issued.issuance_messages)
     ca_keys.record_cas(plan, issued, store.path, build.history)
+    change_identity = identity.identify_change(plan, issued, build.history)
+    lapsed = lapses.list_lapsed_protections(plan, build.history, is_ca_key_plain=not issued.signer.is_encrypted)
+    plan = replace(identity.add_lineage(plan, change_identity.id, build.history), lapsed_protections=lapsed)
     # A bundle with a reissued certificate is not equivalent to any earlier one.
     earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
     saved_stub.save_stub(store.path, build.stub)
@@ -205,7 +220,9 @@ def _write_directory(build: _Build) -> BuildResult:
             build.before_prompt()
             staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, build.directory)])
         entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)
-        entry = entry.model_copy(update={"earlier_builds": earlier_builds, "payload": payload})
+        entry = entry.model_copy(
+            update={"earlier_builds": earlier_builds, "payload": payload, **change_identity._asdict()}
+        )
         written = publish_change(staging, plan, entry, store, build.amendment, replace=settings.replace)
 
     warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
@@ -221,19 +238,14 @@ def _write_directory(build: _Build) -> BuildResult:
             "copy of that file, base.run, or an earlier bundle that embeds the binaries and images"
         )
     rejection = describe_rejection(plan, record, entry, settings.sign_key)
-    warnings += _list_option_warnings(build, is_rejected=bool(rejection))
+    replaced_build = existing or next(iter(build.amendment.changes), None)
+    warnings += lapses.warn_about_lapses(plan, lapsed, replaced_build)
+    if not issued.signer.is_encrypted:
+        warnings += lapses.warn_about_plain_ca_key(plan)
+    warnings += list_clock_warnings(build.history, build.now if plan.outcome.may_issue else clock.now())
     result = BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
     is_protected = issued.signer.is_encrypted or issued.signer.is_external
     return result._replace(rejection=rejection, has_unencrypted_ca_key=not is_protected)
-
-
-def _list_option_warnings(build: _Build, *, is_rejected: bool) -> Iterator[str]:
-    """Yield the warnings about options that earlier builds had. A rejection already covers the signature."""
-    plan = build.plan
-    request = plan.request.model_copy(update={"signed": True}) if is_rejected else plan.request
-    can_seal = not plan.cluster.pki.has_host_keys
-    replaced_build = plan.existing_entry or next(iter(build.amendment.changes), None)
-    yield from warn_about_omitted_options(request, plan.prior_history.latest, replaced_build, can_seal=can_seal)
 
 
 def _obtain_certificates(build: _Build) -> IssuedCertificates:

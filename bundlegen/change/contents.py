@@ -207,6 +207,7 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         differences=tuple(SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences),
         ticket=plan.request.ticket,
         signed=plan.request.signed,
+        lapsed_protections=plan.lapsed_protections,
         payload=_describe_payload_file(written.payload) if plan.request.thin else None,
         compared_with=None,
         versions={

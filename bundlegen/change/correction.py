@@ -14,11 +14,13 @@ from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError, UsageError
 from bundlegen.payload.downloads import Downloads
 from bundlegen.plan.hints import format_new_store_hint, format_withdraw_hint
+from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.model import Cluster
-from bundlegen.store import history_file
+from bundlegen.status.contradictions import list_clock_warnings
+from bundlegen.store import generated_ca, history_file
 from bundlegen.store.authorities import CaChangedError
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
@@ -43,10 +45,16 @@ def plan_with_amendment(
         amendment = plan_amendment(history, settings.amend, cluster, request, now)
     # The history of a migrated store does not show how long its cluster has been running.
     known_history = History() if is_legacy_store(settings.pki / cluster.name) else history
-    with _suggest_amendment(known_history, cluster, request, settings, now):
-        plan = preparation.prepare_plan(downloads, amendment.request, settings, amendment.history, now)
+    try:
+        with _suggest_amendment(known_history, cluster, request, settings, now):
+            plan = preparation.prepare_plan(downloads, amendment.request, settings, amendment.history, now)
+    except NothingDueError as reason:
+        reason.warnings = tuple(list_clock_warnings(history, now))
+        raise
     if amendment.changes and plan.outcome.name == "new":
-        plan = replace(plan, outcome=Outcome("new", f"it takes the place of {settings.amend}"))
+        plan = replace(plan, outcome=Outcome("new", f"it takes the place of {amendment.changes[0].name}"))
+    elif amendment.changes and plan.outcome.name == "replace":
+        plan = replace(plan, outcome=Outcome("replace", f"{plan.name} has already taken the place of {settings.amend}"))
     return plan, amendment
 
 
@@ -102,7 +110,7 @@ def list_correction_notes(plan: Plan, amendment: Amendment, spec: Cluster, store
     if plan.previous_cluster is None:
         first = next(iter(amendment.changes), None) or _find_unconfirmed_first_change(amendment.history)
         if first is not None and _has_other_ca_settings(first, spec):
-            hint = format_new_store_hint(plan.name, plan.request, store)
+            hint = format_new_store_hint(plan.name, plan.request, store, *_list_encryption_options(store))
             yield f"the edits do not apply to the CA, which already exists; {hint}"
         return
     if plan.outcome.name == "new" and plan.differences and not amendment.changes:
@@ -116,3 +124,8 @@ def _has_other_ca_settings(change: HistoryEntry, spec: Cluster) -> bool:
     old, new = load_recorded_cluster(change, spec).pki, spec.pki
     fields = ("encryption_algorithm", "ca_certificate_validity_period")
     return new.ca_files is None and any(getattr(old, field) != getattr(new, field) for field in fields)
+
+
+def _list_encryption_options(store: Path) -> list[str]:
+    """Return the options that protect the CA key of a new store like that of ``store``."""
+    return ["--encrypt-ca-key"] if generated_ca.find_encrypted_ca_dir(store) else []

@@ -38,6 +38,7 @@ def make_history_entry(
         sums=checksums_digest,
         public_keys={host: dict(keys) for host, keys in plan.required_certificates.public_keys.items()},
         moves_in=plan.moves_in,
+        lapsed_protections=plan.lapsed_protections,
     )
 
 

@@ -5,7 +5,6 @@ Sharing them ensures that ``build`` does what ``plan`` announced, and that both 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
@@ -17,7 +16,7 @@ from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import list_new_store_warnings, require_expected_store
 from bundlegen.change.workstation_keys import load_workstation_keys
-from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
+from bundlegen.errors import Problem, SpecError, UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since, require_output_outside_store
 from bundlegen.payload.change_payload import ChangePayload, list_payload_warnings
 from bundlegen.payload.downloads import Downloads, read_downloads
@@ -33,13 +32,14 @@ from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.spec.load import LoadedSpec, load_spec
+from bundlegen.status import contradictions
 from bundlegen.store import history_file
-from bundlegen.store.entries import Request
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
-from bundlegen.system.invocation import SPEC, Command, get_invocation
+from bundlegen.system.invocation import get_invocation
 from bundlegen.verify import signature
 
 
@@ -56,6 +56,9 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
         spec, running=partial(load_current_spec, settings.pki), is_adoption=is_adoption, defer_download_problems=True
     )
     clock.require_usable_clock(loaded.cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
+    store = settings.pki / loaded.cluster.name
+    # This comes first, because a fork would also show as a wrong CA or as edits, whose remedies do not apply.
+    _refuse(contradictions.find_divergence(store, history_file.load_history(store)))
     require_expected_store(spec, loaded.cluster, settings.pki, settings.output, request, existing=settings.existing)
     change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
     require_output_outside_store(change_dir, settings.pki)
@@ -92,6 +95,10 @@ def prepare_plan(
         leftovers.require_reusable_first_ca(store, loaded.cluster, history)
     cluster, locate = ca_keys.apply_default_key_host(loaded.cluster, store, history), loaded.locate_field
     cluster_output = settings.output / cluster.name
+    excused = _list_excused_directories(history, request, settings, cluster_output)
+    _refuse(contradictions.find_output_contradiction(store, history, cluster_output, excused))
+    if settings.change is None:
+        _refuse(contradictions.find_withdrawn_run(store, history, request))
     facts = NO_FACTS
     if request.operation:
         # The certificates to look for depend on the request, and an invalid request is reported before store errors.
@@ -115,8 +122,9 @@ def prepare_plan(
     if plan.request.seal and plan.cluster.pki.has_host_keys:
         raise UsageError("--seal: the bundles contain no private keys, because pki.keys is host", hint="remove --seal")
     _require_trusted_signing_key(plan, settings)
-    if settings.change is None and not plan.operation.adopts_cluster:
-        _require_current_store(plan, cluster_output, store, history)
+    if excused and settings.change is None and not plan.operation.adopts_cluster:
+        reproducible = [plan.name] if _can_reproduce(plan, cluster_output / plan.name) else []
+        _refuse(contradictions.find_output_contradiction(store, history, cluster_output, reproducible))
     if not was_legacy_store:
         leftovers.require_unexpired_leftovers(store, plan, history, now)
     if plan.outcome.may_issue:
@@ -163,16 +171,24 @@ def _require_trusted_signing_key(plan: Plan, settings: BuildSettings) -> None:
         raise UsageError(f"{problem}, so they would refuse this change", hint=hint)
 
 
-def _require_current_store(plan: Plan, cluster_output: Path, store: Path, history: History) -> None:
-    """Raise StoreError if the output directory has changes that are newer than the history.
+def _refuse(contradiction: contradictions.Contradiction | None) -> None:
+    if contradiction is not None:
+        raise contradiction.to_error()
 
-    A store from an older backup would reuse change numbers, and could bring back a CA that no host trusts any more.
-    """
-    unknown = list_changes_since(cluster_output, history.next_number)
-    if plan.name in unknown and _can_reproduce(plan, cluster_output / plan.name):
-        unknown.remove(plan.name)
-    if unknown:
-        raise outdated_store_error(cluster_output, store, unknown)
+
+def _list_excused_directories(
+    history: History, request: Request, settings: BuildSettings, cluster_output: Path
+) -> list[str]:
+    """Return the change directories that need not be in the history for this command to be planned."""
+    if get_operation(request.operation).adopts_cluster:
+        return list_changes_since(cluster_output, FIRST_CHANGE_NUMBER)
+    if settings.change is not None:
+        # A rebuild does not depend on later changes.
+        number = layout.parse_change_number(settings.change) or 0
+        return list_changes_since(cluster_output, min(number + 1, history.next_number))
+    # The same edits lead to the same change again, which brings the store up to date.
+    later = list_changes_since(cluster_output, history.next_number)
+    return later if len(later) == 1 and not request.operation else []
 
 
 def _can_reproduce(plan: Plan, change_dir: Path) -> bool:
@@ -185,17 +201,6 @@ def _can_reproduce(plan: Plan, change_dir: Path) -> bool:
         return True
     recorded_edits = [(edit.field, edit.old, edit.new) for edit in record.differences]
     return recorded_edits == [(edit.field, edit.old, edit.new) for edit in plan.differences]
-
-
-def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[str]) -> StoreError:
-    """Return the error for a store whose history lacks the ``unknown`` changes in ``cluster_output``."""
-    return StoreError(
-        f"{store} is out of date: {cluster_output} contains changes that are missing from the store's history: "
-        f"{', '.join(unknown[:4])}",
-        hint="restore the store from its latest backup; if no host has run those changes, move the change directories "
-        f"out of the output directory; otherwise move {store} and {cluster_output} elsewhere, give a new store the "
-        f"current CA, and run: {Command('adopt', SPEC)}",
-    )
 
 
 def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import ca_keys, correction, legacy_store, preparation, regeneration
+from bundlegen.change import ca_keys, correction, lapses, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
@@ -20,6 +20,7 @@ from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.payload.change_payload import prepare_payload
 from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
+from bundlegen.status.contradictions import list_clock_warnings
 from bundlegen.store import external_ca, history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.passphrases import MissingPassphraseError
@@ -78,6 +79,10 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     previous = {}
     if plan.previous_cluster is not None:
         previous = {old.host: old for old in render_previous_bundles(plan, plan.previous_cluster, None, extras)}
+    # A preview neither signs nor opens the CA key, so it can judge only the sealing.
+    lapsed = [
+        name for name in lapses.list_lapsed_protections(plan, history, is_ca_key_plain=False) if name == "sealing"
+    ]
     return ChangePreview(
         plan=plan,
         bundles=bundles,
@@ -90,6 +95,8 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *preparation.collect_spec_warnings(plan, loaded, payload),
             *preparation.collect_key_warnings(plan, history),
             *store_warnings,
+            *(lapses.warn_about_lapses(plan, lapsed) if lapsed else ()),
+            *list_clock_warnings(history, now),
         ),
     )
 

@@ -8,11 +8,11 @@ from bundlegen import layout
 from bundlegen.change import regeneration
 from bundlegen.change.amendment import Amendment
 from bundlegen.change.history_entry import is_same_except_time, require_identical_rebuild
-from bundlegen.change.preparation import outdated_store_error
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.plan.request import lacks_required_signature
+from bundlegen.status.contradictions import find_output_contradiction
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store
@@ -34,7 +34,7 @@ def publish_change(
         ConflictError: The outcome does not allow the result to differ from the history or from an existing directory.
     """
     existing, history = plan.existing_entry, amendment.history
-    if existing is not None and _only_adds_signature(existing, entry):
+    if existing is not None and (amendment.changes or _only_adds_signature(existing, entry)):
         # A directory that the user has modified is still not overwritten without --replace.
         replace = replace or _is_unmodified(staging, existing)
     new_entry: HistoryEntry | None
@@ -83,7 +83,9 @@ def _require_no_unrecorded_change(staging: StagingDirectory, store: Store, histo
     """Raise StoreError if another change has the name of a new one, which shows that the store is an old copy."""
     directory = staging.destination
     if history.entries and os.path.lexists(directory) and staging.needs_publishing(replace=True):
-        raise outdated_store_error(directory.parent, store.path, [directory.name])
+        contradiction = find_output_contradiction(store.path, history, directory.parent)
+        if contradiction is not None:
+            raise contradiction.to_error()
 
 
 def _replace(existing: HistoryEntry, entry: HistoryEntry) -> HistoryEntry | None:

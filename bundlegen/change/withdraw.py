@@ -10,10 +10,11 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
-from bundlegen.output.directory import has_original_bundles, remove_directory, remove_stale_staging_dirs
+from bundlegen.output.directory import has_original_bundles, remove_directory, remove_unfinished_changes
 from bundlegen.plan.hints import format_first_change_hint, format_import_hint
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.spec.load import load_spec
+from bundlegen.status.contradictions import find_divergence
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store, load_current_spec
@@ -55,6 +56,8 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
     require_expected_store(spec, cluster, pki, output, Request(), existing=True, any_ca=True)
     with Store.open(pki, cluster.name) as store:
         history = store.load_history()
+        if contradiction := find_divergence(store.path, history):
+            raise contradiction.to_error()
         change, already_withdrawn = _select_change(history, name)
         if not already_withdrawn:
             if hosts := history.hosts_that_ran(change):
@@ -74,7 +77,7 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
 def remove_change_directory(cluster_output: Path, change: HistoryEntry) -> bool:
     """Remove the directory of a withdrawn change unless its bundles were modified. Return whether it is gone."""
     directory = cluster_output / change.name
-    remove_stale_staging_dirs(directory)
+    remove_unfinished_changes(cluster_output)
     if has_original_bundles(cluster_output, change):
         remove_directory(directory)
     return not os.path.lexists(directory)

@@ -91,6 +91,8 @@ def run(arguments: Arguments, console: Console) -> int:
 def report_nothing_due(reason: NothingDueError, arguments: Arguments, operation: str, console: Console) -> int:
     """Print why no host needs ``operation``, and return the exit code 0."""
     message = f"Nothing to {operation}: {reason}."
+    for warning in reason.warnings:
+        console.warn(warning)
     if arguments.json:
         output: NothingDueOutput = {
             "format": 1,

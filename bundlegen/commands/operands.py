@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_operands, list_required_operands
 from bundlegen.errors import UsageError
+from bundlegen.system.invocation import DEFAULT_OUTPUT
 
 DEFAULT_SPEC: Final = "cluster.yaml"
 SPEC_SUFFIXES: Final = (".yaml", ".yml")
@@ -36,7 +37,7 @@ def resolve_operands(values: Mapping[str, Any], command: str) -> dict[str, Any]:
     definition = COMMAND_DEFINITIONS[command]
     names = list_operands(definition)
     # Without an operand, status lists every cluster.
-    if not names or names[0] in list_required_operands(definition) or command in ("status", "schema"):
+    if not names or names[0] in list_required_operands(definition) or command in ("status", "schema", "init"):
         return dict(values)
     first, *others = names
     words = [word for name in names for word in _list_words(values.get(name))]
@@ -77,7 +78,7 @@ def _omits_first_operand(words: Sequence[str], next_operand: str) -> bool:
     if next_operand in ("HOST", "OPERATION"):
         return not is_spec_path(word) and not _has_cluster_name(word)
     if next_operand == "RECEIPT":
-        return (len(words) == 1 and not _has_changes(word)) or _is_receipt(word)
+        return (len(words) == 1 and (_may_have_receipts(word) or not _has_changes(word))) or _is_receipt(word)
     return not _has_cluster_name(word)
 
 
@@ -92,6 +93,12 @@ def _has_changes(word: str) -> bool:
     """Return whether ``word`` is a change record, a change directory or a cluster's output directory."""
     path = Path(word)
     return path.name == "change.json" or any(path.glob("change.json")) or any(path.glob("*/change.json"))
+
+
+def _may_have_receipts(word: str) -> bool:
+    """Return whether ``word`` may be a drive or a change on it, as opposed to a part of the output directory."""
+    path = Path(word)
+    return os.path.isdir(word) and (DEFAULT_OUTPUT.name not in path.parts or any(path.rglob("receipts")))  # noqa: PTH112 - it never raises
 
 
 def _is_receipt(word: str) -> bool:

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Literal
 
 from typing_extensions import TypedDict
 
+from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.cluster_spec import use_cluster_spec
 from bundlegen.errors import EXIT_OK, VerificationError
-from bundlegen.host_files.receipt_import import import_receipts, read_receipts
+from bundlegen.host_files.receipt_files import WRITE_BACK_HINT, read_receipts
+from bundlegen.host_files.reconciliation import Evidence, Reconciliation, reconcile_with_records, reconcile_with_store
+from bundlegen.output.directory import list_changes_since
 from bundlegen.record import files, metrics
 from bundlegen.record.receipts import (
     HostOutcome,
     ReconcileResult,
     RejectedReceipt,
-    reconcile_receipts,
 )
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import quote_path
@@ -29,7 +33,7 @@ class ReconcileOutput(TypedDict):
     """The state of each host according to the receipts. ``passedOver`` lists the files that were not used.
 
     For a cluster's output directory, ``change`` is the latest change, and ``earlierChanges`` has the hosts of each
-    earlier change that has a receipt.
+    earlier change that has a receipt. ``contradictions`` describes the withdrawn or unknown changes that hosts ran.
     """
 
     format: Literal[1]
@@ -38,6 +42,7 @@ class ReconcileOutput(TypedDict):
     complete: bool
     hosts: list[HostOutcome]
     refused: list[RejectedReceipt]
+    contradictions: list[str]
     passedOver: list[str]
     earlierChanges: dict[str, list[HostOutcome]]
 
@@ -49,55 +54,70 @@ def run(arguments: Arguments, console: Console) -> int:
     """Report which hosts have run a change, and import the accepted receipts given a store or a specification.
 
     Returns:
-        0 if every host has run the change and no receipt was rejected, else 6.
+        0 if every host has run the change and no receipt was rejected or contradicts the history, else 6.
     """
-    with use_cluster_spec(arguments.change_dir.parent.name):
-        *earlier, change = files.load_change_records(arguments.change_dir)
-    receipt_files, unused = read_receipts(arguments.receipts)
-    result = reconcile_receipts(change, receipt_files, clock.now(), earlier_changes=earlier)
-    if result.other_change_count:
-        console.info(_describe_skipped_receipts(change, result, arguments.change_dir))
-    for file in unused:
+    records = _load_records(arguments)
+    cluster = records[-1].cluster if records else arguments.change_dir.name
+    found = read_receipts(arguments.receipts, cluster)
+    is_one_change = arguments.change_dir.is_file() or (arguments.change_dir / layout.RECORD_JSON).exists()
+    evidence = Evidence(cluster, records, found.receipts, covers_cluster=not is_one_change)
+    for file in found.unused:
         console.info(f"skipped {file.name}: it {file.reason}")
-    _write_metrics(change, result, arguments)
-    if arguments.pki_given or arguments.cluster_specs:
-        changes = [*result.earlier_hosts, change.change]
-        with use_cluster_spec(change.cluster):
-            imported = import_receipts(arguments.pki, change.cluster, changes, result.accepted)
-        if imported.warning:
-            console.warn(imported.warning)
-        if imported.refusals:
-            result = reconcile_receipts(change, receipt_files, clock.now(), imported.refusals, earlier)
-            _write_metrics(change, result, arguments)
-        for note in imported.notes:
-            console.info(note)
-        known_count = len(result.accepted) - imported.imported_count
-        known_note = f"; the store already had {known_count}" if known_count else ""
-        console.info(f"imported {pluralize(imported.imported_count, 'new receipt')}{known_note}")
-    elif any(file.receipt.next_keys for file in result.accepted):
-        console.info("the receipts contain the hosts' next keys; to verify and import them, add --pki DIR")
+    if found.expected:
+        console.info(f"skipped {pluralize(len(found.expected), 'file')}: bundlegen's own, copies, or other clusters'")
+    with use_cluster_spec(cluster):
+        state = _reconcile(evidence, arguments)
+    result = state.result
+    if result.other_change_count:
+        console.info(_describe_skipped_receipts(cluster, state, arguments.change_dir))
+    for note in state.notes:
+        console.info(note)
+    for contradiction in result.contradictions:
+        console.warn(contradiction)
+    if arguments.metrics is not None:
+        files.write_metrics(
+            arguments.metrics, metrics.render_reconcile_metrics(cluster, state.change, state.expiries, result)
+        )
     if arguments.json:
-        console.print_json(_build_json_output(change, result, [file.name for file in unused]))
+        console.print_json(_build_json_output(cluster, state, [*(file.name for file in found.unused), *found.expected]))
     else:
-        console.print_result(_format_report(change, result))
+        if found.expected and any(outcome.state == "missing" for outcome in result.hosts):
+            console.info(WRITE_BACK_HINT)
+        console.print_result(_format_report(cluster, state))
     return EXIT_OK if result.is_complete else VerificationError.exit_code
 
 
-def _describe_skipped_receipts(change: ChangeRecord, result: ReconcileResult, path: Path) -> str:
-    count = pluralize(result.other_change_count, "receipt")
-    message = f"skipped {count} from other changes in the cluster {change.cluster}"
-    if path.name == change.change:
+def _load_records(arguments: Arguments) -> list[ChangeRecord]:
+    """Return the change records. Given a specification, there may be none, because the store knows the changes too."""
+    if arguments.cluster_specs and not list_changes_since(arguments.change_dir, FIRST_CHANGE_NUMBER):
+        return []
+    with use_cluster_spec(arguments.change_dir.parent.name):
+        return files.load_change_records(arguments.change_dir)
+
+
+def _reconcile(evidence: Evidence, arguments: Arguments) -> Reconciliation:
+    if arguments.pki_given or arguments.cluster_specs:
+        cluster_output = arguments.change_dir if arguments.cluster_specs else None
+        return reconcile_with_store(evidence, arguments.pki, cluster_output, clock.now())
+    state = reconcile_with_records(evidence, clock.now())
+    if any(file.receipt.next_keys for file in state.result.accepted):
+        return replace(
+            state, notes=("the receipts contain the hosts' next keys; to verify and import them, add --pki DIR",)
+        )
+    return state
+
+
+def _describe_skipped_receipts(cluster: str, state: Reconciliation, path: Path) -> str:
+    count = pluralize(state.result.other_change_count, "receipt")
+    message = f"skipped {count} from other changes in the cluster {cluster}"
+    if path.name == state.change:
         message += f"; to include them, specify {quote_path(path.parent)} instead of {quote_path(path)}"
     return message
 
 
-def _write_metrics(change: ChangeRecord, result: ReconcileResult, arguments: Arguments) -> None:
-    if arguments.metrics is not None:
-        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, result))
-
-
-def _format_report(change: ChangeRecord, result: ReconcileResult) -> str:
+def _format_report(cluster: str, state: Reconciliation) -> str:
     """Format a table of the hosts, the rejected receipts, and the number of hosts that have run the change."""
+    result = state.result
     rows = [_format_host_row(outcome) for outcome in result.hosts]
     lines = [format_table(("HOST", "STATE", "FINISHED", "EXPIRES IN (DAYS)", "DETAILS"), rows)]
     if result.rejected:
@@ -105,11 +125,18 @@ def _format_report(change: ChangeRecord, result: ReconcileResult) -> str:
         for rejected in result.rejected:
             lines.append(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}"))
     lines.append("")
-    for name, hosts in {**result.earlier_hosts, change.change: result.hosts}.items():
+    for name, hosts in {**result.earlier_hosts, state.change: result.hosts}.items():
         installed_count = sum(outcome.state == "installed" for outcome in hosts)
-        total = f"{installed_count} of {len(hosts)} hosts have run change {name} of {change.cluster}."
+        total = f"{installed_count} of {len(hosts)} hosts have run change {name} of {cluster}."
         lines.append(sanitize_line(total))
+    lines.append(_format_verdict(result))
     return "\n".join(lines)
+
+
+def _format_verdict(result: ReconcileResult) -> str:
+    if result.contradictions:
+        return "The change is NOT confirmed, because the evidence contradicts the history. See the warning above."
+    return "The change is complete." if result.is_complete else "The change is NOT complete."
 
 
 def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
@@ -117,14 +144,16 @@ def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
     return (outcome.host, outcome.state, finished, str(outcome.days_to_first_expiry), outcome.words)
 
 
-def _build_json_output(change: ChangeRecord, result: ReconcileResult, skipped: list[str]) -> ReconcileOutput:
+def _build_json_output(cluster: str, state: Reconciliation, skipped: list[str]) -> ReconcileOutput:
+    result = state.result
     return {
         "format": 1,
-        "cluster": change.cluster,
-        "change": change.change,
+        "cluster": cluster,
+        "change": state.change,
         "complete": result.is_complete,
         "hosts": [outcome.to_json_data() for outcome in result.hosts],
         "refused": [rejected.to_json_data() for rejected in result.rejected],
+        "contradictions": list(result.contradictions),
         "passedOver": skipped,
         "earlierChanges": {
             name: [outcome.to_json_data() for outcome in hosts] for name, hosts in result.earlier_hosts.items()

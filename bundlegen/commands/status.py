@@ -13,7 +13,7 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.cluster_spec import format_run_hint
+from bundlegen.commands.cluster_spec import format_run_hint, use_cluster_spec
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import files, metrics
@@ -37,10 +37,14 @@ class HostStatusOutput(HostStatus):
 
 
 class ClusterStatusOutput(TypedDict):
-    """The status of one cluster. ``problem`` is set if its store cannot be read."""
+    """The status of one cluster. ``problem`` is set if its store cannot be read.
+
+    ``contradiction`` is set if the store has forked or is out of date, or if a host has run a withdrawn change.
+    """
 
     cluster: str
     problem: str | None
+    contradiction: str | None
     newestChange: str | None
     madeAt: str | None
     bundles: list[str]
@@ -64,7 +68,7 @@ JsonOutput = StatusOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the status of the clusters. Return 6 if a certificate or a CA is about to expire, else 0.
+    """Print the status of the clusters. Return 6 if anything is about to expire or contradicts a history, else 0.
 
     Raises:
         StoreError: There are no stores, or a store cannot be read. In the latter case, the status is printed first.
@@ -72,7 +76,10 @@ def run(arguments: Arguments, console: Console) -> int:
     now = clock.now()
     until = now + (arguments.within if arguments.within is not None else _DEFAULT_WITHIN)
     names = dict.fromkeys(arguments.clusters or _discover_clusters(arguments.pki, console))
-    clusters = sort_by_urgency(cluster_status.load_cluster_status(arguments.pki, name) for name in names)
+    clusters = sort_by_urgency(_load_status(arguments.pki, name) for name in names)
+    for cluster in clusters:
+        for warning in cluster.warnings:
+            console.warn(f"{cluster.name}: {warning}")
     if arguments.metrics is not None:
         files.write_metrics(arguments.metrics, metrics.render_status_metrics(clusters))
     if arguments.json:
@@ -89,7 +96,13 @@ def run(arguments: Arguments, console: Console) -> int:
     if unreadable := [cluster for cluster in clusters if cluster.problem]:
         more = f" (and {len(unreadable) - 1} more, see above)" if len(unreadable) > 1 else ""
         raise StoreError(f"{unreadable[0].name}: {unreadable[0].problem}{more}")
-    return VerificationError.exit_code if any(cluster.is_due(until) for cluster in clusters) else EXIT_OK
+    needs_action = any(cluster.is_due(until) or cluster.contradiction for cluster in clusters)
+    return VerificationError.exit_code if needs_action else EXIT_OK
+
+
+def _load_status(pki: Path, name: str) -> ClusterStatus:
+    with use_cluster_spec(name):
+        return cluster_status.load_cluster_status(pki, name)
 
 
 def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
@@ -134,6 +147,9 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
     suggest = partial(format_run_hint, cluster.name)
     if cluster.problem:
         yield f"the status is unavailable: {cluster.problem}"
+        return
+    if cluster.contradiction:
+        yield from cluster.contradiction.split("\n")
         return
     if cluster.first_change_command == cluster_status.ANY_FIRST_COMMAND:
         move_in = f"to move an existing cluster in instead, {suggest('restore')}"
@@ -209,6 +225,7 @@ def _build_cluster_json(cluster: ClusterStatus, now: datetime, until: datetime) 
     return {
         "cluster": cluster.name,
         "problem": cluster.problem or None,
+        "contradiction": cluster.contradiction or None,
         "newestChange": cluster.latest_change or None,
         "madeAt": _format_optional_timestamp(cluster.built_at),
         "bundles": list(cluster.hosts_with_bundle),

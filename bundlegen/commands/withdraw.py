@@ -6,6 +6,7 @@ from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
+from bundlegen.change.key_notes import describe_valid_keys
 from bundlegen.change.withdraw import format_kept_directory_warning, withdraw_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
@@ -62,6 +63,8 @@ def run(arguments: Arguments, console: Console) -> int:
             f"{result.change.name} is withdrawn.",
             "Delete every copy of its bundles: they would still apply the change if they were run.",
         ]
+        if keys := describe_valid_keys(result.change, (result.latest or result.change).cas):
+            console.info(keys)
     if latest is None:
         command = result.change.request.operation or "build"
         lines += [f"No changes remain. To {_FIRST_CHANGE_GOALS[command]}, run:", f"  {Command(command, SPEC)}"]

@@ -200,6 +200,13 @@ def remove_stale_staging_dirs(destination: Path) -> None:
         shutil.rmtree(path, ignore_errors=True)
 
 
+def remove_unfinished_changes(cluster_output: Path) -> None:
+    """Remove what killed builds of any change left, which includes private keys. The caller must lock the store."""
+    for path in cluster_output.glob(f"{UNFINISHED_PREFIX}*"):
+        if layout.parse_change_number(path.name.removeprefix(UNFINISHED_PREFIX).rpartition("-")[0]):
+            shutil.rmtree(path, ignore_errors=True)
+
+
 def remove_directory(directory: Path) -> None:
     """Atomically remove ``directory``, and its parent if that is then empty.
 

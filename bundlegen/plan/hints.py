@@ -55,10 +55,10 @@ def format_unconfirmed_change_hint(cluster: str, change: str) -> str:
     return f"if a host has run {change}, {format_import_hint(cluster, change)}; {format_withdraw_hint(change)}"
 
 
-def format_new_store_hint(change: str, request: Request, store: Path) -> str:
+def format_new_store_hint(change: str, request: Request, store: Path, *extra_options: str) -> str:
     """Return the instructions for building the first change again with another CA. No CA is ever deleted."""
     options = format_options(request.model_copy(update={"signed": False, "signer": ""}))
-    build = Command(request.operation or "build", SPEC, *shlex.split(options))
+    build = Command(request.operation or "build", SPEC, *shlex.split(options), *extra_options)
     template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
     move = f'mv {quote_path(store)} "$(mktemp -d {template})"'
     return (

@@ -134,7 +134,7 @@ def select_public_keys(
     if stolen:
         raise _make_theft_error(stolen)
     if unenrolled:
-        raise _make_enrollment_error(unenrolled, algorithm)
+        raise _make_enrollment_error(unenrolled, algorithm, wants_image=transition.request.base and not history.changes)
     if ca_round in ("1", "now"):
         _reject_workstation_keys(selected, transition)
     return selected
@@ -197,11 +197,12 @@ def _make_theft_error(hosts: Sequence[str]) -> ConflictError:
     )
 
 
-def _make_enrollment_error(hosts: Sequence[str], algorithm: str) -> ConflictError:
+def _make_enrollment_error(hosts: Sequence[str], algorithm: str, *, wants_image: bool) -> ConflictError:
+    image_hint = f"; to bake their golden image first, run: {Command('packer', SPEC, '--base')}" if wants_image else ""
     return ConflictError(
         f"this change needs new {algorithm} keys from {_format_names(hosts)}, because pki.keys is host, but the store "
         "has no new enrollment for them",
-        hint=f"to enroll the hosts, run this and follow the printed steps: {Command('enroll', SPEC)}",
+        hint=f"to enroll the hosts, run this and follow the printed steps: {Command('enroll', SPEC)}{image_hint}",
     )
 
 

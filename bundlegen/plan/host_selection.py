@@ -23,6 +23,9 @@ from bundlegen.system.text import format_timestamp
 class NothingDueError(Exception):
     """No certificate expires within the requested period. The message names the one that expires first."""
 
+    warnings: tuple[str, ...] = ()
+    """Reasons to doubt that."""
+
 
 def select_requested_hosts(
     operation: Operation, transition: Transition, facts: StoreFacts, now: datetime

@@ -13,7 +13,7 @@ from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
-from bundlegen.store.entries import NamedAddress, StoredMember
+from bundlegen.store.entries import NamedAddress, Protection, StoredMember
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,6 +49,7 @@ class Plan(Transition):
             into account because no receipt confirms their removal.
         ca_round: The round of a CA rotation (``1``, ``2``, ``now`` or ``renewal``), or empty for other operations.
         token_suffix: What a new restore appends to the store's cluster token. Empty for other changes.
+        lapsed_protections: The protections that the change lacks. The build adds them once it has loaded the CA.
     """
 
     operation: Operation
@@ -60,6 +61,7 @@ class Plan(Transition):
     possibly_running_former_members: tuple[NamedAddress, ...]
     ca_round: str
     token_suffix: str
+    lapsed_protections: tuple[Protection, ...] = ()
 
     @property
     def name(self) -> str:

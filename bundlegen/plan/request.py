@@ -16,6 +16,7 @@ from bundlegen.system.text import strip_invisible_characters
 DIGEST_PREFIX: Final = "sha256:"
 """What precedes the checksum when ``--snapshot`` names a snapshot that is already on the hosts."""
 _SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
+_PROTECTION_FIELDS: Final = ("seal", "signed", "signer", "signers")
 
 
 def merge_with_recorded_request(request: Request, recorded: Request) -> Request:
@@ -66,44 +67,33 @@ def _get_selection(request: Request) -> dict[str, Any]:
     return {name: getattr(request, name) for name in _SELECTION_FIELDS}
 
 
-def warn_about_omitted_options(
-    request: Request, previous_change: HistoryEntry | None, replaced_build: HistoryEntry | None, *, can_seal: bool
-) -> tuple[str, ...]:
-    """Return a warning if ``request`` omits an output option, such as ``--seal``, that an earlier build used.
+def find_omitted_options(
+    request: Request, previous_change: HistoryEntry | None, replaced_build: HistoryEntry | None
+) -> tuple[str, str]:
+    """Return a description and the output options, such as ``--base``, that only an earlier build used, if any.
 
     Args:
         request: The options of this build.
         previous_change: The change before this one, if any.
         replaced_build: The earlier build of this same change that this build replaces, if any.
-        can_seal: Whether ``--seal`` is available for this cluster.
     """
-    if replaced_build and (options := _format_omitted_options(request, replaced_build.request, can_seal=can_seal)):
+    if replaced_build and (options := _format_omitted_options(request, replaced_build.request)):
         problem = f"the replaced build of {replaced_build.name} used {options}, but this build did not"
-    elif previous_change and (options := _format_omitted_options(request, previous_change.request, can_seal=can_seal)):
+    elif previous_change and (options := _format_omitted_options(request, previous_change.request)):
         problem = f"{previous_change.name} was built with {options}, but this change was not"
     else:
-        return ()
-    remedy = f"If that is a mistake and no host has run this change, repeat the command with --replace {options}"
-    return (f"{problem}. {remedy}",)
+        return "", ""
+    return problem, options
 
 
-def _format_omitted_options(request: Request, earlier_request: Request, *, can_seal: bool) -> str:
+def _format_omitted_options(request: Request, earlier_request: Request) -> str:
     """Return the output options that ``earlier_request`` has and ``request`` lacks, or "" if there are none."""
     omitted = {
         name: value
         for name, value in strip_change_selection(earlier_request)
-        if name not in ("signers", "ticket", "thin") and value and not getattr(request, name)
+        if name not in (*_PROTECTION_FIELDS, "ticket", "thin") and value and not getattr(request, name)
     }
-    if not can_seal:
-        omitted.pop("seal", None)
-    if not omitted:
-        return ""
-    options = format_options(Request(**omitted))
-    if "signed" in omitted:
-        options += " KEY"  # --sign-key is always last, and the history does not record its value.
-    if "signer" in omitted:
-        options += " --allowed-signers FILE"
-    return options
+    return format_options(Request(**omitted))
 
 
 def format_options(request: Request) -> str:

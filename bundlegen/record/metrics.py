@@ -5,11 +5,11 @@ The two commands use different metric names, because the collector rejects a ser
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from datetime import datetime
 from typing import TypeAlias
 
 from bundlegen.record.receipts import Fault, ReconcileResult
-from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.status import ClusterStatus
 
 _FAULTS: tuple[Fault, ...] = ("unreadable", "altered", "foreign", "replayed")
@@ -17,13 +17,15 @@ Metric: TypeAlias = tuple[str, str, list[tuple[dict[str, str], int]]]
 """The name of a gauge, its help text, and its samples as (labels, value)."""
 
 
-def render_reconcile_metrics(change: ChangeRecord, result: ReconcileResult) -> str:
+def render_reconcile_metrics(
+    cluster: str, change: str, expiries: Mapping[str, datetime], result: ReconcileResult
+) -> str:
     """Render the metrics file of ``reconcile``.
 
     Expiries are timestamps instead of remaining days, so that the file stays correct as it ages.
     """
     faults = [rejection.fault for rejection in result.rejected]
-    labels = {"cluster": change.cluster, "change": change.change}
+    labels = {"cluster": cluster, "change": change}
     return _render_metrics(
         (
             "bundlegen_host_installed",
@@ -33,7 +35,7 @@ def render_reconcile_metrics(change: ChangeRecord, result: ReconcileResult) -> s
         (
             "bundlegen_certificate_not_after_seconds",
             "Earliest expiry of the host's certificates, in Unix time.",
-            [({**labels, "host": host.name}, int(host.first_expiry.timestamp())) for host in change.hosts],
+            [({**labels, "host": host}, int(expiry.timestamp())) for host, expiry in expiries.items()],
         ),
         (
             "bundlegen_receipts_refused",

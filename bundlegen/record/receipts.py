@@ -20,7 +20,7 @@ from pydantic import Field, ValidationError
 from bundlegen import layout
 from bundlegen.record.comparison import RecordModel, Sha256Hex
 from bundlegen.record.schema import ChangeRecord, RecordHost, Timestamp
-from bundlegen.store.entries import is_no_op_run, order_receipts
+from bundlegen.store.entries import ChangeId, ReceiptEntry, is_no_op_run, order_receipts
 from bundlegen.system.json_model import JsonModel
 
 _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
@@ -59,6 +59,7 @@ class HostReceipt(JsonModel):
     format: Literal[1]
     cluster: str
     change: str
+    change_id: ChangeId = Field(default="", description="the identity of the change; absent before 0.7")
     host: str
     address: str
     payload_digest: Sha256Hex
@@ -68,6 +69,7 @@ class HostReceipt(JsonModel):
     exit_code: int
     outcome: str
     error: str
+    error_code: str = Field(default="", description="the kind of the error, if there is one; absent before 0.7")
     machine_id: str
     undone: tuple[str, ...] = Field(default=(), description="the changes that this run rolled back, newest first")
     changed: tuple[ChangedFile, ...]
@@ -119,6 +121,7 @@ class ReconcileResult(NamedTuple):
         other_change_count: The number of receipts for other changes of the cluster. These are expected, because a host
             keeps all its receipts in one directory.
         earlier_hosts: The state of each host, by the name of each earlier change that has a receipt.
+        contradictions: What the receipts prove against the store, each with the remedy.
     """
 
     hosts: tuple[HostOutcome, ...]
@@ -126,11 +129,12 @@ class ReconcileResult(NamedTuple):
     accepted: tuple[ReceiptFile, ...] = ()
     other_change_count: int = 0
     earlier_hosts: Mapping[str, tuple[HostOutcome, ...]] = MappingProxyType({})
+    contradictions: tuple[str, ...] = ()
 
     @property
     def is_complete(self) -> bool:
-        """Whether every host has run its bundle successfully and no receipt was rejected."""
-        return not self.rejected and all(host.state == "installed" for host in self.hosts)
+        """Whether every host has run its bundle successfully, and no receipt was rejected or is contrary."""
+        return not self.rejected and not self.contradictions and all(host.state == "installed" for host in self.hosts)
 
 
 @dataclass
@@ -167,6 +171,7 @@ def reconcile_receipts(
     now: datetime,
     refusals: Mapping[str, str] | None = None,
     earlier_changes: Sequence[ChangeRecord] = (),
+    unrelated: Collection[str] = (),
 ) -> ReconcileResult:
     """Check receipts against a change and determine the state of each host.
 
@@ -176,6 +181,7 @@ def reconcile_receipts(
         now: The current time, used to count the days until certificates expire.
         refusals: Reasons to reject receipts that only the store can know, by the digest of the receipt file.
         earlier_changes: Other changes of the cluster, whose receipts are checked too instead of being skipped.
+        unrelated: The digests of the receipt files that belong to other changes or builds, whatever names they have.
     """
     rejected: list[RejectedReceipt] = []
     parsed: list[ReceiptFile] = []
@@ -190,11 +196,11 @@ def reconcile_receipts(
     }
     accepted: list[ReceiptFile] = []
     other_changes: list[ReceiptFile] = []
-    for file in order_receipts(parsed, _get_chain_link):
+    for file in sort_receipt_files(parsed):
         is_own_cluster = file.receipt.cluster == change.cluster
         names = dict.fromkeys((file.receipt.change, *file.receipt.undone) if is_own_cluster else (change.change,))
         affected = [checks[name] for name in names if name in checks]
-        if not affected:
+        if not affected or file.file_digest in unrelated:
             other_changes.append(file)
             continue
         fault = affected[0].find_fault(file)
@@ -215,6 +221,11 @@ def reconcile_receipts(
         other_change_count=len(other_changes),
         earlier_hosts={name: hosts for name, hosts in outcomes.items() if checks[name].accepted},
     )
+
+
+def sort_receipt_files(files: Iterable[ReceiptFile]) -> list[ReceiptFile]:
+    """Return receipts in the order of their runs."""
+    return order_receipts(files, _get_chain_link)
 
 
 def _get_chain_link(file: ReceiptFile) -> tuple[tuple[datetime, datetime], str, str | None]:
@@ -263,6 +274,9 @@ def _find_faults(
     for path in _find_mismatched_files(receipt, host):
         yield "altered", f"reports a checksum or mode for {path} that does not match the bundle"
     yield from _find_duplicate(file, seen)
+    # A refused run is not in the host's chain of receipts, and a wrong clock or machine may be its very cause.
+    if receipt.outcome == "refused":
+        return
     if receipt.ended_at < min(each.not_before for each in host.certificates):
         yield "replayed", "is dated before this change's certificates became valid"
     owner = (
@@ -316,9 +330,9 @@ def _determine_outcome(
     if not host_files:
         return HostOutcome(host=host.name, state="missing", words="no valid receipt", days_to_first_expiry=days)
     latest = host_files[-1]
-    state, description = _classify_run(latest.receipt)
+    state, description = classify_run(latest.receipt)
     effective_runs = [file for file in host_files if not is_no_op_run(file.receipt.verb, file.receipt.outcome)]
-    if effective_runs and effective_runs[-1] != latest and _classify_run(effective_runs[-1].receipt)[0] == "installed":
+    if effective_runs and effective_runs[-1] != latest and classify_run(effective_runs[-1].receipt)[0] == "installed":
         # A later run of the same bundle failed and rolled back to this successful install.
         latest, state, description = (
             effective_runs[-1],
@@ -339,10 +353,11 @@ def _determine_outcome(
     )
 
 
-def _classify_run(receipt: HostReceipt) -> tuple[State, str]:
+def classify_run(receipt: HostReceipt | ReceiptEntry) -> tuple[State, str]:
     """Return the state that a run left its host in, and a description of it."""
     if receipt.exit_code != 0:
-        return "failed", f"{receipt.verb}: {receipt.outcome}: {receipt.error}"
+        error = f": {receipt.error}" if isinstance(receipt, HostReceipt) else ""
+        return "failed", f"{receipt.verb}: {receipt.outcome}{error}"
     if receipt.verb == "install" and receipt.outcome in ("installed", "removed"):
         return "installed", "ran this change's bundle"
     if receipt.outcome == "prepared":

@@ -52,6 +52,8 @@ class ClusterStatus(NamedTuple):
         hosts_that_ran: Those of them that have run it, according to the imported receipts.
         ca_expiry: When the CA expires. None for an external CA, which is not in the store.
         problem: Why the cluster's store could not be read. If set, all other fields except the name are empty.
+        contradiction: The evidence against the history and the ways out, if there is any.
+        warnings: The warnings about the clock.
         is_newer: Whether the problem is that a newer bundlegen wrote the store.
         first_change_command: The command that builds the first change, if the cluster has no active change because
             all were withdrawn or the first build was interrupted.
@@ -70,6 +72,8 @@ class ClusterStatus(NamedTuple):
     is_newer: bool = False
     first_change_command: str = ""
     validity: timedelta = timedelta()
+    contradiction: str = ""
+    warnings: tuple[str, ...] = ()
 
     @property
     def leaf_expiry(self) -> datetime | None:

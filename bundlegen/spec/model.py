@@ -200,8 +200,8 @@ class Etcd(SpecSection):
     listen_on: Literal["address", "loopback-too", "everywhere"] = Field(
         default="address",
         description="Where etcd listens for clients: on the host's address (`address`), on that address and loopback "
-        "(`loopback-too`), or on all addresses (`everywhere`). To adopt an etcd that kubeadm set up, "
-        "use `loopback-too`.",
+        "(`loopback-too`), or on all addresses (`everywhere`). To adopt an etcd, match its "
+        "listen-client-urls, as `bundlegen init --from` does.",
     )
     metrics_on: Literal["loopback", "address"] = Field(
         default="loopback",
@@ -209,7 +209,9 @@ class Etcd(SpecSection):
         "without TLS.",
     )
     extra_args: dict[FlagName, FlagValue] = Field(
-        default_factory=dict, description="Additional etcd flags, without the leading dashes. Values must be strings."
+        default_factory=dict,
+        description="Additional etcd flags, without the leading dashes, as a mapping or as kubeadm's list of names "
+        "and values. Values must be strings.",
     )
 
 

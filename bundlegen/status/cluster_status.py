@@ -23,13 +23,17 @@ from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.status import contradictions
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.legacy import is_legacy_store
+from bundlegen.store.lineage import ChangeGraph
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.system import clock
+from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 
 ANY_FIRST_COMMAND: Final = "any"
 """The first command of a store that does not show whether its cluster is new or is being moved in."""
@@ -52,11 +56,25 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
     if not os.path.lexists(store):
         raise StoreError(f"there is no store in {store}", hint="use --pki to select the directory that contains it")
     require_private_dir(store)
+    history = history_file.load_history(store)
     if not is_store(store):
         if has_enrollments(store):
             return ClusterStatus(name, first_change_command=ANY_FIRST_COMMAND)
         raise StoreError(f"{store} has no changes yet", hint=format_first_change_hint())
-    history = history_file.load_history(store)
+    contradiction = contradictions.find_store_contradiction(store, history)
+    # Only the default layout shows which output directory belongs to a store.
+    if contradiction is None and history.builds and store.parent.name == DEFAULT_PKI.name:
+        contradiction = contradictions.find_output_contradiction(
+            store, history, store.parents[1] / DEFAULT_OUTPUT / name
+        )
+    warnings = tuple(contradictions.list_clock_warnings(history, clock.now()))
+    if fork := ChangeGraph(history).find_fork():
+        # Only the changes that both sides share are certain.
+        history = history.before_change(min(change.entry.number for change in fork))
+    return _summarize_history(store, name, history)._replace(contradiction=str(contradiction or ""), warnings=warnings)
+
+
+def _summarize_history(store: Path, name: str, history: History) -> ClusterStatus:
     info = store_json.load_store_info(store / STORE_JSON, name)
     if info is None:
         raise StoreError(f"{store / STORE_JSON} is missing", hint=_RESTORE_HINT)
@@ -157,6 +175,21 @@ def _damaged_spec_error(store: Path, change: HistoryEntry) -> StoreError:
         f"{store / history_file.HISTORY_FILE}: the specification recorded for {change.name} is damaged",
         hint=_RESTORE_HINT,
     )
+
+
+def load_bundle_expiries(store: Path, history: History, change: HistoryEntry) -> dict[str, datetime]:
+    """Return when the first certificate in each bundle of ``change`` expires, or raise StoreError."""
+    info = store_json.load_store_info(store / STORE_JSON, store.name)
+    if info is None:
+        raise StoreError(f"{store / STORE_JSON} is missing", hint=_RESTORE_HINT)
+    expiries: dict[str, datetime] = {}
+    # A host that leaves the cluster keeps the certificates of the previous change.
+    for entry in filter(None, (change, history.before_change(change.number).latest)):
+        cluster = parse_recorded_spec(entry)
+        for host in cluster.all_hosts:
+            if host.name in change.hosts and host.name not in expiries:
+                expiries[host.name], _ = find_first_expiry(store, info, entry, cluster, host)
+    return expiries
 
 
 def find_first_expiry(

@@ -25,8 +25,8 @@ HISTORY_FORMAT: Final = formats.BASE_FORMAT
 FIRST_CHANGE_NUMBER: Final = 1
 ID_LENGTH: Final = 16
 """The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
-_IGNORABLE_FIELDS: Final = ("payload", "id", "parent", "receipts", "lapsedProtections")
-"""The fields of a change that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
+_IGNORABLE_FIELDS: Final = ("payload", "id", "parent", "receipts", "lapsedProtections", "changeId")
+"""The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 ChangeId: TypeAlias = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
@@ -248,6 +248,7 @@ class ReceiptEntry(JsonModel):
     Attributes:
         undone: The changes that the run rolled back. Older entries omit this, which means the bundle's own change.
         file_digest: The SHA-256 checksum of the receipt file. The next receipt has it as ``previous_receipt_digest``.
+        change_id: The ID of the change. Omitted before 0.7.
     """
 
     entry: Literal["receipt"] = "receipt"
@@ -263,6 +264,11 @@ class ReceiptEntry(JsonModel):
     undone: tuple[ChangeNumber, ...] = ()
     file_digest: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
     previous_receipt_digest: Sha256 | None = None
+    change_id: ChangeId = ""
+
+    def get_chain_link(self) -> tuple[AwareDatetime, str, str | None]:
+        """Return what :func:`order_receipts` sorts by."""
+        return self.ended_at, self.file_digest, self.previous_receipt_digest
 
     def is_evidence_for(self, number: int) -> bool:
         """Return whether this run installed or rolled back change ``number``."""
@@ -393,8 +399,8 @@ def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
     """Convert an entry to the JSON object that is written to the history, in the lowest format that covers it."""
     data = entry.model_dump(mode="json", by_alias=True)
     formats.drop_unused_additions(data)
+    data = {name: value for name, value in data.items() if value or name not in _IGNORABLE_FIELDS}
     if isinstance(entry, HistoryEntry):
-        data = {name: value for name, value in data.items() if value or name not in _IGNORABLE_FIELDS}
         # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
         if entry.format != HISTORY_FORMAT:
             return data

@@ -119,16 +119,18 @@ class History:
 
     def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:
         """Return the hosts whose receipts show that they ran the change and did not roll it back."""
-        last = {entry.host: entry for entry in self._evidence_by_change.get(change.number, ())}
+        last = self.find_last_receipts(change)
         return tuple(host for host in change.hosts if host in last and last[host].outcome not in UNDONE_OUTCOMES)
+
+    def find_last_receipts(self, change: HistoryEntry) -> Mapping[str, ReceiptEntry]:
+        """Return the latest receipt of each host that has installed the change or rolled it back."""
+        return {entry.host: entry for entry in self._evidence_by_change.get(change.number, ())}
 
     @cached_property
     def _evidence_by_change(self) -> Mapping[int, Sequence[ReceiptEntry]]:
         """The receipts that installed or rolled back each change, in the order of the runs, not of their import."""
         receipts = (entry for entry in self.entries if isinstance(entry, ReceiptEntry))
-        ordered = order_receipts(
-            receipts, lambda entry: (entry.ended_at, entry.file_digest, entry.previous_receipt_digest)
-        )
+        ordered = order_receipts(receipts, ReceiptEntry.get_chain_link)
         evidence: dict[int, list[ReceiptEntry]] = {}
         for receipt in ordered:
             for number in {receipt.number, *receipt.undone}:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -31,6 +31,7 @@ from bundlegen.store.private_files import (
     sync_filesystem,
     translate_os_errors,
 )
+from bundlegen.store.storage_states import normalize_text
 from bundlegen.system.files import FileTooLargeError, read_small_file
 
 HISTORY_FILE: Final = "changes.jsonl"
@@ -54,12 +55,16 @@ def load_history(store: Path) -> History:
             ) from None
         return History()
     lines = ledger.split_json_lines(content)
-    if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
+    if not any(map(bytes.strip, lines)) and (
+        key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)
+    ):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
     entries: list[HistoryLine] = []
     key_offers: list[HostKeysEntry] = []
     features, stolen_keys, last_number = set(), set[str](), 0
     for number, line in enumerate(lines, start=1):
+        if not line.strip():
+            continue
         entry = parse_history_line(line)
         problem = find_inconsistency(entry) if isinstance(entry, HistoryEntry) else ""
         if entry is None or problem:
@@ -88,6 +93,14 @@ def _list_host_keys(host: str, entries: Iterable[HistoryLine], offers: Iterable[
     return {key for keys in key_sets for key in keys.values()}
 
 
+def read_conflict_copies(store: Path) -> Iterator[tuple[Path, HistoryEntry]]:
+    """Yield the changes in the copies of the history that a file synchronization tool has left after a conflict."""
+    for path in sorted(store.glob("changes?*.jsonl")):
+        for entry in map(parse_history_line, ledger.split_json_lines(read_private_file(path))):
+            if isinstance(entry, HistoryEntry):
+                yield path, entry
+
+
 def begin_history(store: Path) -> None:
     """Write the history's header line if it is missing. Call this before issuing any certificate."""
     with suppress(FileNotFoundError):
@@ -99,7 +112,7 @@ def begin_history(store: Path) -> None:
 def is_empty_history(path: Path) -> bool:
     """Return whether a history file contains nothing but its header and enrolled keys."""
     try:
-        lines = ledger.split_json_lines(read_small_file(path, MAX_LOG_BYTES))
+        lines = ledger.split_json_lines(normalize_text(read_small_file(path, MAX_LOG_BYTES)))
     except FileTooLargeError:
         return False
     return all(isinstance(parse_history_line(line), HistoryHeader | HostKeysEntry | StolenKeysEntry) for line in lines)

@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from bundlegen import layout
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH, HistoryEntry, WithdrawalEntry
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH, HistoryEntry, ReceiptEntry, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.system.text import format_timestamp
 
@@ -139,6 +139,11 @@ class ChangeGraph:
     def find_change(self, witness: Witness) -> TracedChange | None:
         """Return the change that ``witness`` shows, or None if the history lacks it."""
         return next((change for change in self.list_by_number(witness.number) if change.is_shown_by(witness)), None)
+
+    def find_change_of(self, receipt: ReceiptEntry) -> TracedChange | None:
+        """Return the change that a stored receipt shows, or None if the history lacks it."""
+        witness = Witness("", receipt.change_id, (receipt.payload_digest,))
+        return next((change for change in self.list_by_number(receipt.number) if change.is_shown_by(witness)), None)
 
     def compare(self, witness: Witness) -> Relation:
         """Return how ``witness`` relates to the history."""

@@ -103,10 +103,23 @@ def test_old_change_is_not_amended(site: Path, monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_stale_command_does_not_withdraw_the_corrected_change(site: Path) -> None:
+    for keep, options in ((1, ()), (2, ("--amend", "2-configure"))):
+        edit(site, backup={"keep": keep})
+        run_bundlegen(site, *BUILD, *options)
+    edit(site, backup={"keep": 3})
+    refusal = run_bundlegen(site, *BUILD, "--amend", "2-configure", expect=4).stderr
+    assert (list_changes(site), find_amend_command(refusal)[-1]) == (["3-configure", "create"], "3-configure")
+
+
+def test_first_change_can_be_amended_repeatedly_and_keeps_its_ca(site: Path) -> None:
     run_bundlegen(site, *BUILD, "--amend", "create")
     edit(site, **CORRECTIONS["address"])
-    refusal = run_bundlegen(site, *BUILD, "--amend", "create", expect=4).stderr
-    assert (list_changes(site), find_amend_command(refusal)[-1]) == (["2-create"], "2-create")
+    notes = run_bundlegen(site, *BUILD, "--amend", "create").stderr
+    assert "a new CA" not in notes
+    assert "2-create contain sealed private keys that remain valid, including the CA key in infra0.run" in notes
+    run_bundlegen(site, *BUILD, "--amend", "create", "--base")
+    assert list_changes(site) == ["3-create"]
+    assert (site / "out/prod/3-create/base.run").exists()
 
 
 @pytest.mark.parametrize("point", FAILURE_POINTS)

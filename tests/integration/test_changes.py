@@ -142,7 +142,7 @@ def test_latest_change_can_be_replaced_until_host_runs_it(cwd: Path, run_refused
     assert read_tree(cwd / "out/prod/3-configure") == sealed
     assert "infra0.run" not in sealed
     import_fake_receipts(cwd, "3-configure", 0)
-    run_refused(4, "build", "cluster.yaml", "--replace")
+    run_refused(4, "build", "cluster.yaml", "--replace", "--base")
 
 
 def test_ticket_persists_until_replaced_and_affects_only_record(cwd: Path, run_refused: Callable[..., str]) -> None:
@@ -202,7 +202,7 @@ def test_outdated_store_accepts_only_identical_rebuild(run_refused: Callable[...
     [
         (b"", "changes.jsonl is empty, but changes have been built for this cluster (restore it from a backup)"),
         (b'{"entry":"change","for', "changes.jsonl is empty, but changes have been built for this cluster"),
-        (b"\n\n\n", "changes.jsonl:1 is damaged (restore it from a backup)"),
+        (b"\n\n\n", "changes.jsonl is empty, but changes have been built for this cluster"),
         (None, "changes.jsonl is missing, but changes have been built for this cluster (restore it from a backup)"),
     ],
     ids=["emptied", "cut off", "blank lines", "removed"],

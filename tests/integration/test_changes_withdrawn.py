@@ -131,10 +131,10 @@ def test_receipt_reinstates_withdrawn_change(cwd: Path, capsys: pytest.CaptureFi
     capsys.readouterr()
     # A failed run neither reinstates the change nor lets the next withdrawal remove another one.
     assert call_main(["reconcile", "ticket", "failed.json", "--pki", "pki"]) == 6
-    assert "withdrawn" not in capsys.readouterr().err
+    assert "reinstated" not in capsys.readouterr().err
     assert call_main(["withdraw", "cluster.yaml"]) == 0
     assert "3-configure was already withdrawn." in capsys.readouterr().out
-    assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 0
+    assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 6
     assert (
         "warning: infra1 ran 3-configure, which was withdrawn; the change has been reinstated."
         in capsys.readouterr().err
@@ -152,9 +152,10 @@ def test_receipt_for_superseded_withdrawn_change_advises_rollback(
     build(cwd)
     record = json.loads((cwd / "ticket/change.json").read_text())
     (cwd / "ran.json").write_bytes(records.make_receipt_json(record, 0, startedAt=LATE, endedAt=LATE))
-    assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 0
+    assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 6
     message = capsys.readouterr().err
-    assert "infra1 ran 3-configure, which was withdrawn, and 4-configure was built without it: roll it back" in message
+    assert "infra1 ran 3-configure, which was withdrawn, and 4-configure was built without it" in message
+    assert "roll it back" in message
 
 
 def test_withdraw_keeps_modified_change_directory(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:

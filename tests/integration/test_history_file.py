@@ -98,7 +98,6 @@ def test_append_on_full_disk_leaves_file_unchanged(store: Path, monkeypatch: pyt
     [
         (b"garbage", r"changes\.jsonl:2 is damaged"),
         (b"\x00\xff", r":2 is damaged"),
-        (b"", r":2 is damaged"),
         (
             json.dumps({**entries.serialize_history_line(ENTRIES[1]), "format": 3}).encode(),
             r":2 was written by a newer bundlegen",

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.host_files.documents import Kind, find_documents
 from bundlegen.host_files.reader import HostFiles, read_host_files
-from bundlegen.host_files.receipt_import import read_receipts
+from bundlegen.host_files.receipt_files import read_receipts
 from bundlegen.host_files.report_files import read_reports
 from tests.support.manglings import READABLE, UNREADABLE, make_zip, wrap_like_terminal
 
@@ -143,7 +143,7 @@ def test_receipt_is_restored_at_every_terminal_width() -> None:
 
 def test_receipt_whose_text_an_editor_has_changed_is_rejected_with_the_cause(tmp_path: Path) -> None:
     (tmp_path / "a.json").write_text(RECEIPT.replace("read-write", "read\u2013write"))
-    [rejected], _ = read_receipts([tmp_path])
+    [rejected] = read_receipts([tmp_path], "prod-etcd").receipts
     assert re.search("own digest.*U.2013", rejected.why)
 
 

@@ -99,7 +99,8 @@ def test_expiry_follows_the_change_that_each_host_has_run(
     assert "bundlegen renew" not in advice
     out, err = run_status(6, "prod", "--within", "366d")
     assert out.splitlines()[1].split()[:6] == ["prod", "4-renew", "3", "1", "of", "3"]
-    assert err == ""
+    # The test has dated the renewal in the future.
+    assert "the clock shows" in err
 
 
 def test_new_member_does_not_inherit_receipts_of_removed_member_with_same_name(cwd: Path) -> None:

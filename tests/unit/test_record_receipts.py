@@ -178,7 +178,10 @@ def test_damage_at_any_offset_invalidates_a_receipt(noise: bytes, offset: int) -
 
 
 def test_metrics_reflect_the_reconcile_result() -> None:
-    text = metrics.render_reconcile_metrics(CHANGE, reconcile(*make_install_receipts()[:2], b"{"))
+    expiries = {host.name: host.first_expiry for host in CHANGE.hosts}
+    text = metrics.render_reconcile_metrics(
+        CHANGE.cluster, CHANGE.change, expiries, reconcile(*make_install_receipts()[:2], b"{")
+    )
     values = dict(line.rsplit(" ", 1) for line in text.splitlines() if not line.startswith("#"))
     common = 'cluster="prod-etcd",change="create"'
     assert values[f'bundlegen_host_installed{{{common},host="infra1"}}'] == "1"

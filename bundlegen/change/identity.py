@@ -1,0 +1,68 @@
+"""The identity of a planned change, and what its bundles tell each host about the history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import NamedTuple
+
+from bundlegen.bundle.entry import sha256
+from bundlegen.bundle.metadata import Lineage
+from bundlegen.plan.model import Plan
+from bundlegen.spec import canonical
+from bundlegen.store.entries import ID_LENGTH
+from bundlegen.store.history import History
+from bundlegen.store.lineage import ChangeGraph, TracedChange, compute_change_id
+from bundlegen.store.store import IssuedCertificates
+
+
+class Identity(NamedTuple):
+    """The fields of a history entry that every rebuild of the change keeps."""
+
+    id: str
+    parent: str
+    receipts: tuple[str, ...]
+
+
+def identify_change(plan: Plan, issued: IssuedCertificates, history: History) -> Identity:
+    """Return the identity of a change. It does not depend on the output options, the time or the bundlegen version."""
+    graph = ChangeGraph(history)
+    if plan.existing_entry is not None:
+        change = graph.list_by_number(plan.number)[-1]
+        return Identity(change.id, change.parent, plan.existing_entry.receipts)
+    parent = graph.active[-1].id if graph.active else ""
+    content = {
+        "spec": canonical.spec_to_dict(plan.cluster),
+        "hosts": plan.hosts,
+        "by": plan.request.by,
+        "token": plan.cluster_token(issued.token),
+        "certificates": sorted(
+            sha256(leaf.certificate_pem) for (host, _), leaf in issued.leaves.items() if host in plan.host_plans
+        ),
+    }
+    return Identity(compute_change_id(parent, plan.name, content), parent, history.unlisted_receipts)
+
+
+def add_lineage(plan: Plan, change_id: str, history: History) -> Plan:
+    """Return ``plan`` with the ID of its change, and with the IDs of each host's earlier bundles."""
+    earlier = ChangeGraph(history.before_change(plan.number))
+    known = [*earlier.active, *ChangeGraph(history).list_by_number(plan.number)]
+    withdrawn = [change for change in earlier.changes if change not in earlier.active]
+    started_at = int(earlier.history.builds[0].time.timestamp()) if earlier.changes else 0
+    host_plans = {}
+    for host, host_plan in plan.host_plans.items():
+        known_ids = tuple(other for other in _list_bundle_ids(known, host) if other != change_id)
+        lineage = Lineage(change_id, known_ids, tuple(_list_bundle_ids(withdrawn, host)), started_at)
+        host_plans[host] = replace(host_plan, position=host_plan.position._replace(lineage=lineage))
+    return replace(plan, host_plans=host_plans)
+
+
+def _list_bundle_ids(changes: Iterable[TracedChange], host: str) -> Iterator[str]:
+    """Yield each ID by which ``host`` may know one of these changes. A bundle without one is known by its digest."""
+    for change in changes:
+        ids_by_digest: dict[str, str] = {}
+        for build in change.builds:
+            if bundle := build.hosts.get(host):
+                ids_by_digest.setdefault(bundle.payload_digest, build.id or bundle.payload_digest[:ID_LENGTH])
+        if ids_by_digest:
+            yield from dict.fromkeys((change.id, *ids_by_digest.values()))

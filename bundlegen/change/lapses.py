@@ -1,0 +1,112 @@
+"""The protections that a cluster had or requires, and that a change lacks.
+
+Command lines of earlier releases must keep their results, so such a change is built, with a warning.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final, get_args
+
+from bundlegen.plan.model import Plan
+from bundlegen.plan.request import find_omitted_options
+from bundlegen.store.entries import HistoryEntry, Protection, Request
+from bundlegen.store.history import History
+from bundlegen.system.console import UrgentWarning
+from bundlegen.system.invocation import SPEC, Command
+
+_OMISSIONS: Final[dict[Protection, tuple[str, str]]] = {
+    "sealing": (
+        "the private keys are not sealed, unlike those of an earlier build (set pki.seal to decide for every change)",
+        "--seal",
+    ),
+    "signature": ("the change is not signed, although an earlier build was", "--sign-key KEY"),
+    "image-signer": (
+        "the golden images require no signature, although those of an earlier build did",
+        "--require-signer ID --allowed-signers FILE",
+    ),
+}
+"""The problem and the missing options, for each protection that an option turns on."""
+
+
+def list_lapsed_protections(plan: Plan, history: History, *, is_ca_key_plain: bool) -> tuple[Protection, ...]:
+    """Return the protections that the change lacks, although nobody has turned them off in the specification."""
+    pki, existing = plan.cluster.pki, plan.existing_entry
+    lapsed = {protection for build in _list_models(plan, history) for protection in _list_protections(build.request)}
+    if existing is not None:
+        lapsed.update(existing.lapsed_protections)
+    else:
+        # Most changes have no base bundle, so the last one that had one counts.
+        last_image = next((change for change in reversed(history.changes) if change.request.base), None)
+        if last_image is not None and last_image.request.signer:
+            lapsed.add("image-signer")
+    # Any other rebuild must produce the record that was approved, whatever the specification says by now.
+    if plan.outcome.may_issue:
+        replaces_encrypted_key = plan.ca_round in ("1", "now") and "encrypted-ca-key" in history.features
+        lapsed.discard("ca-key-encryption")
+        if is_ca_key_plain and (replaces_encrypted_key if pki.encrypt_ca_key is None else pki.encrypt_ca_key):
+            lapsed.add("ca-key-encryption")
+        if pki.seal is False or pki.has_host_keys:
+            lapsed.discard("sealing")
+    if plan.cluster.trust is not None or (plan.previous_cluster and plan.previous_cluster.trust):
+        # The hosts enforce this protection themselves, and the build reports that they will refuse the change.
+        lapsed.discard("signature")
+    if plan.cluster.trust is not None or not plan.request.base:
+        lapsed.discard("image-signer")
+    lapsed.difference_update(_list_protections(plan.request))
+    return tuple(protection for protection in get_args(Protection) if protection in lapsed)
+
+
+def warn_about_lapses(
+    plan: Plan, lapsed: Collection[Protection], replaced_build: HistoryEntry | None = None
+) -> Iterator[str]:
+    """Yield one warning about the protections and other options that the change lacks, so that one remedy has them all.
+
+    ``replaced_build`` is the build that this one repeats, replaces or amends.
+    """
+    pki = plan.cluster.pki
+    omissions = [
+        omission for name, omission in _OMISSIONS.items() if name in lapsed and (name != "sealing" or pki.seal is None)
+    ]
+    if pki.seal and not plan.request.seal and not pki.has_host_keys:
+        omissions.append(
+            ("the private keys are not sealed, because the change was built before pki.seal was set", "--seal")
+        )
+    is_urgent = bool(omissions)
+    if plan.outcome.name != "keep":
+        omissions.append(find_omitted_options(plan.request, plan.prior_history.latest, replaced_build))
+    if problems := "; ".join(problem for problem, _ in omissions if problem):
+        options = " ".join(options for _, options in omissions if options)
+        text = (
+            f"{problems}. If that is a mistake and no host has run this change, repeat the command with "
+            f"--replace {options}"
+        )
+        yield UrgentWarning(text) if is_urgent else text
+
+
+def warn_about_plain_ca_key(plan: Plan) -> Iterator[UrgentWarning]:
+    """Yield a warning if the CA key, which is not encrypted, should be."""
+    pki = plan.cluster.pki
+    if pki.encrypt_ca_key or (pki.encrypt_ca_key is None and "ca-key-encryption" in plan.lapsed_protections):
+        reason = "pki.encryptCaKey is true" if pki.encrypt_ca_key else "the cluster had that protection"
+        remedy = f"To encrypt it, run: {Command('encrypt-ca-key', SPEC)}"
+        if pki.ca_files is not None:
+            remedy = "Set pki.ca.key to an encrypted copy: openssl pkey -aes256 -in ca.key -out ca-encrypted.key"
+        yield UrgentWarning(f"the CA key is not encrypted, although {reason}. {remedy}")
+
+
+def _list_models(plan: Plan, history: History) -> list[HistoryEntry]:
+    """Return the builds to compare with: the one that is repeated, or the previous change and any withdrawn since."""
+    if plan.existing_entry is not None:
+        return [plan.existing_entry]
+    first_number = 0 if history.latest is None else history.latest.number
+    return list(filter(None, map(history.find_by_number, range(first_number, plan.number))))
+
+
+def _list_protections(request: Request) -> list[Protection]:
+    options: dict[Protection, object] = {
+        "sealing": request.seal,
+        "signature": request.signed,
+        "image-signer": request.signer,
+    }
+    return [protection for protection, value in options.items() if value]

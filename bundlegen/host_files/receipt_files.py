@@ -1,0 +1,76 @@
+"""The search for receipts in files, in directories and on drives that also hold the changes themselves."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from bundlegen import layout
+from bundlegen.host_files.reader import UnusedFile, read_host_files
+from bundlegen.record.receipts import ReceiptFile, RejectedReceipt, parse_receipt
+
+WRITE_BACK_HINT: Final = "to get a host's receipts onto the drive, run its bundle there again with: -- --write-back"
+_RECEIPTS_DIR: Final = "receipts"
+_OWN_FILES: Final = frozenset({*layout.RECORD_FILES, layout.RECORD_ANNEX, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE})
+_OWN_ARCHIVES: Final = (layout.BUNDLE_SUFFIX, layout.PAYLOAD_FILE, layout.SHARED_IMAGES_FILE)
+
+
+class FoundReceipts(NamedTuple):
+    """The result of a search.
+
+    Attributes:
+        receipts: The receipts, including the damaged ones.
+        unused: The other files, which the user may have meant to be read.
+        expected: The names of the files that are normal on a drive: bundlegen's own, and further copies of receipts.
+    """
+
+    receipts: list[ReceiptFile | RejectedReceipt]
+    unused: list[UnusedFile]
+    expected: list[str]
+
+
+def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
+    """Return the receipts in files, archives and directories.
+
+    Raises:
+        UsageError: A path cannot be read, or a directory contains no receipt.
+    """
+    hint = f"specify receipt files or a directory that contains them; {WRITE_BACK_HINT}"
+    files = read_host_files(paths, "receipt", hint)
+    result = FoundReceipts([], [], [])
+    for file in (*files.damaged, *files.unused, *files.unexpected):
+        if _is_own_file(file):
+            result.expected.append(file.name)
+        elif file in files.damaged:
+            result.receipts.append(RejectedReceipt(receipt=file.name, fault="unreadable", why=file.reason))
+        else:
+            result.unused.append(file)
+    texts = set()
+    # A host writes all its receipts next to each bundle that it runs, and one drive can serve several clusters.
+    for document in sorted(files.documents, key=lambda document: _is_written_back(document.path)):
+        receipt = parse_receipt(document.name, document.text)
+        if isinstance(receipt, RejectedReceipt):
+            result.receipts.append(receipt.model_copy(update={"why": document.explain(receipt.why)}))
+        elif (document.text in texts or receipt.receipt.cluster != cluster) and _is_written_back(document.path):
+            result.expected.append(document.name)
+        else:
+            result.receipts.append(receipt)
+        texts.add(document.text)
+    return result
+
+
+def _is_written_back(path: Path) -> bool:
+    directory = path.absolute().parent
+    if directory.name != _RECEIPTS_DIR:
+        return False
+    return any(directory.parent.glob(layout.CHECKSUMS_FILE)) or any(directory.parent.glob(f"*{layout.BUNDLE_SUFFIX}"))
+
+
+def _is_own_file(file: UnusedFile) -> bool:
+    """Return whether a file belongs to a directory that bundlegen has written."""
+    path = Path(file.name)
+    is_archive = any(part.endswith(_OWN_ARCHIVES) for part in path.parts) or layout.BUNDLE_SUFFIX in path.suffixes
+    is_known = path.name in _OWN_FILES or is_archive or file.kind or path.parent.name == layout.CONTROL_PLANE_DIR
+    return bool(is_known) and any(os.path.lexists(parent / layout.CHECKSUMS_FILE) for parent in path.parents)
