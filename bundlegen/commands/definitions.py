@@ -170,8 +170,9 @@ COMMAND_DEFINITIONS: Final = {
             "[SPEC] [REPORT...] [--lost HOST]...",
             "find out what is wrong, and print the steps that recover it",
             "Reads the specification, the store and the hosts' reports, and changes nothing. If it needs more reports, "
-            "it prints how to get them. --snapshot must name a file. --sign-key is only passed on to the printed "
-            "commands. The CA's passphrase is needed if pki.ca names an encrypted file that no build has read yet. "
+            "it prints how to get them. --snapshot must name a file. --sign-key is checked against the keys that the "
+            "hosts trust, and passed on to the printed commands. The CA's passphrase is needed if pki.ca names an "
+            "encrypted file that no build has read yet. "
             "Exits with status 0 if the cluster is healthy, and with status 6 otherwise.",
             (
                 *("--lost", "--lost-passphrase", "--accept-loss", "--snapshot", *_DIRECTORY_OPTIONS),
@@ -294,7 +295,8 @@ COMMAND_DEFINITIONS: Final = {
             "Reports which hosts have run the change. Exits with status 6 unless every host has run its bundle and "
             "no receipt is rejected. Given a specification, also imports the accepted receipts into the store, so "
             "that later commands know which hosts have run the change. With pki.keys: host, this includes the hosts' "
-            "next keys. Given a directory or change.json, imports them only if you add --pki.",
+            "next keys. Given a directory or change.json, imports them only if you add --pki. A host that has run a "
+            "withdrawn or unknown change also causes status 6.",
             (*_DIRECTORY_OPTIONS, "--metrics", "--json", "--verbose"),
             grammar="RECEIPT...",
         ),
@@ -305,7 +307,8 @@ COMMAND_DEFINITIONS: Final = {
             "For each cluster, shows the latest change, how many hosts have run it according to the imported "
             "receipts, the earliest certificate expiry and the CA's expiry. If you name clusters, also lists their "
             "hosts. Does not modify the store. Exits with status 6 if anything expires within 30 days (or the time "
-            "given with --within), and with status 4 if a store cannot be read.",
+            "given with --within) or if a store has forked or is out of date, and with status 4 if a store cannot be "
+            "read.",
             ("--pki", "--within", "--metrics", *_REPORTING_OPTIONS),
             operand_help=(("CLUSTER", "a specification, or a cluster's name (default: all clusters)"),),
         ),

@@ -196,8 +196,9 @@ def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: 
 def diagnose_lost_host(directory: Path, command: str) -> str:
     """Provide the reports of infra0 and infra2, which serve without infra1, and run ``command`` as the page says."""
     addresses = {host["name"]: host["address"] for host in make_spec_data()["hosts"]}
-    reports = directory / "out/prod-etcd/report"
-    reports.mkdir(exist_ok=True)
+    command = command.replace(MOUNT_POINT, "drive")
+    reports = directory / command.split()[-1]
+    reports.mkdir(parents=True, exist_ok=True)
     for name in ("infra0", "infra2"):
         facts = {
             "format": 1,

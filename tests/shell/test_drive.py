@@ -124,6 +124,9 @@ def test_enrollment_establishes_the_signer_of_a_new_host_but_not_of_an_installed
     enroll(host, site)
     [command] = carry(host, site, "build", "--sign-key", str(keys.good))
     assert f"Signed by {SIGNER}" in run(host, command)
+    bundle = host.path("/media/prod-create/infra0.run")
+    bundle.write_bytes(bundle.read_bytes().replace(b"\n", b"\r\n"))
+    assert "line ends were converted" in run(host, command, expect=12)
     write_production_spec(site, keys, "someone-else")
     enroll(host, site)
     for path in (layout.ALLOWED_SIGNERS, layout.APPLY_COMMAND):

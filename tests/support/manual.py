@@ -26,7 +26,7 @@ _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.
 NEW_MEMBER_PAGES = ("README.md", "getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
 SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
 # tests/e2e/test_air_gap_guide.py
-E2E_PAGES = {"air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md"}
+E2E_PAGES = {"air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 # tests/shell/test_host_keys_page.py also runs the workstation blocks of these pages.
 HOST_KEY_PAGES = ("production.md",)
