@@ -9,7 +9,10 @@ flatten_yaml() {
       first = substr(value, 1, 1)
       if (first == quote || first == "\"") {
         value = substr(value, 2)
-        sub(first "[^" first "]*$", "", value)
+        # A comment after the closing quote may contain quotes too.
+        if (first == quote) match(value, /^([^\047]|\047\047)*/)
+        else match(value, /^([^"\\]|\\.)*/)
+        value = substr(value, 1, RLENGTH)
       } else {
         sub(/ +#.*/, "", value)
       }
@@ -40,6 +43,8 @@ flatten_yaml() {
         line = substr(line, RLENGTH + 1)
       }
       if (line == "" || line ~ /^#/) next
+      # What follows an unrecognized line, such as a quoted key, must not be taken for the top level.
+      if (depth == 0) push("?", 0)
       value = line
       path = names[1]
       for (level = 2; level <= depth; level++) path = path "." names[level]
