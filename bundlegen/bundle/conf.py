@@ -77,6 +77,7 @@ def build_host_conf(
         "REMOVES": " ".join(position.removes),
         "CA_ROUND": position.ca_round,
         "SNAPSHOT_SHA256": position.snapshot,
+        "RESTORE_REVISION": str(position.restore_revision),
         "MOVES_IN": "yes" if position.moves_in else "no",
         "BACKUP_SCHEDULE": cluster.backup.schedule if cluster.backup else "",
         "BACKUP_KEEP": str(cluster.backup.keep) if cluster.backup else "0",

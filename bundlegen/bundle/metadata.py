@@ -42,6 +42,7 @@ class ChangePosition(NamedTuple):
         ca_round: The round of a CA rotation: ``1``, ``2``, ``now`` or ``renewal``.
         snapshot: The SHA-256 of the snapshot that the cluster is restored from.
         moves_in: Whether the change starts a new cluster from the snapshot of another one.
+        restore_revision: The revision at which a restored cluster starts, or 0.
         lineage: The identity of the change and of its predecessors. It is empty until the certificates are issued.
     """
 
@@ -56,6 +57,7 @@ class ChangePosition(NamedTuple):
     ca_round: str = ""
     snapshot: str = ""
     moves_in: bool = False
+    restore_revision: int = 0
     lineage: Lineage = Lineage()
 
 

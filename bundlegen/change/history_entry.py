@@ -37,6 +37,7 @@ def make_history_entry(
         hosts={host.name: _collect_checksums(host) for host in record.hosts},
         sums=checksums_digest,
         public_keys={host: dict(keys) for host, keys in plan.required_certificates.public_keys.items()},
+        restore_revision=plan.restore_revision,
         moves_in=plan.moves_in,
         lapsed_protections=plan.lapsed_protections,
     )

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import fields
 from dataclasses import replace as replace_fields
 from datetime import datetime
 from typing import NamedTuple
@@ -35,6 +35,7 @@ from bundlegen.plan.outcome import Outcome, choose_outcome
 from bundlegen.plan.protections import keep_protections
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.plan.request import DIGEST_PREFIX, merge_with_recorded_request, reuse_recorded_request
+from bundlegen.plan.revision import choose_restore_revision
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request, StoredMember
@@ -104,6 +105,9 @@ def plan_change(
         earlier = None if existing is None else existing.request
         recordable = keep_protections(recordable, earlier, decision.transition.cluster, may_differ=outcome.may_issue)
     public_keys = _select_public_keys(decision, scope, history, facts, outcome)
+    if decision.operation.restores_cluster:
+        revision = choose_restore_revision(decision.transition, now)
+        decision = decision._replace(transition=dataclasses.replace(decision.transition, restore_revision=revision))
     return _assemble_plan(decision, outcome, scope, recordable, random_token, public_keys)
 
 
@@ -292,7 +296,11 @@ def _assemble_plan(
     )
     cas = CaSelection(scope.cas, transition.number, previous_ca_still_trusted)
     members_before = operation.list_members_before(transition)
-    inherited = {field.name: getattr(transition, field.name) for field in fields(Transition) if field.name != "request"}
+    inherited = {
+        field.name: getattr(transition, field.name)
+        for field in dataclasses.fields(Transition)
+        if field.name != "request"
+    }
     return Plan(
         **inherited,
         request=request,

@@ -25,6 +25,7 @@ class Transition:
         no_effect_differences: The edits that affect no host and are therefore ignored.
         new_members: The members that this change re-creates from scratch.
         renews_ca: Whether the change replaces the CA certificate with a renewed one for the same key.
+        restore_revision: The revision at which a restored cluster starts, or 0.
     """
 
     number: int
@@ -37,6 +38,7 @@ class Transition:
     no_effect_differences: tuple[SpecDifference, ...] = ()
     new_members: frozenset[str] = frozenset()
     renews_ca: bool = False
+    restore_revision: int = 0
 
     @property
     def all_host_names(self) -> tuple[str, ...]:

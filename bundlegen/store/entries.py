@@ -154,6 +154,7 @@ class HistoryEntry(JsonModel):
         earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
         public_keys: The certified keys of each host, if hosts generate their own keys. Otherwise it is omitted.
         payload: The image archives, and what each bundle embeds. Omitted without binaries and images, and before 0.5.
+        restore_revision: The revision at which a restore starts the cluster. Omitted otherwise, and before 0.7.
         moves_in: Whether the change starts the cluster from the snapshot of another one. Otherwise it is omitted.
         id: The identity of the change, which all its builds share. Omitted before 0.7; see ``lineage``.
         parent: The ID of the change that it was built on.
@@ -180,6 +181,7 @@ class HistoryEntry(JsonModel):
     earlier_builds: tuple[EarlierBuild, ...] = ()
     public_keys: dict[HostName, StoredKeySet] = Field(default_factory=dict)
     payload: StoredPayload | None = None
+    restore_revision: int = Field(default=0, ge=0, lt=10**18)
     moves_in: bool = False
     id: ChangeId = ""
     parent: ChangeId = ""

@@ -46,7 +46,7 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
     # Added in 0.6.
     5: ("change.spec.health.timer",),
     # Added in 0.7.
-    6: ("change.spec.maintenance", "keys.verifier"),
+    6: ("change.restoreRevision", "change.spec.maintenance", "keys.verifier"),
 }
 """What each format added. Never extend a format that has been released: start the next one.
 

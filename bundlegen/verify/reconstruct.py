@@ -121,6 +121,7 @@ def _read_change_position(bundle: Bundle, cluster: Cluster) -> ChangePosition:
         removes=tuple(conf.get("REMOVES", "").split()),
         ca_round=conf["CA_ROUND"],
         snapshot=conf.get("SNAPSHOT_SHA256", ""),
+        restore_revision=int(conf.get("RESTORE_REVISION", "0")),
         moves_in=conf["MOVES_IN"] == "yes",
         lineage=parse_lineage(conf),
     )

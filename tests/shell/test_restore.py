@@ -2,10 +2,12 @@
 
 import pytest
 
+from bundlegen.bundle.install_script import build_install_script
 from tests.support.etcd_database import make_snapshot
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, restore_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
+from tests.support.shell.functions import run_with_functions
 from tests.support.shell.members import PEER_NAMES, kill_peers, restart_peer, stop_local_member
 from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
 from tests.support.shell.restore import MEMBER_DIR, put_snapshot, restore_local_member, run_restore, snapshot_host_files
@@ -202,3 +204,17 @@ def test_stop_refuses_a_snapshot_of_a_newer_etcd(three):
         "snapshot"
     }
     three.expect_exit(0, restore_payload(same), "stop", "--snapshot", put_snapshot(three, same))
+
+
+def test_repeated_stop_leaves_a_restored_member_running(three):
+    restore_local_member(three)
+    before = three.tree(times=True), three.read_stub("etcd-pid")
+    run_restore(three, "stop")
+    assert (three.tree(times=True), three.read_stub("etcd-pid")) == before
+
+
+def test_revision_rises_to_that_of_the_bundle_and_by_at_least_a_billion():
+    script = """print_database_revision() { echo "$1"; }
+        for row; do CONF[RESTORE_REVISION]=${row#* }; print_revision_bump "${row% *}"; echo; done"""
+    rows = {f"7 {10**13}": 10**13 - 7, f"{10**13 - 1} {10**13}": 10**9, f"{10**14} {10**13}": 10**9, "7 0": 10**9}
+    assert run_with_functions(build_install_script(), script, *rows) == [str(bump) for bump in rows.values()]

@@ -71,8 +71,8 @@ class Restore(FoundingOperation):
         return self.list_first_hosts(transition, ())
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
-        """Return all members and, in the first change, the control planes that switch to them."""
-        return transition.all_host_names if self.moves_cluster_in(transition) else transition.member_names
+        """Return the members and the control planes, whose installer must make Kubernetes agree with them."""
+        return transition.all_host_names
 
     def list_rekeyed_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return the hosts that were not members before. The first change has the first certificates."""
@@ -96,7 +96,9 @@ class Restore(FoundingOperation):
         self, position: ChangePosition, transition: Transition, host: str, hosts: Sequence[str]
     ) -> ChangePosition:
         """Name the snapshot. No earlier change is required, because the host may be a new machine."""
-        return position._replace(snapshot=transition.request.snapshot, required="")
+        return position._replace(
+            snapshot=transition.request.snapshot, restore_revision=transition.restore_revision, required=""
+        )
 
 
 def _is_version_dependent(edit: SpecDifference) -> bool:

@@ -2,9 +2,18 @@
 # The restore operation, which re-creates the cluster from a snapshot after `stop` has run on every host.
 # The previous data is moved aside, not deleted. As a cluster's first change, it needs no `stop` (see is_moving_in).
 
-# The restored revision is raised by this much so that watchers notice the restore (etcd.io, Disaster recovery).
-readonly REVISION_BUMP=1000000000
+# The restored revision is raised by at least this much, so that watchers notice the restore (etcd.io, Disaster recovery).
+readonly MIN_REVISION_BUMP=1000000000
 readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, for each member that precedes it.
+
+# Prints by how much to raise the revision of a snapshot. The result is the same on all members.
+# Arguments: the snapshot file.
+print_revision_bump() {
+  local snapshot=$1 revision target
+  parse_number revision "$(print_database_revision "${snapshot}")" || true
+  parse_number target "${CONF[RESTORE_REVISION]}" || true
+  printf '%d' "$((target - revision > MIN_REVISION_BUMP ? target - revision : MIN_REVISION_BUMP))"
+}
 
 # Restores WORK_DIR/snapshot.db into WORK_DIR/data, using etcdutl from the etcd image or, up to etcd 3.5, etcdctl.
 # Exits with EXIT_FAILED if the restore fails.
@@ -12,7 +21,7 @@ readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, f
 restore_snapshot() {
   local work_dir=$1 image tool output last_line has_unknown_flag=no
   # Both tools support these flags since 3.5.10 (etcd CHANGELOG).
-  local -a bump_flags=(--bump-revision "${REVISION_BUMP}" --mark-compacted)
+  local -a bump_flags=(--bump-revision "$(print_revision_bump "${work_dir}/snapshot.db")" --mark-compacted)
   get_etcd_image image
   while true; do
     for tool in etcdutl etcdctl; do

@@ -66,8 +66,9 @@ stop_for_restore() {
   take_lock
   finish_interrupted_run
   if has_restored_data; then
-    refuse "this member has already been restored from the snapshot" \
-      "To return to the previous data, roll back every host. On this host, run: ${rollback_command}"
+    log_info "This member has already been restored from the snapshot, so it was not stopped; nothing was changed."
+    log_info "To return to the previous data, roll back every host. On this host, run: ${rollback_command}"
+    return 0
   fi
   if [[ -z $(list_etcd_pids) && ! -e ${POD_MANIFEST} ]]; then
     log_info "etcd is not running on this host, and there is no Pod manifest that would start it."
