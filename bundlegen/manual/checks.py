@@ -62,6 +62,10 @@ the remedy and exits with status 11. To turn a failure into a warning, add `--ig
 
 {control_plane}
 
+On a control plane, `bundlegen-health` also has this check:
+
+{control_plane_health}
+
 ## Hygiene checks
 
 Before you share a [golden image](golden-images.md), `hygiene` looks for data that must not be cloned, and exits with
@@ -82,15 +86,17 @@ def render_checks_page() -> str:
     health |= _describe_verdicts(member_script)
 
     control_plane_script = install_script.build_control_plane_script().decode()
+    control_plane_functions = _describe_functions(control_plane_script, "check")
     image_script = install_script.build_image_script().decode()
     return _PAGE.format(
         preflight=_render_checks(preflight, functions, mandatory),
         health=_render_checks(health, health),
         control_plane=_render_checks(
             _read_words(control_plane_script, "CHECKS"),
-            _describe_functions(control_plane_script, "check"),
+            control_plane_functions,
             _read_words(control_plane_script, "MANDATORY_CHECKS"),
         ),
+        control_plane_health=_render_checks(["kubeadm-config"], control_plane_functions),
         hygiene=_render_checks(
             _read_words(image_script, "HYGIENE_CHECKS"), _describe_functions(image_script, "hygiene")
         ),

@@ -15,9 +15,10 @@ is_api_server_parked() {
   ! has_api_server_manifest && [[ -f ${PARKED_API_SERVER_MANIFEST} ]]
 }
 
-# Returns 0 if this host has an API server, including one that is stopped for the switch.
+# Returns 0 if this host has an API server, including one that is stopped for the switch or for a restore.
 is_control_plane() {
-  has_api_server_manifest || is_switch_needed
+  has_api_server_manifest || is_switch_needed \
+    || { is_api_server_parked && [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; }
 }
 
 # Returns 0 if this host's API server has a newer minor version than the bundle, because Kubernetes was upgraded without
@@ -39,12 +40,56 @@ print_api_server_manifest_path() {
   fi
 }
 
+# Prints the arguments of the API server's container, one per line: the line number in the manifest, a tab, and the
+# argument. Text that may contain arguments but is not a plain list item has a hyphen in place of the number. If the
+# container cannot be identified, as in JSON, that is the entire file.
+# Arguments:
+#   The manifest.
+list_api_server_arguments() {
+  local manifest=$1
+  flatten_yaml < "${manifest}" | awk -F '\t' '
+    match($1, /^spec\.containers\.[0-9]+/) {
+      containers[NR] = container = substr($1, 1, RLENGTH)
+      fields[NR] = field = substr($1, RLENGTH + 2)
+      values[NR] = substr($0, length($1) + 2)
+      if (field ~ /^(name|command\.[0-9]+)$/ && $2 ~ /(^|\/)kube-apiserver$/ && container != api_server) {
+        api_server = container
+        count++
+      }
+    }
+    END {
+      if (count != 1) exit 1
+      for (row = 1; row <= NR; row++) {
+        if (containers[row] != api_server || fields[row] !~ /^((command|args)(\..*)?)?$/) continue
+        sub(/^(command|args)\./, "", fields[row])
+        print (fields[row] ~ /^[0-9]+$/ ? fields[row] : "-") "\t" values[row]
+      }
+    }' || sed -E 's/(^| )#.*//; s/^/-\t/' -- "${manifest}"
+}
+
+# Prints the flags of the API server's container, one per line.
+# Arguments:
+#   The manifest, which need not exist.
+list_api_server_flags() {
+  local manifest=$1
+  [[ -f ${manifest} && -r ${manifest} ]] || return 0
+  list_api_server_arguments "${manifest}" | awk -F '\t' '
+    $1 != "-" && $2 ~ /^--/ { print $2; next }
+    {
+      for (text = $0; match(text, /--[a-z][-a-z0-9]*=[^"\047 \r]*/); text = substr(text, RSTART + RLENGTH)) {
+        flag = substr(text, RSTART, RLENGTH)
+        sub(/[],]+$/, "", flag)
+        print flag
+      }
+    }'
+}
+
 # Prints the value of a flag in the API server's manifest, which may be parked, or nothing if the flag is absent.
 # Arguments:
 #   The flag's name, without the leading hyphens.
 read_api_server_flag() {
   local name=$1
-  list_pod_flags "$(print_api_server_manifest_path)" | select_flag_value "${name}"
+  list_api_server_flags "$(print_api_server_manifest_path)" | select_flag_value "${name}"
 }
 
 # Prints the path on the host of the file that a flag of the API server names, or nothing if the flag is absent.
@@ -184,27 +229,29 @@ get_api_server_etcd_endpoints() {
   printf '%s' "${url_list:-$(read_api_server_flag etcd-servers)}"
 }
 
-# Returns 0 if the running API server must be restarted to load a changed etcd CA file.
-# The API server reads the CA file only at startup, but reads its client certificate for every connection. No restart
-# is needed while the file contains two CAs, because the previous CA is still valid.
-is_api_server_restart_needed() {
-  local ca_file=${CONF[PKI_DIR]}/etcd/ca.crt ca_pem pid process_stat uptime now start_ticks modified_at
+# Returns 0 if the etcd CA file has changed since the running API server started. The API server reads that file only
+# at startup, but reads its client certificate for every connection.
+has_outdated_ca() {
+  local pid process_stat uptime uptime_ticks now start_ticks modified_at
   local -a stat_fields
-  [[ -f ${ca_file} ]] || return 1
-  read_text "${ca_file}" ca_pem
-  if [[ ${ca_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
-    return 1
-  fi
   pid=$(get_api_server_pid)
-  [[ -n ${pid} ]] || return 1
+  [[ -n ${pid} && -f ${CA_FILE} ]] || return 1
   read_text "/proc/${pid}/stat" process_stat 2> /dev/null || return 1
   # Of the fields after the process name, the one at index 19 is the start time, in hundredths of a second since boot.
   read -r -a stat_fields <<< "${process_stat##*) }"
-  get_uptime_seconds uptime
-  get_epoch_seconds now
   parse_number start_ticks "${stat_fields[19]-}" || return 1
-  parse_number modified_at "$(stat -c %Y -- "${ca_file}")" || return 1
-  ((modified_at > now - uptime + start_ticks / 100))
+  parse_number modified_at "$(stat -L -c %Y -- "${CA_FILE}")" || return 1
+  read -r uptime _ < /proc/uptime
+  parse_padded_number uptime_ticks "${uptime/./}" || return 1
+  get_epoch_seconds now
+  # The age is rounded down, so a process that started right after the change never counts as older.
+  ((modified_at > now - (uptime_ticks - start_ticks) / 100))
+}
+
+# Returns 0 if the running API server must be restarted to load the etcd CA file. That can wait while the file contains
+# two CAs, because the previous CA is still valid.
+is_api_server_restart_needed() {
+  has_outdated_ca && [[ $(< "${CA_FILE}") != *'-----BEGIN '*'-----BEGIN '* ]]
 }
 
 # Writes a copy of admin.conf that points to the API server on this host, as admin.conf in the private directory.

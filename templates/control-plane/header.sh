@@ -2,9 +2,11 @@
 # bundlegen's installer for a Kubernetes control plane.
 #
 # It installs the files and container images that kubeadm and the API server need in order to use the external etcd
-# cluster. It starts nothing, except when it switches an API server from another etcd cluster (switch.sh). The script is
-# identical for every control plane: all host-specific data is in bundle.conf and MANIFEST, in the same directory. Most
-# of the code is shared with the installer for etcd members. Start reading at `main`, which comes next.
+# cluster. An install starts nothing, unless it switches an API server from another etcd cluster (switch.sh). The verbs
+# in link.sh and apply_config.sh put the installed files into effect.
+#
+# The script is identical for every control plane: all host-specific data is in bundle.conf and MANIFEST, in the same
+# directory. Most of the code is shared with the installer for etcd members. Start reading at `main`, which comes next.
 #
 # Predicates are called in conditions, where errexit does not apply, and return their result explicitly (SC2310 to
 # SC2312). The shared code sets some variables that only the installer for etcd members reads (SC2034).
@@ -32,6 +34,9 @@ PAYLOAD_DIR=''    # The directory that contains this script and the rest of the 
 SNAPSHOT_FILE=''    # snapshot, stop --snapshot: the file to write.
 ACCEPTS_DOWNTIME=no # stop --accept-downtime
 DISCARDS_WRITES=no  # rollback --discard-writes
+
+UPGRADES_KUBERNETES=no # apply-config --upgrade
+ACCEPTS_LOSS=no        # apply-config --accept-loss
 
 CONTROL_PLANES=()                   # The names of the control planes. The first one initializes the cluster.
 declare -A CONTROL_PLANE_ADDRESS=() # Their addresses, by name.

@@ -42,6 +42,9 @@ do_health() {
     fi
     sleep 2
   done
+  if [[ ${METRIC_VALUES[api_server_ready]} == 1 ]]; then
+    run_checks kubeadm-config
+  fi
   if [[ -n ${METRICS_FILE} ]]; then
     write_health_metrics
   fi
@@ -90,7 +93,6 @@ If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIE
 # Globals:
 #   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
 report_api_server_readiness() {
-  local reconfigure_step
   METRIC_VALUES[api_server_ready]=0
   HAS_PENDING_STEP=no
   if is_switch_unfinished; then
@@ -120,40 +122,58 @@ report_api_server_readiness() {
     return 0
   fi
   METRIC_VALUES[api_server_ready]=1
-  reconfigure_step=$(print_reconfigure_step)
-  if [[ -n ${reconfigure_step} ]]; then
+  report_unused_link
+  pass_check_by_default api-server "the API server is ready and can reach etcd"
+}
+
+# Adds a warning to the `api-server` verdict if the manifest or the process disagrees with the installed link.
+# Globals:
+#   Sets HAS_PENDING_STEP.
+report_unused_link() {
+  local hint="Run this on one control plane at a time: ${INSTALLED_COMMAND} link"
+  if ! has_link_flags "${API_SERVER_MANIFEST}" || has_unlinked_process; then
     HAS_PENDING_STEP=yes
     record_verdict api-server warning "the API server is ready, but is not using the installed configuration yet" \
-      "${reconfigure_step}"
-  elif is_api_server_restart_needed; then
-    HAS_PENDING_STEP=yes
-    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" \
-      "Restart it, on one control plane at a time: $(print_api_server_restart_command)"
+      "Its etcd endpoints or certificate files differ. ${hint}"
+  elif has_outdated_ca; then
+    if is_api_server_restart_needed; then
+      HAS_PENDING_STEP=yes
+    else
+      hint="The second round of the CA rotation restarts it. To do that now: ${INSTALLED_COMMAND} link"
+    fi
+    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" "${hint}"
   fi
-  pass_check_by_default api-server "the API server is ready and can reach etcd"
+}
+
+# Warns if the ConfigMap that `kubeadm upgrade` and `kubeadm join` read has other etcd settings than the bundle.
+check_kubeadm_config() {
+  if ! has_cluster_access || ! load_stored_config; then
+    warn_check "cannot read the kubeadm-config ConfigMap: ${HEALTH_REASON}" "$(print_cluster_access_hint)"
+  elif [[ -z ${STORED_CONFIG} ]]; then
+    pass_check_by_default kubeadm-config "the cluster has no kubeadm-config ConfigMap"
+  elif ! is_config_linked <<< "${STORED_CONFIG}"; then
+    warn_check "the kubeadm-config ConfigMap has other etcd settings than the installed bundle" \
+      "Before any kubeadm upgrade or join, run this host's newest bundle, and then: ${INSTALLED_COMMAND} link"
+  elif [[ $(list_config_settings <<< "${STORED_CONFIG}") =~ extraArgs\[(etcd-(servers|[a-z]+file))\] ]]; then
+    warn_check "apiServer.extraArgs in the kubeadm-config ConfigMap overrides the etcd section: ${BASH_REMATCH[1]}" \
+      "Remove it: kubectl --kubeconfig ${ADMIN_KUBECONFIG} --namespace kube-system edit configmap kubeadm-config"
+  fi
+  pass_check_by_default kubeadm-config "the kubeadm-config ConfigMap names the installed members"
 }
 
 # Prints what to check if the API server fails. The `etcd` verdict tests only the bundle's settings, so this names the
 # settings with which the API server connects differently.
 print_api_server_hint() {
-  local flag name expected advice=''
-  local -A installed_files=(
-    ['--etcd-cafile']=${CONF[PKI_DIR]}/etcd/ca.crt
-    ['--etcd-certfile']=${CONF[PKI_DIR]}/apiserver-etcd-client.crt
-    ['--etcd-keyfile']=${CONF[PKI_DIR]}/apiserver-etcd-client.key
-  )
-  for name in "${!installed_files[@]}"; do
-    expected=${installed_files[${name}]}
-    if [[ $(read_api_server_flag "${name#--}") != "${expected}" ]]; then
-      advice+=" Set ${name}=${expected}."
-    fi
-  done
+  local flag name advice=''
+  if ! is_link_in_effect; then
+    printf 'It does not use the installed etcd members or certificates. Run: %s link\n' "${INSTALLED_COMMAND}"
+  fi
   while IFS= read -r flag; do
     name=${flag%%=*}
-    if [[ ${name} =~ ^--etcd-[a-z-]+$ && ${name} != --etcd-servers && -z ${installed_files[${name}]-} ]]; then
+    if [[ ${name} =~ ^--etcd-[a-z-]+$ && " ${LINK_FLAGS[*]} " != *" ${name#--} "* ]]; then
       advice+=" Check that ${name} is intended."
     fi
-  done < <(list_pod_flags "${API_SERVER_MANIFEST}")
+  done < <(list_api_server_flags "${API_SERVER_MANIFEST}")
   if grep -q -s -i -E 'name: .?https_proxy' -- "${API_SERVER_MANIFEST}"; then
     advice+=" It sets HTTPS_PROXY, so check that NO_PROXY has the members' addresses."
   fi

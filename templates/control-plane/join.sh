@@ -3,7 +3,8 @@
 
 # Uploads the cluster's shared certificates, creates a token, and prints the `kubeadm join` command for JOINING_HOST.
 do_join() {
-  local address=${CONTROL_PLANE_ADDRESS[${JOINING_HOST:--}]-} upload_output join_command
+  local address=${CONTROL_PLANE_ADDRESS[${JOINING_HOST:--}]-} upload_output join_command encryption_file
+  local config=${CONF[KUBEADM_CONFIG]}
   if [[ -z ${address} ]]; then
     die "${EXIT_USAGE}" \
       "${JOINING_HOST} is not a control plane of ${CONF[CLUSTER]}; the control planes are: ${CONF[CONTROL_PLANES]}" \
@@ -14,11 +15,20 @@ do_join() {
       "Run this command on a control plane whose API server is running."
   fi
 
+  encryption_file=$(locate_api_server_file encryption-provider-config)
+  if [[ -n ${encryption_file} ]]; then
+    warn "this API server has an encryption configuration, which kubeadm does not copy" \
+      "Copy ${encryption_file} to ${JOINING_HOST} first. Its API server needs --encryption-provider-config too."
+  fi
+
   # kubeadm would upload this host's etcd client certificate and key, which would then overwrite those of the joining
   # host. It skips files that do not exist, so it is given a configuration with nonexistent paths.
   create_private_dir
+  if [[ -f ${HOST_STATE_DIR}/${WANTED_CONFIG} ]]; then
+    config=${HOST_STATE_DIR}/${WANTED_CONFIG}
+  fi
   write_private_file join.yaml \
-    sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${CONF[KUBEADM_CONFIG]}"
+    sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${config}"
   upload_output=$(kubeadm init phase upload-certs --upload-certs --config "${PRIVATE_TMP_DIR}/join.yaml") \
     || fail "kubeadm could not upload this control plane's certificates" "See its output above."
   join_command=$(kubeadm token create --print-join-command) \

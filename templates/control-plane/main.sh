@@ -35,10 +35,12 @@ main() {
   fi
   arrange_write_back
   load_host_keys
+  exclude_edited_kubeadm_file
+  locate_kubelet_and_runtime
   if [[ ${VERB} == rollback ]] && has_only_stopped; then
     cancel_stop
   else
-    "do_${VERB}"
+    "do_${VERB//-/_}"
   fi
 }
 
@@ -98,6 +100,7 @@ open_transaction() {
 
 # Imports the images and installs the files. The files come first if they include the container runtime.
 install_images_and_files() {
+  record_kubeadm_config
   if has_managed_binaries; then
     begin_phase files
     save_discarded_edits

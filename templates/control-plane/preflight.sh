@@ -11,6 +11,8 @@ readonly CHECKS=(root tools architecture systemd clock hostname member history a
 readonly SWITCH_CHECKS='settings old-etcd etcd-settings snapshot'
 # The switch does not repeat these slow checks during the downtime if `stop` has just run them.
 readonly CHECKS_BEFORE_STOP='kubernetes-certs settings etcd-settings'
+# These checks only predict whether kubeadm can set up a control plane, so they are warnings on an existing one.
+readonly SETUP_CHECKS='kubeadm kubelet forwarding'
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server static-pods binaries host-keys '
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
@@ -35,10 +37,14 @@ require_ignorable_check() {
 
 # Runs all preflight checks and records their verdicts.
 run_preflight() {
-  local name
+  local name FAILURE_VERDICT
   gather_payload
   clear_verdicts
   for name in "${CHECKS[@]}"; do
+    FAILURE_VERDICT=failed
+    if [[ " ${SETUP_CHECKS} " == *" ${name} "* ]] && is_control_plane; then
+      FAILURE_VERDICT=warning
+    fi
     if [[ ${VERB} == install && " ${CHECKS_BEFORE_STOP} " == *" ${name} "* ]] && was_checked_by_stop "${name}"; then
       record_verdict "${name}" ok "skipped: stop has run this check"
     elif [[ " ${SWITCH_CHECKS} " != *" ${name} "* ]] || is_switch_needed; then
@@ -176,7 +182,7 @@ check_kubeadm() {
     record_verdict kubeadm ok "skipped: see the result of the binaries check"
     return 0
   elif ! has_command kubeadm; then
-    record_verdict kubeadm failed "kubeadm is not installed" "${install_hint}"
+    fail_check "kubeadm is not installed" "${install_hint}"
     return 0
   fi
   kubeadm_version installed_version
@@ -184,19 +190,19 @@ check_kubeadm() {
     return 0
   fi
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
-  if has_newer_api_server && ! is_switch_needed; then
+  if has_newer_api_server; then
     record_verdict kubeadm warning "this control plane is newer than the bundle's ${CONF[KUBERNETES_VERSION]}" \
       "Do not apply ${CONF[KUBEADM_CONFIG]} with kubeadm. Update kubernetesVersion in the next change."
   # kubeadm supports its own minor version and the previous one.
   elif ! read_minor_version "${installed_version}" installed_minor \
     || ((installed_minor != target_minor && installed_minor != target_minor + 1)); then
-    record_verdict kubeadm failed \
+    fail_check \
       "kubeadm ${installed_version:-(unknown version)} does not support Kubernetes ${CONF[KUBERNETES_VERSION]}" \
       "${install_hint}"
   elif ((installed_minor >= 28)) \
     && ! validation=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate \
       --config "${config_file}" 2>&1); then
-    record_verdict kubeadm failed \
+    fail_check \
       "kubeadm ${installed_version} rejects ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
   elif [[ ${validation} == *'unknown field'* ]]; then
     record_verdict kubeadm warning \
@@ -216,9 +222,9 @@ check_kubelet() {
   elif report_noexec_mount "${CONF[KUBELET_BINARY]}" || report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
     return 0
   elif ! read_minor_version "${version_output}" installed_minor; then
-    record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
-  elif ((installed_minor > target_minor)) && { ! has_newer_api_server || is_switch_needed; }; then
-    record_verdict kubelet failed \
+    fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
+  elif ((installed_minor > target_minor)) && ! has_newer_api_server; then
+    fail_check \
       "kubelet ${version_output#Kubernetes } is newer than Kubernetes ${CONF[KUBERNETES_VERSION]}" "${hint}"
   else
     record_verdict kubelet ok "${version_output}"
@@ -298,7 +304,7 @@ check_forwarding() {
   fi
   read -r value < "/proc/sys/${setting//.//}" || true
   if [[ ${value} != 1 ]]; then
-    record_verdict forwarding failed "IP forwarding (${setting}) is disabled, but kubeadm requires it" \
+    fail_check "IP forwarding (${setting}) is disabled, but kubeadm requires it" \
       "Enable it permanently: echo ${setting}=1 >> /etc/sysctl.d/99-kubernetes.conf && sysctl -w ${setting}=1"
   else
     record_verdict forwarding ok "IP forwarding is enabled"
@@ -389,7 +395,7 @@ check_etcd() {
       severity=warning
       unreachable_hint="This is expected until the members have run their bundles. The switch needs all of them."
     fi
-  elif has_api_server_manifest && ((response_count > 0)); then
+  elif is_control_plane && ((response_count > 0)); then
     # An existing API server needs only one reachable member, and it may urgently need the new certificate.
     severity=warning
   fi
@@ -413,11 +419,11 @@ check_etcd() {
 is_older_version() {
   local version=$1 other_version=$2 index number other_number
   local -a numbers other_numbers
-  IFS=. read -r -a numbers <<< "${version}"
-  IFS=. read -r -a other_numbers <<< "${other_version}"
+  IFS=. read -r -a numbers <<< "${version%%[-+]*}"
+  IFS=. read -r -a other_numbers <<< "${other_version%%[-+]*}"
   for index in 0 1 2; do
-    parse_padded_number number "${numbers[index]}" || true
-    parse_padded_number other_number "${other_numbers[index]}" || true
+    parse_padded_number number "${numbers[index]-}" || true
+    parse_padded_number other_number "${other_numbers[index]-}" || true
     if ((number != other_number)); then
       break
     fi

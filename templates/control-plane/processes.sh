@@ -63,3 +63,22 @@ read_kubelet_setting() {
   value=$(select_flag_value "${flag}" <<< "${flags}")
   printf '%s' "${value:-${setting}}"
 }
+
+# Replaces the paths from the specification, which describe the members, with those that this host's own kubelet has.
+# Globals:
+#   Changes CONF[KUBELET_BINARY] and CONF[RUNTIME_ENDPOINT].
+locate_kubelet_and_runtime() {
+  local endpoint
+  if has_managed_binaries; then
+    return 0
+  fi
+  if [[ $(systemctl show -p ExecStart kubelet.service 2> /dev/null) =~ path=(/[^\ ]*/kubelet)\  ]]; then
+    CONF[KUBELET_BINARY]=${BASH_REMATCH[1]}
+  fi
+  if is_control_plane; then
+    endpoint=$(read_kubelet_setting containerRuntimeEndpoint container-runtime-endpoint)
+    if [[ ${endpoint} =~ ^(unix://)?${PATH_SHAPE}$ && -S ${endpoint#unix://} ]]; then
+      CONF[RUNTIME_ENDPOINT]=unix://${endpoint#unix://}
+    fi
+  fi
+}

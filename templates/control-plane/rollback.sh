@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Rollback on a control plane. It restores files and container images, and leaves the API server to switch_rollback.sh.
+# Rollback on a control plane. It restores files and container images. link.sh and switch_rollback.sh do the rest.
 
 # Reverts the file and image changes in the given journals, continuing after errors.
 # Arguments:
@@ -21,6 +21,7 @@ roll_back_journals() {
   if [[ ${VERB} == uninstall ]] && has_switch_journal "$@"; then
     keep_stacked_etcd_stopped || return 1
   fi
+  keep_edits_since_switch
   for entry in "${UNDO_LINES[@]}"; do
     details=${entry#* }
     case ${entry%% *} in
@@ -32,6 +33,7 @@ roll_back_journals() {
       *) ;; # Other entries are informational.
     esac
   done
+  roll_back_link_files "$@" || true
   reload_systemd || warn "systemctl daemon-reload failed"
   remove_unpacked_binaries
   if has_restart_effect runtime "${!ORIGINAL_FILES[@]}" && ! is_runtime_removed_by_rollback; then

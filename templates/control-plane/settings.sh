@@ -1,181 +1,173 @@
 # shellcheck shell=bash
-# The `settings` check, which compares a running control plane with the bundle's kubeadm configuration.
+# The settings that this control plane would lose if kubeadm wrote its manifests and the ConfigMap again.
 #
-# The switch changes only the API server's etcd flags. But it also uploads that configuration, from which the next
-# `kubeadm upgrade` or `kubeadm join` generates the manifests.
+# Three versions are compared in the private directory: `live`, `wanted`, and `applied`, which is what kubeadm makes of
+# the configuration that was last applied. A live setting that is in neither of the others is the site's own.
 
 readonly COMPONENTS=(kube-apiserver kube-controller-manager kube-scheduler)
-readonly STORED_CONFIG_QUERY=(--namespace kube-system get configmap kubeadm-config
-  --output 'jsonpath={.data.ClusterConfiguration}')
+declare -rA COMPONENT_SECTIONS=(
+  ['kube-apiserver']=apiServer
+  ['kube-controller-manager']=controllerManager
+  ['kube-scheduler']=scheduler
+)
 
-# Checks that kubeadm would keep every setting of this control plane.
+# Checks that the switch can edit the etcd section of the kubeadm-config ConfigMap. It changes no other setting.
 check_settings() {
-  local component output
-  if ((EUID != 0)) || has_unusable_binaries || ! has_command kubeadm; then
-    pass_check_by_default settings "skipped: it needs root and kubeadm"
-    return 0
-  fi
-  create_private_dir
-  if ! output=$(generate_control_plane_manifests 2>&1); then
-    fail_check "kubeadm cannot generate the manifests from this bundle's configuration: ${output}" \
-      "$(print_settings_hint)"
-    return 0
-  fi
-  for component in "${COMPONENTS[@]}"; do
-    compare_component "${component}"
-  done
-  # `stop` has compared the stored configuration while that was possible.
-  if has_api_server_manifest; then
-    compare_stored_configuration
-  fi
-  pass_check_by_default settings "the specification keeps every setting of this control plane"
-}
-
-# Makes kubeadm write its manifests to the private directory, which is mounted over kubelet's for kubeadm alone.
-generate_control_plane_manifests() {
-  local config_file
-  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
-  mkdir -p -- "${PRIVATE_TMP_DIR}/manifests"
-  # shellcheck disable=SC2016 # The inner shell expands these arguments.
-  run_with_time_limit "${COMMAND_TIME_LIMIT}" unshare --mount --propagation private -- \
-    bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase control-plane all --config "$3" > /dev/null' \
-    kubeadm "${PRIVATE_TMP_DIR}/manifests" "${API_SERVER_MANIFEST%/*}" "${config_file}"
-}
-
-# Records a failure if kubeadm would drop or change a setting of a component, and a warning if it would add one.
-# Only names are reported, because the values may be secrets.
-# Arguments:
-#   The component's name.
-compare_component() {
-  local component=$1 manifest=${API_SERVER_MANIFEST%/*}/$1.yaml name value problems='' additions=''
-  local -A current=() generated=()
-  if [[ ${component} == kube-apiserver ]]; then
-    manifest=$(print_api_server_manifest_path)
-  fi
-  [[ -f ${manifest} ]] || return 0
-  while IFS=$'\t' read -r name value; do
-    generated[${name}]+=${value}$'\n'
-  done < <(list_pod_settings "${PRIVATE_TMP_DIR}/manifests/${component}.yaml")
-  while IFS=$'\t' read -r name value; do
-    current[${name}]+=${value}$'\n'
-  done < <(list_pod_settings "${manifest}")
-  while read -r name; do
-    if [[ -z ${name} || ${current[${name}]-} == "${generated[${name}]-}" ]]; then
-      continue
-    elif [[ -z ${current[${name}]-} ]]; then
-      additions+=" ${name},"
-    elif [[ -z ${generated[${name}]-} ]]; then
-      problems+=" lose ${name},"
-    else
-      problems+=" change ${name},"
-    fi
-  done < <(printf '%s\n' "${!current[@]}" "${!generated[@]}" | sort -u)
-  if [[ -n ${problems} ]]; then
-    fail_check "with this specification, ${component} would${problems%,}" \
-      "The current values are in ${manifest}."$'\n'"$(print_settings_hint)"
-  elif [[ -n ${additions} ]]; then
-    warn_check "the next kubeadm upgrade will add to ${component}:${additions%,}"
-  fi
-}
-
-# Prints the image, flags, environment and volumes of a static Pod, one per line: the name, a tab, and the value.
-# It leaves out what the switch replaces, and the proxy variables, which kubeadm copies from its own environment.
-# Arguments:
-#   The manifest.
-list_pod_settings() {
-  local manifest=$1 path value name
-  local -A fields=()
-  while IFS=$'\t' read -r path value; do
-    fields[${path}]=${value}
-  done < <(flatten_yaml < "${manifest}")
-  for path in "${!fields[@]}"; do
-    value=${fields[${path}]}
-    case ${path} in
-      spec.containers.*.image) printf 'its image or version\t%s\n' "${value}" ;;
-      spec.containers.*.command.* | spec.containers.*.args.*)
-        if [[ ${value} == --* && ${value} != --etcd-@(servers|cafile|certfile|keyfile)=* ]]; then
-          printf '%s\t%s\n' "${value%%[= ]*}" "$(resolve_path "${value#*=}")"
-        fi
-        ;;
-      spec.containers.*.env.*.name)
-        if [[ ${value,,} != *_proxy ]]; then
-          printf 'the variable %s\t%s\n' "${value}" "${fields[${path%.name}.value]-}"
-        fi
-        ;;
-      *) ;;
-    esac
-  done | sort
-  while IFS=$'\t' read -r name path value; do
-    if [[ ${name} != etcd-certs-* ]]; then
-      printf 'the volume at %s\t%s\n' "$(resolve_path "${path}")" "$(resolve_path "${value}")"
-    fi
-  done < <(list_pod_mounts "${manifest}")
-}
-
-# Prints a value, with symbolic links resolved if it is the path of an existing file. kubespray keeps the certificates
-# in another directory, to which /etc/kubernetes/pki is a link.
-resolve_path() {
-  local value=$1
-  if [[ ${value} == /* && -e ${value} ]]; then
-    readlink -f -- "${value}"
-  else
-    printf '%s\n' "${value}"
-  fi
-}
-
-# Records a failure if the upload would drop or change a field of the ClusterConfiguration that the cluster stores.
-compare_stored_configuration() {
-  local config_file stored uploaded setting problems=''
-  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
-  if ! is_api_server_ready; then
-    warn_check "the cluster's kubeadm configuration was not compared, because the API server is not ready" \
+  if ((EUID != 0)) || ! has_api_server_manifest; then
+    pass_check_by_default settings "skipped: it needs root and a running API server"
+  elif ! is_api_server_ready; then
+    warn_check "the kubeadm-config ConfigMap was not read, because the API server is not ready" \
       "Run the preflight again when the API server is ready."
-    return 0
-  elif ! has_command kubectl || ! write_local_kubeconfig; then
-    fail_check "the cluster's kubeadm configuration cannot be read without kubectl and ${ADMIN_KUBECONFIG}" \
-      "Install kubectl. If the file is missing, run: kubeadm init phase kubeconfig admin"
-    return 0
+  elif ! has_cluster_access || ! load_stored_config; then
+    fail_check "cannot read the kubeadm-config ConfigMap: ${HEALTH_REASON}" "$(print_cluster_access_hint)"
+  elif [[ -n ${STORED_CONFIG} ]] && ! print_linked_config <<< "${STORED_CONFIG}" > /dev/null; then
+    fail_check "cannot edit the kubeadm-config ConfigMap safely" \
+      "Write its ClusterConfiguration in block style and without anchors, as kubeadm does."
   fi
-  if ! stored=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubectl --kubeconfig "${PRIVATE_TMP_DIR}/admin.conf" \
-    --cache-dir "${PRIVATE_TMP_DIR}/cache" "${STORED_CONFIG_QUERY[@]}" 2>&1); then
-    fail_check "cannot read the cluster's kubeadm configuration: ${stored##*$'\n'}" \
-      "If ${ADMIN_KUBECONFIG} has expired, run: kubeadm certs renew admin.conf"
-    return 0
-  fi
-  # The migration fills in kubeadm's defaults, as the upload does.
-  uploaded=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config migrate --old-config "${config_file}" \
-    2> /dev/null | list_cluster_settings) || true
-  while IFS= read -r setting; do
-    if [[ $'\n'${uploaded}$'\n' != *$'\n'"${setting}"$'\n'* ]]; then
-      problems+=" ${setting},"
+  pass_check_by_default settings "the switch changes only the etcd flags and the etcd section of the ConfigMap"
+}
+
+# Prints the components that have a manifest on this host, one per line.
+list_components() {
+  local component
+  for component in "${COMPONENTS[@]}"; do
+    if [[ -f ${STATIC_POD_DIR}/${component}.yaml ]]; then
+      printf '%s\n' "${component}"
     fi
-  done < <(list_cluster_settings <<< "${stored}")
-  if [[ -n ${problems} ]]; then
-    fail_check "with this specification, the cluster's kubeadm configuration would lose${problems%,}" \
-      "$(print_settings_hint)"
+  done
+}
+
+# Prints the Kubernetes version in a component's manifest, or nothing if its image has no such tag.
+print_component_version() {
+  local component=$1 pattern="^[^#]*image\"?: *[^ ]*$1:(v[0-9]+\\.[0-9]+\\.[0-9]+[-A-Za-z0-9.]*).*"
+  sed -nE "/${pattern}/ { s//\\1/p; q; }" -- "${STATIC_POD_DIR}/${component}.yaml"
+}
+
+# Prints the Kubernetes version in the ConfigMap. Call load_stored_config first.
+print_stored_version() {
+  flatten_yaml <<< "${STORED_CONFIG}" | sed -nE 's/^kubernetesVersion\t(v[0-9][-+A-Za-z0-9.]*)$/\1/p'
+}
+
+# Prints a kubeadm configuration with a given version, and with the port that the API server has now. The specification
+# has no field for the port, or for an advertised address other than the host's.
+# Arguments:
+#   The configuration file; the version.
+print_config_for_host() {
+  local file=$1 version=$2 address applied_address
+  local -a edits=(-e "s/^kubernetesVersion: .*/kubernetesVersion: ${version}/"
+    -e "s/^  bindPort: .*/  bindPort: $(print_api_server_port)/")
+  address=$(read_api_server_flag advertise-address)
+  applied_address=$(read_yaml_field "${HOST_STATE_DIR}/${APPLIED_CONFIG}" localAPIEndpoint.advertiseAddress)
+  if [[ ${address} =~ ^[0-9a-fA-F.:]+$ && ${address} != "${applied_address}" ]]; then
+    edits+=(-e "s/^  advertiseAddress: .*/  advertiseAddress: '${address}'/")
+  fi
+  sed "${edits[@]}" -- "${file}"
+}
+
+# Exports the proxy variables that the site has given a component, because kubeadm copies them from its own environment
+# into the manifests (kubernetes cmd/kubeadm/app/util/env.go). Call it in a subshell, after list_live_settings.
+export_proxy_variables() {
+  local component=$1 path value applied=''
+  if [[ -f ${HOST_STATE_DIR}/${APPLIED_CONFIG} ]]; then
+    applied=$(list_config_settings < "${HOST_STATE_DIR}/${APPLIED_CONFIG}")
+  fi
+  while IFS=$'\t' read -r path value; do
+    if [[ ${applied} != *"${path}"* && ${path} =~ \.extraEnvs\[([A-Za-z]+_(proxy|PROXY))\]\.value$ ]]; then
+      export "${BASH_REMATCH[1]}=${value}"
+    fi
+  done < "${PRIVATE_TMP_DIR}/live/${component}.settings"
+}
+
+# Prints the ClusterConfiguration in a file as kubeadm stores it: with its defaults, and in its newest API version.
+print_complete_config() {
+  local file=$1
+  run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config migrate --old-config "${file}" | sed '1,/^---/d'
+}
+
+# Writes the live settings to the directory `live`, with one file for each component and one for the ConfigMap.
+# Returns:
+#   1 on failure.
+list_live_settings() {
+  local component init_configuration api_version
+  for component in $(list_components); do
+    write_private_file "live/${component}.settings" \
+      list_pod_settings "${component}" "${STATIC_POD_DIR}/${component}.yaml" || return 1
+  done
+  # Without an InitConfiguration, kubeadm would look for a default route and a container runtime.
+  api_version=$(flatten_yaml <<< "${STORED_CONFIG}" | sed -nE 's|^apiVersion\t([a-z0-9./]+)$|\1|p')
+  init_configuration=$(sed "s|^apiVersion: .*|apiVersion: ${api_version}|; /^---/q" \
+    -- "${HOST_STATE_DIR}/${WANTED_CONFIG}")
+  write_private_file live/config printf '%s\n' "${init_configuration}" "${STORED_CONFIG}" || return 1
+  print_complete_config "${PRIVATE_TMP_DIR}/live/config" | write_private_file live/stored.settings list_config_settings
+}
+
+# Writes what kubeadm makes of a configuration to a directory: the manifests, stored.yaml, and the settings of each.
+# Every component and the ConfigMap keep the version that they have.
+# Arguments:
+#   The directory's name in the private directory; the configuration file.
+# Returns:
+#   1 on failure.
+generate_settings() {
+  local name=$1 file=$2 dir=${PRIVATE_TMP_DIR}/$1 component version stored_version
+  stored_version=$(print_stored_version)
+  for component in $(list_components); do
+    version=$(print_component_version "${component}")
+    write_private_file "${name}/config" print_config_for_host "${file}" "${version:-${stored_version}}" || return 1
+    # The directory is mounted over kubelet's for kubeadm alone.
+    # shellcheck disable=SC2016 # The inner shell expands these arguments.
+    (
+      export_proxy_variables "${component}"
+      run_with_time_limit "${COMMAND_TIME_LIMIT}" unshare --mount --propagation private -- \
+        bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase control-plane "$3" --config "$1/config"' \
+        kubeadm "${dir}" "${STATIC_POD_DIR}" "${component#kube-}" > /dev/null
+    ) || return 1
+    write_private_file "${name}/${component}.settings" list_pod_settings "${component}" "${dir}/${component}.yaml" \
+      || return 1
+  done
+  write_private_file "${name}/config" print_config_for_host "${file}" "${stored_version}" || return 1
+  write_private_file "${name}/stored.yaml" print_complete_config "${dir}/config" || return 1
+  write_private_file "${name}/stored.settings" list_config_settings < "${dir}/stored.yaml"
+}
+
+# Writes the three versions to the private directory. Call load_stored_config first. Exits on failure.
+collect_settings() {
+  local errors
+  if ! errors=$(list_live_settings 2>&1); then
+    refuse "cannot read the current settings: ${errors}" "Correct the manifest or the ConfigMap that this error is about."
+  elif ! errors=$(generate_settings wanted "${HOST_STATE_DIR}/${WANTED_CONFIG}" 2>&1); then
+    refuse "kubeadm cannot use the bundle's configuration: ${errors}" \
+      "Correct kubernetesVersion or controlPlane in the specification, and build the next change."
+  elif ! generate_settings applied "${HOST_STATE_DIR}/${APPLIED_CONFIG}" 2> /dev/null; then
+    # Without this version, every live setting counts as the site's own.
+    rm -rf -- "${PRIVATE_TMP_DIR}/applied"
+    ln -s -- wanted "${PRIVATE_TMP_DIR}/applied"
   fi
 }
 
-# Prints the fields of the kubeadm configuration on standard input as PATH=VALUE, without list positions. It leaves out
-# what the switch replaces, and what the comparison of the manifests covers.
-list_cluster_settings() {
-  local path value
-  while IFS=$'\t' read -r path value; do
-    case ${path} in
-      apiVersion | kind | kubernetesVersion | certificatesDir | etcd.* | *.timeoutForControlPlane) ;;
-      *.extraArgs.* | *.extraVolumes.* | *.extraEnvs.value) ;;
-      controlPlaneEndpoint) printf '%s=%s\n' "${path}" "${value%:"${DEFAULT_API_SERVER_PORT}"}" ;;
-      *) printf '%s=%s\n' "${path}" "${value}" ;;
-    esac
-  done < <(flatten_yaml | sed -E 's/\.[0-9]+(\.[A-Za-z]+)?\t/\1\t/')
+# Prints the site's own settings that the wanted version lacks. The removal of a flag is such a setting too.
+list_lost_settings() {
+  local name
+  for name in $(list_components) stored; do
+    awk -F '\t' -v name="${name}" '
+      FILENAME == ARGV[1] { applied[$0]; next }
+      FILENAME == ARGV[2] { wanted[$0]; if ($0 in applied && $1 ~ /\.extraArgs\[/) absent[$1]; next }
+      { delete absent[$1] }
+      !($0 in applied) && !($0 in wanted)
+      END {
+        for (flag in absent) {
+          gsub(/^.*\[|\].*$/, "", flag)
+          if (name != "stored") print name ".yaml: the removal of --" flag
+        }
+      }' "${PRIVATE_TMP_DIR}"/{applied,wanted,live}/"${name}.settings"
+  done | sort -u
 }
 
-# Prints how to add settings to the specification.
-print_settings_hint() {
-  printf 'Copy the settings to kubernetesVersion, controlPlane.endpoint or controlPlane.clusterConfiguration.\n'
-  printf 'A flag of the API server belongs in its apiServer.extraArgs, as {name: FLAG, value: "VALUE"}.\n'
-  printf 'To show the stored ones: kubectl --kubeconfig %s %s\n' "${ADMIN_KUBECONFIG}" "${STORED_CONFIG_QUERY[*]}"
-  print_rebuild_hint
+# Returns 0 if the wanted settings differ from the live ones.
+# Arguments:
+#   A component, or `stored` for the ConfigMap.
+has_other_settings() {
+  local name=$1
+  [[ $(< "${PRIVATE_TMP_DIR}/wanted/${name}.settings") != "$(< "${PRIVATE_TMP_DIR}/live/${name}.settings")" ]]
 }
 
 # Prints how to build the first change again from an edited specification.

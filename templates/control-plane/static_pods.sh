@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Stopping and starting the static Pods of this control plane. Only a switch and its rollback do that.
+# Stopping and starting the static Pods of this control plane.
 
 readonly API_SERVER_STOP_SECONDS=120
 readonly API_SERVER_START_SECONDS=420 # After repeated crashes, kubelet delays the start by up to 300 seconds.
@@ -77,6 +77,17 @@ wait_for_api_server() {
   HEALTH_REASON='waiting for the API server to become ready'
   # The downtime does not depend on the next attempt, but each one takes CPU time from the starting API server.
   retry "${API_SERVER_START_SECONDS}" 2 is_api_server_ready
+}
+
+# Waits until kubelet has replaced the API server, and the new one is ready.
+# Arguments:
+#   The ID of the previous process.
+# Returns:
+#   1 if that does not happen in time.
+wait_for_new_api_server() {
+  local previous_pid=$1
+  HEALTH_REASON='waiting for kubelet to stop the API server'
+  retry "${API_SERVER_STOP_SECONDS}" 1 test ! -d "/proc/${previous_pid:-none}" && wait_for_api_server
 }
 
 # Returns 0 if the API server on this host is ready, or serves but accepts none of this host's credentials.

@@ -6,7 +6,6 @@
 # there on, a failure leaves everything in place, and the next run continues. The old etcd's data is never touched.
 
 readonly SWITCH_FINISHED_FILE=switch-finished # In the state directory. It exists once nothing remains to be done.
-readonly UPLOAD_SECONDS=60
 
 # Returns 0 if this bundle belongs to a first change that restores the snapshot of another etcd cluster.
 is_moving_in() {
@@ -109,8 +108,6 @@ require_last_api_server() {
 }
 
 # Installs the bundle and switches the stopped API server to this cluster.
-# Globals:
-#   Sets FILE_MTIME.
 switch_api_server() {
   local old_ca_key=${CONF[PKI_DIR]}/etcd/ca.key
   if has_api_server_manifest || ! has_api_server_ended; then
@@ -124,9 +121,7 @@ switch_api_server() {
 
   log_info "Switching ${CONF[HOST]} (${CONF[ADDRESS]}) to ${CONF[CLUSTER]} ..."
   create_private_dir
-  write_private_file kube-apiserver.yaml print_switched_manifest
-  # The health check compares this time with the API server's start time, which it knows only to two seconds.
-  FILE_MTIME=$((RUN_STARTED_AT - 2))
+  write_private_file kube-apiserver.yaml print_linked_manifest "${PARKED_API_SERVER_MANIFEST}"
   open_transaction
   journal_append switched
   # finish_switch changes these files. They come first, so that a rollback starts the old etcd after restoring its CA.
@@ -140,24 +135,6 @@ switch_api_server() {
   commit_transaction
   close_transaction
   finish_switch
-}
-
-# Prints the parked manifest with the etcd flags of this cluster. Every other line stays as it is.
-print_switched_manifest() {
-  local line pki_dir urls prefix flag_pattern="^( *- +)[\"']?--etcd-(servers|cafile|certfile|keyfile)="
-  pki_dir=$(print_mounted_pki_dir)
-  urls=$(list_member_client_urls)
-  while IFS= read -r line || [[ -n ${line} ]]; do
-    if [[ ! ${line} =~ ${flag_pattern} ]]; then
-      printf '%s\n' "${line}"
-    elif [[ ${BASH_REMATCH[2]} == servers ]]; then
-      prefix=${BASH_REMATCH[1]}--etcd
-      printf '%s\n' "${prefix}-cafile=${pki_dir}/etcd/ca.crt" \
-        "${prefix}-certfile=${pki_dir}/${ETCD_CLIENT_CERT_PREFIX##*/}.crt" \
-        "${prefix}-keyfile=${pki_dir}/${ETCD_CLIENT_CERT_PREFIX##*/}.key" \
-        "${prefix}-servers=${urls//$'\n'/,}"
-    fi
-  done < "${PARKED_API_SERVER_MANIFEST}"
 }
 
 # Does the steps after the commit, each of which can be repeated. Exits with EXIT_UNHEALTHY if one fails.
@@ -177,11 +154,7 @@ finish_switch() {
   wait_for_api_server || die "${EXIT_UNHEALTHY}" "the API server is not ready" "${API_SERVER_LOG_HINT}" "${retry_hint}"
   begin_phase configure
   restart_api_clients
-  if ! write_local_kubeconfig || ! retry "${UPLOAD_SECONDS}" 2 upload_kubeadm_config; then
-    die "${EXIT_UNHEALTHY}" "cannot update the kubeadm-config ConfigMap with ${ADMIN_KUBECONFIG}: ${HEALTH_REASON}" \
-      "Do not run kubeadm upgrade or kubeadm join yet, because they would use the previous etcd." "${retry_hint}"
-  fi
-  log_effect "updated the kubeadm-config ConfigMap"
+  link_stored_config "${retry_hint}"
   offer_next_keys
   write_receipt 0 installed
   if ! write_state_file "${HOST_STATE_DIR}/${SWITCH_FINISHED_FILE}" "$(timestamp)"$'\n'; then
@@ -189,21 +162,6 @@ finish_switch() {
   fi
   log_info "The API server on this host now uses ${CONF[CLUSTER]}."
   log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
-}
-
-# Stores the installed kubeadm configuration in the cluster. Call write_local_kubeconfig first.
-# Globals:
-#   Sets HEALTH_REASON to the last line of kubeadm's error.
-# Returns:
-#   1 on failure.
-upload_kubeadm_config() {
-  local output
-  if ! output=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm init phase upload-config kubeadm \
-    --config "${CONF[KUBEADM_CONFIG]}" --kubeconfig "${PRIVATE_TMP_DIR}/admin.conf" 2>&1); then
-    output=${output%$'\n'To see the stack trace*}
-    HEALTH_REASON=${output##*$'\n'}
-    return 1
-  fi
 }
 
 # Prints what the switch does besides installing the bundle's files.
@@ -214,6 +172,6 @@ print_switch_plan() {
       log_info "remove   ${path} (the current file is backed up)"
     fi
   done
-  log_info "change   the etcd flags in ${API_SERVER_MANIFEST}, and the kubeadm-config ConfigMap"
+  log_info "change   the etcd flags in ${API_SERVER_MANIFEST}, and the etcd section of the kubeadm-config ConfigMap"
   log_info "restart  kube-apiserver, kube-controller-manager, kube-scheduler and kubelet"
 }

@@ -6,51 +6,28 @@ readonly ANNOUNCEMENT_SECONDS=12
 
 # Records the `api-server` verdict for an API server that this bundle is to switch.
 report_unswitchable_api_server() {
-  local manifest port
+  local manifest
   manifest=$(print_api_server_manifest_path)
-  port=$(print_api_server_port)
   if ((EUID != 0)); then
     warn_check "only root can read ${manifest}" "Run the same command with sudo."
   elif [[ -L ${manifest} ]]; then
     fail_check "${manifest} is a symbolic link, so the switch would not change the file that it points to" \
       "Replace it with a copy: cp --remove-destination \"\$(readlink -f ${manifest})\" ${manifest}"
-  elif ! has_replaceable_etcd_flags "${manifest}"; then
-    fail_check "cannot find the etcd flags in ${manifest}" \
-      "Write each flag on its own line, as kubeadm does: - --etcd-servers=URL"
+  elif ! list_link_flags "${manifest}" > /dev/null; then
+    fail_check "found no volume for ${CONF[PKI_DIR]}, where the API server's new etcd certificate is installed" \
+      "Add a hostPath volume for that directory to ${manifest}, in block style."
+  elif ! print_linked_manifest "${manifest}" > /dev/null; then
+    fail_check "cannot edit the etcd flags in ${manifest} safely" \
+      "Write it in block style as kubeadm does, with each of these flags on its own line:
+$(list_process_flags "$(get_api_server_pid)" | sed -n 's/^--etcd-/    - &/p')"
   elif [[ -n $(read_api_server_flag etcd-servers-overrides) ]]; then
     fail_check "the API server keeps some resources in a second etcd cluster, which would reject its new certificate" \
       "Remove --etcd-servers-overrides from ${manifest} first. The objects in that cluster are not moved."
-  elif [[ ${port} != "${DEFAULT_API_SERVER_PORT}" ]]; then
-    fail_check "the API server listens on port ${port}, but the bundle sets kubeadm's to ${DEFAULT_API_SERVER_PORT}" \
-      "Remove this host from controlPlane.hosts, and connect it manually."
   elif [[ $(print_api_server_address) != "${CONF[ADDRESS]}" ]]; then
     fail_check "the API server listens only on $(print_api_server_address), where the other bundles cannot see it run" \
       "Use that address for ${CONF[HOST]} in controlPlane.hosts, or remove --bind-address from ${manifest}."
-  elif [[ -z $(print_mounted_pki_dir) ]]; then
-    fail_check "the API server does not mount ${CONF[PKI_DIR]}, where its new etcd certificate is installed" \
-      "Add a hostPath volume for that directory to ${manifest}."
   fi
   pass_check_by_default api-server "this bundle switches the API server from $(read_api_server_flag etcd-servers)"
-}
-
-# Returns 0 if a manifest has --etcd-servers, and every flag that the switch replaces is on one line with its value.
-has_replaceable_etcd_flags() {
-  local manifest=$1 flags
-  flags=$(list_pod_flags "${manifest}")
-  [[ -n $(select_flag_value etcd-servers <<< "${flags}") ]] || return 1
-  ! grep -qE '^--etcd-(servers|cafile|certfile|keyfile)($|[^-].* )' <<< "${flags}" \
-    && grep -qE "^ *- +[\"']?--etcd-servers=" -- "${manifest}"
-}
-
-# Prints the path at which the API server's container sees the PKI directory, or nothing if it does not.
-print_mounted_pki_dir() {
-  local mount_path host_path
-  while IFS=$'\t' read -r _ mount_path host_path; do
-    if [[ ${host_path} -ef ${CONF[PKI_DIR]} ]]; then
-      printf '%s' "${mount_path%/}"
-      return 0
-    fi
-  done < <(list_pod_mounts "$(print_api_server_manifest_path)")
 }
 
 # Checks that `snapshot` can read the old etcd, and that the specification lists every API server that uses it.

@@ -103,12 +103,30 @@ keep_stacked_etcd_stopped() {
   fi
 }
 
+# Makes the rollback of a switch restore only the etcd flags of the parked manifest, which the site may have edited
+# since. If that cannot be done safely, the rollback restores the entire file. Call load_rollback_state first.
+# Globals:
+#   Changes ORIGINAL_FILES.
+keep_edits_since_switch() {
+  local manifest=${PARKED_API_SERVER_MANIFEST} backup=${ORIGINAL_FILES[${PARKED_API_SERVER_MANIFEST}]-}
+  [[ -f ${manifest} && -f ${backup} ]] || return 0
+  create_private_dir
+  if cp --archive -- "${backup}" "${PRIVATE_TMP_DIR}/unlinked.yaml" \
+    && write_private_file unlinked.yaml replace_link_flags "${manifest}" "$(list_api_server_flags "${backup}")"; then
+    ORIGINAL_FILES[${manifest}]=${PRIVATE_TMP_DIR}/unlinked.yaml
+  else
+    warn "cannot edit ${manifest} safely, so it returns to its state before the switch" \
+      "Make your later edits again. A copy is in ${HOST_STATE_DIR}/edited."
+  fi
+}
+
 # Starts the API server if a rollback has left it stopped and configured for the previous etcd. The shared code calls
 # this after every rollback.
 # Globals:
 #   Sets ROLLBACK_HEALTH_ERROR.
 wait_for_etcd_after_rollback() {
   local last_host=${CONTROL_PLANES[-1]}
+  finish_link_rollback
   if [[ ${VERB} != rollback ]] || ! is_switch_needed || ! is_api_server_parked; then
     return 0
   fi

@@ -13,6 +13,8 @@ readonly OPTION_TABLE=(
   '--accept-downtime|ACCEPTS_DOWNTIME=yes|stop'
   '--snapshot OUTPUT|SNAPSHOT_FILE|stop'
   '--discard-writes|DISCARDS_WRITES=yes|rollback'
+  '--upgrade|UPGRADES_KUBERNETES=yes|apply-config'
+  '--accept-loss|ACCEPTS_LOSS=yes|apply-config'
   '--payload FILE|PAYLOAD_OPTION|all'
   '--unlock-file FILE|UNLOCK_FILE|all'
   '--write-back|WRITES_BACK=yes|install stop rollback uninstall enroll report'
@@ -29,6 +31,8 @@ print_usage() {
     '  plan         show what install would change, without changing anything' \
     '  health       check that the API server can reach etcd, and when its client certificate expires' \
     '               (also installed as bundlegen-health)' \
+    '  link         make the API server and kubeadm use the installed etcd members and CA, and change nothing else' \
+    '  apply-config apply the Kubernetes settings of the installed bundle, unless a live setting would be lost' \
     '  join HOST    on a running control plane, print the kubeadm join command for HOST' \
     '               (also installed as bundlegen-join)' \
     '  rollback     roll back this bundle, unless a newer change is installed' \
@@ -50,6 +54,8 @@ print_usage() {
     '  --json              health, preflight: print one JSON document on standard output' \
     '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
     '  --yes               rollback --to: do not ask for confirmation' \
+    '  --upgrade           apply-config: then run kubeadm upgrade if the bundle has a newer version' \
+    '  --accept-loss       apply-config: drop the live settings that the specification lacks' \
     '  --accept-downtime   stop: confirm that the Kubernetes API becomes unavailable' \
     '  --snapshot FILE     stop: then save the final snapshot as FILE; for the last control plane to stop' \
     '  --discard-writes    rollback: return to the previous etcd, which lacks every write since the switch' \
@@ -71,7 +77,8 @@ parse_arguments() {
   local verb='' check
   while (($# > 0)); do
     case $1 in
-      install | preflight | plan | health | join | rollback | uninstall | enroll | report | identify | snapshot | stop)
+      install | preflight | plan | health | link | apply-config | join | rollback | uninstall | \
+        enroll | report | identify | snapshot | stop)
         [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then

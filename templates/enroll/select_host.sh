@@ -55,6 +55,7 @@ They use the installed settings if there are any. For their options and exit sta
   stop --local       Stop kubelet and etcd.
   uninstall --local  Clear this machine without changing the cluster. Its data is moved aside, never deleted.
   snapshot           Save a snapshot of the data on this machine, even if etcd is down.
+  link               On a control plane, make Kubernetes use the members and the CA of the installed bundle.
 
 Exit status without a verb:
   0   The report was written, whatever it shows.
@@ -97,7 +98,7 @@ parse_arguments() {
       continue
     fi
     case $1 in
-      rejoin | stop | uninstall | snapshot)
+      rejoin | stop | uninstall | snapshot | link)
         [[ ${VERB} == report ]] || die_usage "$1 requires report.run or a bundle"
         [[ ${OUTPUT_DIR} == "${caller_dir}" ]] || die_usage "the options of $1 must follow it"
         COMMAND=("$1")
@@ -209,11 +210,13 @@ main() {
   fi
   assemble_payload
   if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
-    if ((${#COMMAND[@]} > 0)); then
+    if [[ ${COMMAND[0]-link} != link ]]; then
       die "${EXIT_WRONG_HOST}" "${COMMAND[0]} is for etcd members, but ${HOST} is a control plane" \
         "If this machine has a member's data, add --host with the name of that member."
     fi
     installer=control-plane.sh
+  elif [[ ${COMMAND[0]-} == link ]]; then
+    die "${EXIT_WRONG_HOST}" "link is for control planes, but ${HOST} is an etcd member" "Run it on each control plane."
   fi
   cp -- "${installer}" payload/install.sh
   # The installer writes the file to the directory from which it believes it was started.

@@ -14,7 +14,6 @@ from tests.support.shell.old_control_plane import (
     MEMBER_ADDRESS,
     NEW_URL,
     PEER_ADDRESS,
-    SETTINGS,
     OldControlPlane,
     make_move_in_payload,
 )
@@ -73,7 +72,7 @@ def test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request(host, si
     assert list_other_lines(host.path(API_MANIFEST).read_text()) == list_other_lines(original_manifest)
     assert not host.path(POD_MANIFEST).exists()
     assert not host.path(f"{PKI}/etcd/ca.key").exists()
-    assert NEW_URL in host.read_stub("uploaded")
+    assert NEW_URL in host.read_stub("stored-config")
 
     for arguments in (["rollback"], ["rollback", "--discard-writes"], ["uninstall"]):
         host.expect_refusal(payload, *arguments)
@@ -192,29 +191,19 @@ def test_report_states_the_phase_of_the_move_whatever_its_bundle(host, site, pay
 
 
 @variant
-def test_preflight_names_each_setting_that_the_specification_would_lose(host, site, payload):
-    assert list_problems(host, payload) == {}
-    assert "etcd" in list_problems(host, payload, "warning")
-    careless = make_move_in_payload({"networking": {"serviceSubnet": "10.100.0.0/16"}})
-    problems = list_problems(host, careless)
-    assert set(problems) == {"settings"}
-    for setting in (
-        "lose --encryption-provider-config",
-        "lose the volume at /etc/enc",
-        "change --service-cluster-ip-range",
-        "lose --cluster-cidr",
-        "apiServer.certSANs=api.example.com",
-    ):
-        assert setting in problems["settings"]
-    assert "secret-name" not in problems["settings"]
-    assert host.expect_refusal(careless, *STOP) == {"settings"}
-    older = make_move_in_payload(SETTINGS | {"kubernetesVersion": "v1.34.1"})
-    assert "change its image or version" in list_problems(host, older)["settings"]
+def test_switch_and_its_rollback_keep_settings_that_the_specification_lacks(host, site):
+    payload = make_move_in_payload({"kubernetesVersion": "v1.34.1"})
+    manifest, stored = host.path(API_MANIFEST), yaml.safe_load(host.read_stub("stored-config"))
+    original = manifest.read_text()
+    stop_and_restore(site, payload)
+    host.expect_exit(0, payload)
+    assert yaml.safe_load(host.read_stub("stored-config")) | {"etcd": stored["etcd"]} == stored
 
-    # The switch relies on the check of `stop` only if both are runs of the same bundle.
-    host.expect_exit(0, careless, *STOP, "--ignore", "settings")
-    assert host.expect_refusal(careless) == {"etcd"}
-    assert host.expect_refusal(older) == {"etcd", "settings"}
+    edit = ("--allow-privileged=true", "--allow-privileged=false")
+    manifest.write_text(manifest.read_text().replace(*edit))
+    host.expect_exit(0, payload, *STOP)
+    host.expect_exit(0, payload, "rollback", "--discard-writes")
+    assert manifest.read_text() == original.replace(*edit)
 
 
 @variant
@@ -222,8 +211,7 @@ def test_preflight_reads_a_manifest_that_was_edited_by_hand(host, site, payload)
     manifest = host.path(API_MANIFEST)
     edits = '    # audit\n    - "--audit-log-path=/var/log/a" # ticket 7\n    - "--allow-privileged=true"  \n'
     manifest.write_text(manifest.read_text().replace("    - --allow-privileged=true\n", edits))
-    problem = "with this specification, kube-apiserver would lose --audit-log-path\n"
-    assert list_problems(host, payload) == {"settings": problem}
+    assert list_problems(host, payload) == {}
     manifest.write_text(manifest.read_text().replace("--audit-log-path=", "--etcd-servers-overrides="))
     assert "second etcd cluster" in list_problems(host, payload)["api-server"]
 
@@ -343,7 +331,7 @@ def test_killed_switch_is_completed_by_the_next_run(host, site, payload, command
     host.expect_exit(0, payload)
     assert site.list_api_server_starts() == [site.old_url, NEW_URL]
     assert not host.path(POD_MANIFEST).exists()
-    assert NEW_URL in host.read_stub("uploaded")
+    assert NEW_URL in host.read_stub("stored-config")
 
 
 def test_failure_after_the_start_is_not_rolled_back(host, site, payload):

@@ -27,9 +27,9 @@ def list_globals(script: str) -> set[str]:
 def list_dispatched_functions(script: str) -> set[str]:
     """Return the functions that the installer calls through a computed name: its checks and verbs."""
     (checks,) = re.findall(r"^readonly CHECKS=\(([^)]*)\)", script, re.MULTILINE)
-    (verbs,) = re.findall(r"^ +(install \| [a-z |]+)\)$", script, re.MULTILINE)
+    (verbs,) = re.findall(r"^ +(install \| [-a-z |\\\n]+)\)$", script, re.MULTILINE)
     return {f"check_{name.replace('-', '_')}" for name in checks.split()} | {
-        f"do_{verb}" for verb in verbs.split(" | ")
+        f"do_{verb.replace('-', '_')}" for verb in re.findall(r"[a-z-]+", verbs)
     }
 
 

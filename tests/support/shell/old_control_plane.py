@@ -1,6 +1,6 @@
 """A sandbox host that is a kubeadm control plane of another etcd cluster.
 
-Both etcd clusters and kubeadm are real. kubelet, the API server, kubectl and kubeadm's upload are fakes.
+Both etcd clusters and kubeadm are real. kubelet, the API server, kubectl's requests and upgrades are fakes.
 """
 
 from __future__ import annotations
@@ -41,8 +41,12 @@ _CLIENT_FILES = {
     "keyFile": f"{PKI}/apiserver-etcd-client.key",
 }
 _KUBEADM = """#!/bin/bash
-[[ $3 == upload-config ]] || exec /tmp/kubeadm "$@"
-cp "$6" /var/stub/uploaded
+[[ $1 == upgrade ]] || exec /tmp/kubeadm "$@"
+echo "$* ${HTTPS_PROXY-}" >> /var/stub/upgrades
+"""
+_KUBECTL = """#!/bin/bash
+[[ $2 != --local ]] || exec /tmp/kubectl "$@"
+exec "$(< /var/stub/python)" -BS /usr/local/sbin/config_map.py "$@"
 """
 
 
@@ -69,7 +73,8 @@ def make_move_in_payload(settings: dict[str, Any] = SETTINGS, **conf: str) -> Co
     payload = ControlPlanePayload(mode="kubeadm", with_image_script=False, conf=conf)
     for path in [path for path in payload.files if path.startswith(f"{PKI}/etcd/") and not path.endswith("ca.crt")]:
         del payload.files[path]
-    config = render_kubeadm_config(settings, {"external": {"endpoints": [NEW_URL], **_CLIENT_FILES}})
+    endpoints = [f"https://{member.partition('=')[2]}:2379" for member in conf["MEMBERS"].split()]
+    config = render_kubeadm_config(settings, {"external": {"endpoints": endpoints, **_CLIENT_FILES}})
     payload.files[KUBEADM_CONFIG] = ("0600", config.encode())
     return payload.drop_member_parts(f"cp1={PEER_ADDRESS} infra0={ADDRESS}")
 
@@ -149,13 +154,15 @@ class OldControlPlane:
         require_command("mmdebstrap")
         try:
             kubeadm = kubernetes.node_programs(kubernetes.NEWEST) / "kubeadm"
+            kubectl = kubernetes.kubectl(kubernetes.NEWEST) / "kubectl"
         except kubernetes.UnavailableError as reason:
             skip_or_fail_in_ci(str(reason))
         for name in ("etcd", "etcdctl", "etcdutl"):
             shutil.copy(images.etcd_programs() / "usr/bin" / name, self.host.path("/tmp"))
-        shutil.copy(kubeadm, self.host.path("/tmp"))
+        for binary in (kubeadm, kubectl):
+            shutil.copy(binary, self.host.path("/tmp"))
         self.host.write("/var/stub/bin/kubeadm", _KUBEADM)
-        self.host.write("/var/stub/bin/kubectl", "#!/bin/sh\nexec cat /var/stub/stored-config\n").chmod(0o755)
+        self.host.write("/var/stub/bin/kubectl", _KUBECTL).chmod(0o755)
         self.host.write("/etc/kubernetes/admin.conf", "    server: https://k8s.example.com:6443\n")
         self.host.write("/etc/hosts", "127.0.0.1 localhost\n")
         for address in (MEMBER_ADDRESS, PEER_ADDRESS):

@@ -1,0 +1,132 @@
+"""An edit of the Kubernetes settings in the specification, on a control plane that the site has edited too."""
+
+import re
+import textwrap
+
+import pytest
+import yaml
+from cryptography import x509
+
+from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
+from tests.support.shell.old_control_plane import SETTINGS
+from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI
+
+PROXY = {"name": "HTTPS_PROXY", "value": "http://user:hidden@proxy.test"}
+variant = pytest.mark.long("test_refusal_prints_the_lines_that_keep_the_settings covers the main path")
+
+
+@pytest.fixture
+def site(host):
+    return LinkedControlPlane(host)
+
+
+def read_container(site):
+    return yaml.safe_load(site.read_manifest())["spec"]["containers"][0]
+
+
+def edit_container(site, **fields):
+    pod = yaml.safe_load(site.read_manifest())
+    pod["spec"]["containers"][0] |= fields
+    site.write_manifest(yaml.safe_dump(pod))
+
+
+def read_names(host):
+    certificate = x509.load_pem_x509_certificate(host.path(f"{PKI}/apiserver.crt").read_bytes())
+    return {
+        str(name.value) for name in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    }
+
+
+def test_refusal_prints_the_lines_that_keep_the_settings(host, site):
+    site.add_flag("--audit-log-maxage=030")
+    site.write_manifest(
+        site.read_manifest()
+        .replace("    volumeMounts:\n", "    volumeMounts:\n    - {name: log, mountPath: /log, readOnly: false}\n")
+        .replace("  volumes:\n", "  volumes:\n  - {name: log, hostPath: {path: /var/log, type: Directory}}\n")
+    )
+    edit_container(site, env=[PROXY], image="registry.k8s.io/kube-apiserver:v1.34.9")
+    site.edit_stored(kubernetesVersion="v1.34.9", dns={"disabled": True})
+    names, key = read_names(host), host.path(f"{PKI}/apiserver.key").read_bytes()
+    # This edit drops the flag and the volume that an earlier specification had, which is no loss.
+    settings = SETTINGS | {"apiServer": {"certSANs": ["new.example.com", "fd00::1"]}}
+    change = make_change(2, "configure", settings)
+    assert "install.sh apply-config" in host.expect_exit(0, change)
+    before = host.tree(times=True), site.read_stored()
+    refusal = site.expect_exit(11, "apply-config")
+    assert (host.tree(times=True), site.read_stored()) == before
+
+    lines = re.search(r"^( +)controlPlane:\n(\1 .*\n)+", refusal, re.MULTILINE)[0]
+    kept = yaml.safe_load(textwrap.dedent(lines))["controlPlane"]["clusterConfiguration"]
+    volume = {"name": "log", "hostPath": "/var/log", "mountPath": "/log", "pathType": "Directory"}
+    assert kept == {
+        "apiServer": {"extraArgs": [{"name": "audit-log-maxage", "value": "030"}], "extraVolumes": [volume]},
+        "dns": {"disabled": True},
+    }
+    kept["apiServer"] |= settings["apiServer"]
+    host.expect_exit(0, make_change(3, "configure", settings | kept))
+    site.expect_exit(0, "apply-config")
+    container = read_container(site)
+    assert (container["env"], container["image"][-7:]) == ([PROXY], "v1.34.9")
+    assert "--audit-log-maxage=030" in container["command"]
+    assert "/etc/enc" not in site.read_manifest()
+    assert (site.read_stored()["kubernetesVersion"], site.read_stored()["apiServer"]) == ("v1.34.9", kept["apiServer"])
+    assert read_names(host) == names | {"new.example.com", "fd00::1"}
+    assert host.path(f"{PKI}/apiserver.key").read_bytes() == key
+
+
+@variant
+def test_accepted_loss_keeps_a_copy_and_no_message_shows_a_secret(host, site):
+    command = [word for word in read_container(site)["command"] if "allow-privileged" not in word]
+    edit_container(
+        site,
+        command=[*command, "--oidc-client-secret=hidden"],
+        env=[{"name": "LOGIN", "value": "hidden"}],
+        resources={"limits": {"memory": "8Gi"}},
+    )
+    manifest, refusal = site.read_manifest(), site.expect_exit(11, "apply-config")
+    for name in ("oidc-client-secret", "LOGIN", "resources.limits.memory", "removal of --allow-privileged"):
+        assert name in refusal
+    assert "hidden" not in refusal + site.expect_exit(0, "apply-config", "--accept-loss")
+    assert "hidden" not in site.read_manifest()
+    assert [copy.read_text() for copy in host.path(CLUSTER_STATE_DIR).glob("previous/*/kube-api*")] == [manifest]
+
+
+@variant
+def test_settings_are_applied_again_after_a_rollback(host, site):
+    manifest, stored = site.read_manifest(), site.read_stored()
+    change = make_change(2, "configure", SETTINGS | {"apiServer": {"extraArgs": [{"name": "v", "value": "4"}]}})
+    host.expect_exit(0, change)
+    site.expect_exit(0, "apply-config")
+    assert "--v=4" in site.read_manifest()
+    host.expect_exit(0, change, "rollback")
+    site.expect_exit(0, "apply-config")
+    assert (site.read_manifest(), site.read_stored()) == (manifest, stored)
+
+
+@variant
+def test_upgrade_checks_for_losses_first_and_never_lowers_the_version(host, site):
+    def install(number, version):
+        settings = SETTINGS | {"kubernetesVersion": version}
+        host.expect_exit(0, make_change(number, "upgrade", settings, KUBERNETES_VERSION=version))
+
+    site.add_flag("--profiling=false")
+    edit_container(site, env=[PROXY])
+    install(2, "v1.34.2")
+    site.expect_exit(0, "apply-config", "--upgrade")
+    install(3, "v1.34.10")
+    site.expect_exit(11, "apply-config", "--upgrade")
+    assert host.read_stub("upgrades") == ""
+    site.expect_exit(0, "apply-config", "--upgrade", "--accept-loss")
+    site.edit_stored(kubernetesVersion="v1.34.10")
+    site.expect_exit(0, "apply-config", "--upgrade")
+    assert host.read_stub("upgrades").splitlines() == [
+        f"upgrade {words} {PROXY['value']}" for words in ("apply v1.34.10 --yes", "node")
+    ]
+
+
+@variant
+def test_new_name_is_reported_as_having_no_effect_without_the_ca_key(host, site):
+    host.path(f"{PKI}/ca.key").unlink()
+    names = read_names(host)
+    assert re.search(r"no effect.*api\.example\.com", site.expect_exit(0, "apply-config"))
+    assert read_names(host) == names

@@ -1,0 +1,67 @@
+"""A sandbox host that is a running control plane of this cluster, and the edits that a site makes to it."""
+
+import re
+
+import yaml
+
+from tests.support.shell.old_control_plane import (
+    API_MANIFEST,
+    NEW_URL,
+    SETTINGS,
+    OldControlPlane,
+    make_move_in_payload,
+)
+from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI, encode_key_pem, get_test_ca
+
+ANCHOR = "    - kube-apiserver\n"
+
+
+def make_change(number, operation, settings=SETTINGS, **conf):
+    """Return the control plane's payload of a change that does not move a cluster in."""
+    name = f"{number}-{operation}" if number > 1 else operation
+    return make_move_in_payload(settings, OPERATION=operation, CHANGE=name, CHANGE_NUMBER=str(number), **conf)
+
+
+class LinkedControlPlane(OldControlPlane):
+    """A control plane that kubeadm has set up from the first bundle."""
+
+    def __init__(self, host):
+        self.host = host
+        self._install_tools()
+        self._write_key_pair("one", "/tmp/new/server", "10.0.0.7")
+        self.issue_kubernetes_certificate("apiserver")
+        host.write(f"{PKI}/ca.key", encode_key_pem(get_test_ca("kubernetes").key).decode())
+        self._start_etcd("new", NEW_URL, "/tmp/new/data", 2390)
+        host.expect_exit(0, make_change(1, "create"))
+        _, configuration = yaml.safe_load_all(host.path(KUBEADM_CONFIG).read_text())
+        self._run_kubeadm(configuration["etcd"])
+        host.spawn("kubelet", "/usr/local/sbin/api_server_pod.py", host.address)
+        host.wait_until(lambda: host.is_listening(host.address, 6443))
+
+    def expect_exit(self, code, *arguments):
+        """Run the installer's copy on the host, assert its exit status, and return its output."""
+        result = self.host.run(f"{CLUSTER_STATE_DIR}/bundle", *arguments)
+        assert result.returncode == code, result.stdout + result.stderr
+        return result.stdout + result.stderr
+
+    def list_warnings(self):
+        return set(re.findall(r"^  warning +(\S+)", self.expect_exit(0, "health"), re.MULTILINE)) - {"etcd"}
+
+    def read_manifest(self):
+        return self.host.path(API_MANIFEST).read_text()
+
+    def write_manifest(self, text):
+        """Replace the API server's manifest, and wait until it has restarted."""
+        starts = len(self.list_api_server_starts())
+        self.host.write("/etc/kubernetes/edited", text).rename(self.host.path(API_MANIFEST))
+        self.host.wait_until(lambda: len(self.list_api_server_starts()) > starts)
+        self.host.wait_until(lambda: self.host.is_listening(self.host.address, 6443))
+
+    def add_flag(self, flag):
+        self.write_manifest(self.read_manifest().replace(ANCHOR, f"{ANCHOR}    - {flag}\n"))
+
+    def read_stored(self):
+        return yaml.safe_load(self.host.read_stub("stored-config"))
+
+    def edit_stored(self, **fields):
+        self.host.set_stub("stored-config", yaml.safe_dump(self.read_stored() | fields, allow_unicode=True))
