@@ -1,7 +1,7 @@
 """The steps on the control planes that the specification lists.
 
-Their bundles install files but restart nothing, so the follow-up steps depend on which files a bundle replaces. Each
-bundle also prints them, based on what it finds on its host (``templates/control-plane/next_steps.sh``).
+Their bundles install files but restart nothing. The installer's ``link`` then edits only what connects Kubernetes to
+etcd. Its ``apply-config`` lets kubeadm write the manifests, and runs only for an edit of the Kubernetes settings.
 """
 
 from __future__ import annotations
@@ -14,43 +14,67 @@ from bundlegen.bundle.file_table import RUNTIME_FILES
 from bundlegen.procedure.outline import Outline, OutlineHost
 from bundlegen.procedure.steps import do_on_hosts, expect_line, run_bundles
 from bundlegen.record.blocks import WILDCARD
-from bundlegen.record.procedure import Step
+from bundlegen.record.procedure import Step, StepKind
 
 # An API server without etcd crashes repeatedly, and kubelet then delays each start by up to five minutes. Stopping and
 # starting may take another minute each. A restart of kubelet would end the delay, but a kubelet whose client
 # certificate has expired does not start again.
 WAIT_COMMAND: Final = f"{layout.HEALTH_COMMAND} --wait 420"
 BACK_OFF_NOTE: Final = "After repeated crashes, kubelet delays the start by up to five minutes."
-UPLOAD_COMMAND: Final = f"kubeadm init phase upload-config kubeadm --config {layout.KUBEADM_CONFIG}"
-SET_ENDPOINTS_COMMAND: Final = f"kubeadm init phase control-plane apiserver --config {layout.KUBEADM_CONFIG}"
+LINK_DESCRIPTION: Final = "Make the API servers and kubeadm use the current members and CA."
+
+_SETTINGS: Final = "controlPlane.clusterConfiguration."
+_UNAFFECTED_BY_FIELD: Final = {
+    "controlPlane.endpoint": "existing kubeconfig files, kube-proxy and the `cluster-info` ConfigMap",
+    f"{_SETTINGS}caCertificateValidityPeriod": "existing certificates",
+    f"{_SETTINGS}certificateValidityPeriod": "existing certificates",
+    f"{_SETTINGS}clusterName": "existing kubeconfig files",
+    f"{_SETTINGS}dns": "CoreDNS until the next `kubeadm upgrade`",
+    f"{_SETTINGS}encryptionAlgorithm": "existing keys",
+    f"{_SETTINGS}featureGates": "anything outside the manifests until kubeadm runs again",
+    f"{_SETTINGS}imageRepository": "CoreDNS and kube-proxy until the next `kubeadm upgrade`",
+    f"{_SETTINGS}networking": "existing nodes, Services, certificates and add-ons",
+    f"{_SETTINGS}proxy": "kube-proxy until the next `kubeadm upgrade`",
+}
+"""For the fields that kubeadm also uses outside the manifests and the ConfigMap, what an edit does not reach."""
+
+
+def format_link_command(cluster: str) -> str:
+    """Return the command that makes a control plane use the members and the CA of its installed bundle."""
+    return f"bash {layout.installed_script_path(cluster)} link"
 
 
 def update_control_planes(change: Outline) -> list[Step]:
     """Return the steps that run the control planes' bundles and make Kubernetes use the new files."""
-    reconfigured = list_reconfigured(change)
-    if change.has_new_endpoints:
-        follow_up = [*_set_endpoints(reconfigured), *upload_config(reconfigured)]
-    else:
-        follow_up = apply_config(change)
-    return [*install_files(change), *_set_up_new_hosts(change), *follow_up, *restart_services(change)]
+    return [
+        *install_files(change),
+        *_link_running_hosts(change),
+        *apply_config(change),
+        # A joining host takes its settings from the ConfigMap, so that must be current.
+        *_set_up_new_hosts(change),
+        *restart_runtime(change),
+    ]
 
 
 def install_files(change: Outline) -> list[Step]:
     """Return the step that runs the control planes' bundles."""
-    # The state of an adopted control plane is unknown, so only its bundle can tell what it needs.
-    note = "If a bundle prints a next command, run that too." if change.operation == "adopt" else ""
-    return run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles.", note=note)
+    return run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles.")
 
 
-def list_reconfigured(change: Outline) -> list[OutlineHost]:
-    """Return the existing control planes whose kubeadm configuration changes."""
-    return [host for host in change.control_plane_hosts if layout.KUBEADM_CONFIG in host.replaced_files]
+def link(change: Outline, kind: StepKind, description: str = LINK_DESCRIPTION) -> list[Step]:
+    """Return the step that runs ``link`` on the existing control planes. ``kind`` is what it is expected to do."""
+    hosts = [host for host in change.control_plane_hosts if host.after or change.operation == "adopt"]
+    return do_on_hosts(hosts, description, format_link_command(change.cluster), kind=kind)
 
 
-def _set_endpoints(hosts: Sequence[OutlineHost]) -> list[Step]:
-    """Return the step that gives running API servers the members' addresses, one at a time."""
-    description = "Point the API servers at the members' current addresses."
-    return do_on_hosts(hosts, description, f"{SET_ENDPOINTS_COMMAND} && {WAIT_COMMAND}", kind="set-endpoints")
+def _link_running_hosts(change: Outline) -> list[Step]:
+    # These changes promise that nothing restarts. The API server reads its client certificate for every connection,
+    # and the members' certificates chain to the old CA until the second round.
+    if change.operation == "renew" or change.ca_round == "1":
+        return []
+    if change.ca_round:
+        return link(change, "restart-api-server")
+    return link(change, "set-endpoints" if change.members_before and change.has_new_endpoints else "link")
 
 
 def wait_for_api_servers(hosts: Sequence[OutlineHost]) -> list[Step]:
@@ -59,53 +83,49 @@ def wait_for_api_servers(hosts: Sequence[OutlineHost]) -> list[Step]:
     return do_on_hosts(hosts, description, WAIT_COMMAND, kind="wait-for-api-server", parallel=True)
 
 
-def upload_config(hosts: Sequence[OutlineHost]) -> list[Step]:
-    """Return the step in which the first of ``hosts`` stores the configuration. It needs a working API server."""
-    description = "Store the new etcd endpoints in the cluster, for later upgrades and joins."
-    return do_on_hosts(hosts[:1], description, UPLOAD_COMMAND, kind="upload-config")
-
-
 def apply_config(change: Outline) -> list[Step]:
-    """Return the steps that apply a new Kubernetes version or other settings to working control planes."""
-    hosts = list_reconfigured(change)
-    first = [host for host in hosts if host.name == change.control_planes[0].name]
-    # The command waits for the first API server to restart, because the other control planes may need it.
-    first_command = (
-        f"{UPLOAD_COMMAND} && kubeadm init phase control-plane all --config {layout.KUBEADM_CONFIG} && {WAIT_COMMAND}"
-    )
-    other_command, action, note = "kubeadm upgrade node phase control-plane", "Apply the new configuration to", ""
+    """Return the step that applies a new Kubernetes version or other settings to working control planes."""
+    description, options = "Apply the new Kubernetes settings.", ""
+    notes = ["If a setting that is not from the specification would be lost, the command names it and changes nothing."]
     if "kubernetesVersion" in change.edited_fields:
-        first_command = f"kubeadm upgrade apply {change.kubernetes_version} && {first_command}"
-        other_command, action = "kubeadm upgrade node", "Upgrade"
+        description, options = "Upgrade the control planes.", " --upgrade"
+        notes.append(f"It runs `kubeadm upgrade`, unless the host already has {change.kubernetes_version} or later.")
         if not any(host.has_binaries for host in change.control_plane_hosts):
-            note = f"Install kubeadm {change.kubernetes_version} before the command, and upgrade kubelet after it."
-    others = [host for host in hosts if host not in first]
-    return [
-        *do_on_hosts(first, f"{action} the first control plane.", first_command, kind="apply-config", note=note),
-        *do_on_hosts(others, f"{action} the other control planes.", other_command, kind="apply-config", note=note),
+            notes.append(f"Install kubeadm {change.kubernetes_version} before it, and upgrade kubelet after it.")
+    notes += [
+        f"The edit of `{field.removeprefix(_SETTINGS)}` has no effect on {unaffected}."
+        for field, unaffected in _UNAFFECTED_BY_FIELD.items()
+        if any(edited.startswith(field) for edited in change.edited_fields)
     ]
+    return _run_apply_config(change, description, options, " ".join(notes))
 
 
-def restart_services(change: Outline) -> list[Step]:
-    """Return the steps that restart the services which read a replaced file only at startup."""
-    # kube-apiserver reads its client certificate on every connection, but its CA file only at startup. The first round
-    # of a CA rotation needs no restart, because the members' certificates still chain to the old CA.
-    has_new_ca = change.ca_round not in ("", "1")
-    return [
-        *do_on_hosts(
-            [host for host in change.control_plane_hosts if host.replaced_files & RUNTIME_FILES],
-            "Restart containerd and kubelet, so that they use the new files.",
-            f"systemctl restart containerd kubelet && {WAIT_COMMAND}",
-            kind="restart-runtime",
-        ),
-        *do_on_hosts(
-            change.control_plane_hosts if has_new_ca else (),
-            "Restart the API servers, because they read the CA certificate only at startup.",
-            f"pkill -x kube-apiserver; {WAIT_COMMAND}",
-            kind="restart-api-server",
-            note=BACK_OFF_NOTE,
-        ),
-    ]
+def reapply_previous_config(change: Outline) -> list[Step]:
+    """Return the step that reverts :func:`apply_config` after the bundles have been rolled back."""
+    note = (
+        "Kubernetes keeps its version. If the host's installer is now too old for this command, put back the files in "
+        f"`{layout.state_dir(change.cluster)}/previous`."
+    )
+    return _run_apply_config(change, "Then apply the previous Kubernetes settings.", "", note)
+
+
+def _run_apply_config(change: Outline, description: str, options: str, note: str) -> list[Step]:
+    # The file also changes with the members, and with the version of bundlegen that renders it.
+    if not any(field.startswith(("kubernetesVersion", "controlPlane.")) for field in change.edited_fields):
+        return []
+    hosts = [host for host in change.control_plane_hosts if host.after and layout.KUBEADM_CONFIG in host.replaced_files]
+    command = f"bash {layout.installed_script_path(change.cluster)} apply-config{options}"
+    return do_on_hosts(hosts, description, command, kind="apply-config", note=note)
+
+
+def restart_runtime(change: Outline) -> list[Step]:
+    """Return the step that restarts the services whose binaries or settings a bundle replaces."""
+    return do_on_hosts(
+        [host for host in change.control_plane_hosts if host.replaced_files & RUNTIME_FILES],
+        "Restart containerd and kubelet, so that they use the new files.",
+        f"systemctl restart containerd kubelet && {WAIT_COMMAND}",
+        kind="restart-runtime",
+    )
 
 
 def _set_up_new_hosts(change: Outline) -> list[Step]:

@@ -10,7 +10,6 @@ from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
 from bundlegen.procedure.rollback import roll_back_with_bundles
 from bundlegen.procedure.steps import (
-    ROLLED_BACK_LINE,
     do_at,
     do_on_control_planes,
     do_on_hosts,
@@ -18,13 +17,13 @@ from bundlegen.procedure.steps import (
     run_bundles,
     wait_for_members,
 )
-from bundlegen.procedure.unlisted_control_planes import API_SERVER_MANIFEST, PARKED_MANIFEST
+from bundlegen.procedure.unlisted_control_planes import API_SERVER_MANIFEST, PARK_COMMAND, PARKED_MANIFEST
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Procedure, Step
 
-STOP_API_SERVER_COMMAND: Final = f"test ! -e {API_SERVER_MANIFEST} || mv {API_SERVER_MANIFEST} {PARKED_MANIFEST}"
+STOP_API_SERVER_COMMAND: Final = f"test ! -e {API_SERVER_MANIFEST} || {PARK_COMMAND}"
 START_API_SERVER_COMMAND: Final = (
-    f"test ! -e {PARKED_MANIFEST} || mv {PARKED_MANIFEST} {API_SERVER_MANIFEST}; "
+    f"test ! -e {PARKED_MANIFEST} || mv -n {PARKED_MANIFEST} {API_SERVER_MANIFEST}; "
     "pkill -x kube-controller; pkill -x kube-scheduler; systemctl restart kubelet"
 )
 
@@ -32,6 +31,7 @@ START_API_SERVER_COMMAND: Final = (
 def list_restore_steps(change: Outline) -> Procedure:
     """Return the procedure of a restore."""
     members = change.member_hosts
+    installer = layout.installed_script_path(change.cluster)
     previous_names = {member.name for member in change.members_before}
     return Procedure(
         preparation=(
@@ -60,12 +60,11 @@ def list_restore_steps(change: Outline) -> Procedure:
             *do_on_hosts(
                 change.removed_members,
                 "Uninstall the members that are not part of the restored cluster.",
-                f"bash {layout.installed_script_path(change.cluster)} uninstall --no-etcd",
+                f"test ! -e {installer} || bash {installer} uninstall --no-etcd",
                 kind="uninstall",
                 note="If a host is down, make sure that it cannot come back with its old data. If an older installer "
                 "rejects `--no-etcd`, omit that option.",
                 parallel=True,
-                expected_output=(WILDCARD, ROLLED_BACK_LINE),
             ),
             *run_bundles(
                 change,
@@ -101,30 +100,20 @@ def _reconnect_kubernetes(change: Outline) -> list[Step]:
     An API server must never start with outdated endpoints. A kubelet that has not reached an API server since its own
     start removes no Pod (deletePod in kubernetes/pkg/kubelet/kubelet.go), so it could not replace that one.
     """
-    moved = control_planes.list_reconfigured(change) if change.has_new_endpoints else []
-    if "kubernetesVersion" in change.edited_fields:
-        configuration = control_planes.apply_config(change)
-    else:
-        configuration = control_planes.upload_config(moved)
     return [
         *control_planes.install_files(change),
-        *unlisted_control_planes.set_endpoints(change, PARKED_MANIFEST),
-        *do_on_hosts(
-            moved,
-            "Write the API servers' manifests with the members' new addresses, in place of the old ones.",
-            f"{control_planes.SET_ENDPOINTS_COMMAND} && rm -f {PARKED_MANIFEST}",
-            kind="set-endpoints",
-        ),
+        *control_planes.link(change, "set-endpoints", "Give the stopped API servers the members' addresses."),
+        *unlisted_control_planes.edit_manifest(change, PARKED_MANIFEST),
         *do_on_control_planes(
             change,
             "Start the API servers, and restart the components that cache their data.",
             START_API_SERVER_COMMAND,
             kind="start-api-server",
         ),
-        # kubeadm needs a working API server to store its configuration.
-        *control_planes.wait_for_api_servers(change.control_planes if configuration else ()),
-        *configuration,
-        *control_planes.restart_services(change),
+        # The ConfigMap is part of the restored data, so it may be outdated even if the members have not changed.
+        *control_planes.link(change, "upload-config", "Wait for the API servers, and update kubeadm's configuration."),
+        *unlisted_control_planes.edit_stored_config(change),
+        *control_planes.restart_runtime(change),
         *do_at(
             "nodes",
             "Restart kubelet, because its cache may be newer than the restored data.",

@@ -14,6 +14,8 @@ from bundlegen.record.procedure import Step
 API_SERVER_MANIFEST: Final = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"
 PARKED_MANIFEST: Final = f"{layout.KUBERNETES_DIR}/kube-apiserver.yaml"
 """Where the API server's manifest is kept while kubelet must not run the Pod."""
+# Many sites keep a backup of the manifest under that name.
+PARK_COMMAND: Final = f"mv --backup=numbered {API_SERVER_MANIFEST} {PARKED_MANIFEST}"
 
 _CLIENT_FILES: Final = (f"{API_SERVER_CLIENT_BASE_NAME}.key", f"{API_SERVER_CLIENT_BASE_NAME}.crt")
 _CLIENT_ARCHIVE: Final = "etcd-client.tar"
@@ -21,16 +23,35 @@ _CA_ARCHIVE: Final = "etcd-ca.tar"
 _TARGET_NOTE: Final = "Repeat it with `CONTROL_PLANE` set to the USER@HOST of each one."
 
 
-def set_endpoints(change: Outline, manifest: str = API_SERVER_MANIFEST) -> list[Step]:
-    """Return the step that gives the API servers the members' addresses, if those change."""
+def set_endpoints(change: Outline) -> list[Step]:
+    """Return the steps that give running API servers and kubeadm the members' addresses, if those change."""
+    steps = edit_manifest(change, API_SERVER_MANIFEST)
+    return [*steps, *edit_stored_config(change)] if steps else []
+
+
+def edit_manifest(change: Outline, manifest: str) -> list[Step]:
+    """Return the step that sets the members' addresses in the API servers' manifests, if those change."""
     if change.control_planes or not change.has_new_endpoints:
         return []
     return do_at(
         "control-planes",
         "Point the API servers at the members' addresses, if Kubernetes uses this cluster.",
         kind="set-endpoints",
-        note=f"Set `--etcd-servers={','.join(change.endpoints)}` in `{manifest}`. When an API server runs again, also "
-        "update `etcd.external.endpoints` in kubeadm's ClusterConfiguration.",
+        note=f"On one host at a time, set `--etcd-servers={','.join(change.endpoints)}` in `{manifest}`. Keep a copy "
+        f"outside `{layout.STATIC_POD_DIR}`. Do not let kubeadm write the file again, because that drops your edits.",
+    )
+
+
+def edit_stored_config(change: Outline) -> list[Step]:
+    """Return the step that sets the members' addresses in kubeadm's configuration, if no bundle does that."""
+    if change.control_plane_hosts:
+        return []
+    return do_at(
+        "control-planes",
+        "Make sure that kubeadm's configuration names the current members, if Kubernetes uses this cluster.",
+        kind="upload-config",
+        note="Run `kubectl -n kube-system edit configmap kubeadm-config` once. `etcd` must have only `external`, with "
+        f"the API server's certificate files and the `endpoints` `{','.join(change.endpoints)}`. Change nothing else.",
     )
 
 
@@ -68,7 +89,7 @@ def replace_ca(change: Outline) -> list[Step]:
         *do_at(
             "control-planes",
             "Restart the API servers one at a time, because they read the CA certificate only at startup.",
-            f"mv {API_SERVER_MANIFEST} {PARKED_MANIFEST} && sleep 30 && mv {PARKED_MANIFEST} {API_SERVER_MANIFEST}",
+            f"{PARK_COMMAND} && sleep 30 && mv {PARKED_MANIFEST} {API_SERVER_MANIFEST}",
             kind="restart-api-server",
         ),
     ]

@@ -12,7 +12,16 @@ from datetime import timedelta
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record import bundle_commands, diagrams, diff_section, private_keys, runbook, tables, versions
+from bundlegen.record import (
+    bundle_commands,
+    control_planes,
+    diagrams,
+    diff_section,
+    private_keys,
+    runbook,
+    tables,
+    versions,
+)
 from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.narrative import Narrative
@@ -57,6 +66,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     bundle_rollback = "Use each bundle's `rollback` command." if has_plain_rollback else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     etcd_tag = change.etcd_image.partition("@")[0].rpartition(":")[2]
+    ownership = control_planes.summarize_ownership(change)
     rows = (
         ("Reason", make_verbatim(ticket.reason) or BLANK_FIELD),
         ("Ticket", make_verbatim(ticket.id) or BLANK_FIELD),
@@ -70,8 +80,8 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Risk", narrative.risk),
         ("Version warnings", versions.summarize_version_warnings(change)),
         ("Downtime", narrative.downtime),
-        ("Restarts", narrative.restarts),
-        ("Control planes", narrative.control_plane_requirements),
+        ("Restarts", f"{narrative.restarts} {control_planes.summarize_restarts(change)}".strip()),
+        ("Control planes", f"{narrative.control_plane_requirements} {ownership}".strip()),
         ("LESS PROTECTED", summarize_lapsed_protections(change.lapsed_protections)),
         ("Private keys", private_keys.summarize_private_keys(change)),
         ("Key reuse", private_keys.summarize_key_reuse(change)),

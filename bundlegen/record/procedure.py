@@ -31,6 +31,7 @@ StepKind: TypeAlias = Literal[
     "start-api-server",
     "restart-api-server",
     "set-endpoints",
+    "link",
     "wait-for-api-server",
     "upload-config",
     "apply-config",

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.procedure.control_planes import BACK_OFF_NOTE, SET_ENDPOINTS_COMMAND, UPLOAD_COMMAND, WAIT_COMMAND
-from bundlegen.procedure.restore import START_API_SERVER_COMMAND
-from bundlegen.procedure.unlisted_control_planes import PARKED_MANIFEST
+from bundlegen.procedure.control_planes import BACK_OFF_NOTE, WAIT_COMMAND, format_link_command
+from bundlegen.procedure.restore import START_API_SERVER_COMMAND, STOP_API_SERVER_COMMAND
 from bundlegen.record import procedure
 from bundlegen.recovery import certificates, hosts, remedies
 from bundlegen.recovery.machine_state import Machine
@@ -15,23 +14,24 @@ from bundlegen.recovery.result import Fetch, RecoveryStep
 from bundlegen.recovery.runbook import HOST_DIR, Runbook
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
+LINK_KINDS: Final = ("link", "set-endpoints", "upload-config", "restart-api-server")
+"""The kinds of the steps that run ``link`` on a listed control plane."""
+
 _KUBECTL: Final = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 
 
 def accept_step(machine: Machine, step: procedure.Step) -> bool:
     """Return whether a step of a procedure has anything to do on a control plane, and note its effect if so."""
     api_server = machine.api_server
-    if api_server is None or (step.kind == "set-endpoints" and api_server.endpoints == api_server.wanted_endpoints):
+    if api_server is None or (step.kind == "wait-for-api-server" and not api_server.is_unverified):
         return False
-    if step.kind == "wait-for-api-server" and not api_server.is_unverified:
-        return False
-    if step.kind == "set-endpoints":
-        api_server.endpoints, api_server.has_new_endpoints = api_server.wanted_endpoints, True
-    if step.kind in ("start-api-server", "restart-api-server", "set-endpoints"):
-        api_server.has_outdated_ca = False
-    # The commands of the other kinds wait for the API server themselves.
-    api_server.is_unverified = step.kind == "start-api-server"
-    api_server.is_stopped = step.kind == "stop-api-server"
+    if step.kind in LINK_KINDS:
+        api_server.note_link()
+    elif step.kind == "start-api-server":
+        api_server.note_start()
+    else:
+        # The commands of the other kinds stop the API server, or wait for it themselves.
+        api_server.is_stopped, api_server.is_unverified = step.kind == "stop-api-server", False
     return True
 
 
@@ -54,7 +54,7 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
         prepare_start(runbook, machine)
         description = "Start the API server, and restart the components that cache its data."
         runbook.add_host_step(machine, description, START_API_SERVER_COMMAND, "No output.")
-        api_server.is_stopped, api_server.is_unverified = False, True
+        api_server.note_start()
 
 
 def end_unmanaged_api_server(runbook: Runbook, machine: Machine) -> None:
@@ -69,23 +69,19 @@ def prepare_start(runbook: Runbook, machine: Machine) -> None:
     """Give a stopped API server its current endpoints. kubelet could not replace one that has started without them."""
     api_server = machine.api_server
     if api_server is not None and api_server.endpoints != api_server.wanted_endpoints:
-        description = "Write the API server's manifest with the members' current addresses."
-        runbook.add_host_step(
-            machine, description, f"{SET_ENDPOINTS_COMMAND} && rm -f {PARKED_MANIFEST}", "Exit status 0."
-        )
-        api_server.endpoints, api_server.has_new_endpoints = api_server.wanted_endpoints, True
+        description = "Make sure that kubelet does not start the API server yet."
+        runbook.add_host_step(machine, description, STOP_API_SERVER_COMMAND, "No output.")
+        _link(runbook, machine, "Give the stopped API server the members' addresses.")
+        api_server.note_link()
 
 
-def upload_config(runbook: Runbook) -> None:
-    """Store the endpoints in the cluster, if a step has changed them."""
-    changed = [
-        machine for machine in runbook.control_planes if machine.api_server and machine.api_server.has_new_endpoints
-    ]
-    if changed:
-        description = "Store the new etcd endpoints in the cluster, for later upgrades and joins."
-        runbook.add_host_step(changed[0], description, UPLOAD_COMMAND, "Exit status 0.")
-    for api_server in filter(None, (machine.api_server for machine in changed)):
-        api_server.has_new_endpoints = False
+def _link(runbook: Runbook, machine: Machine, description: str) -> None:
+    """Add the step that runs ``link``. Only a bundle that these steps build is known to have that verb."""
+    if machine.has_new_install and runbook.get_newest_change(machine).name in runbook.plans:
+        runbook.add_host_step(machine, description, format_link_command(runbook.site.cluster.name), "Exit status 0.")
+    else:
+        script, arguments = runbook.provide_report_script(), f"--host {machine.target.name} link"
+        runbook.run_file(machine, script, arguments, description=description, expected="Exit status 0.")
 
 
 def complete_control_planes(runbook: Runbook) -> None:
@@ -99,7 +95,6 @@ def complete_control_planes(runbook: Runbook) -> None:
         if machine.report is not None and not machine.report.is_kubelet_active:
             description = "Check that kubelet stays active. If not, fix the error in: journalctl -u kubelet -n 50"
             runbook.add_host_step(machine, description, "systemctl is-active kubelet", "active")
-    upload_config(runbook)
     for machine in runbook.control_planes:
         if machine not in initialized and hosts.needs_bundle(runbook, machine):
             # kubeadm reset deletes the certificates, but leaves the record of the bundle.
@@ -148,17 +143,13 @@ def _apply_files(runbook: Runbook, machine: Machine) -> None:
     api_server = machine.api_server
     if api_server is None:
         return
-    if api_server.endpoints != api_server.wanted_endpoints:
-        description = "Point the API server at the members' current addresses."
-        runbook.add_host_step(machine, description, SET_ENDPOINTS_COMMAND, "Exit status 0.")
-        api_server.endpoints, api_server.has_new_endpoints = api_server.wanted_endpoints, True
-    elif api_server.has_outdated_ca:
-        description = "Restart the API server, because it reads the CA only when it starts."
-        runbook.add_host_step(machine, description, "pkill -x kube-apiserver", "No output.", exit_codes=(0, 1))
-    elif not api_server.is_unverified:
-        return
-    runbook.add_host_step(machine, f"Wait for the API server. {BACK_OFF_NOTE}", WAIT_COMMAND, _describe_health(runbook))
-    api_server.has_outdated_ca = api_server.is_unverified = False
+    if api_server.needs_link:
+        _link(runbook, machine, f"Make the API server and kubeadm use the current members and CA. {BACK_OFF_NOTE}")
+        api_server.note_link()
+    elif api_server.is_unverified:
+        description = f"Wait for the API server. {BACK_OFF_NOTE}"
+        runbook.add_host_step(machine, description, WAIT_COMMAND, _describe_health(runbook))
+        api_server.is_unverified = False
 
 
 def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
@@ -173,11 +164,27 @@ def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
             None,
             "The six files exist.",
         )
+        runbook.add_host_step(
+            machine,
+            "If Secrets are encrypted, restore the encryption configuration from a backup, because they cannot be read "
+            f"without it. Add its flag and volume to {layout.KUBEADM_CONFIG}, with the Kubernetes version and any "
+            "other setting that was changed outside the specification. kubeadm replaces its ConfigMap with that file.",
+            None,
+            "The file has the settings of the lost control plane.",
+        )
         command = f"kubeadm init --config {layout.KUBEADM_CONFIG} --upload-certs"
         runbook.add_host_step(
             machine, "Set up the control plane.", command, "Your Kubernetes control-plane has initialized successfully!"
         )
         return
+    runbook.add_host_step(
+        machine,
+        f"If Secrets are encrypted, copy the encryption configuration from {sponsor.target.name}, with any other file "
+        "that its API server mounts. The new API server gets only the settings in the kubeadm-config ConfigMap, so add "
+        "those that exist only in that host's manifests.",
+        None,
+        f"The files have the same paths as on {sponsor.target.name}.",
+    )
     script = f"join-{name}.sh"
     local_file = runbook.site.store.parent / script
     runbook.add_host_step(

@@ -24,9 +24,8 @@ MemberHandler: TypeAlias = Callable[[Machine, procedure.Step], None]
 _API_SERVER_KINDS: Final = (
     "stop-api-server",
     "start-api-server",
-    "restart-api-server",
+    *control_planes.LINK_KINDS,
     "restart-runtime",
-    "set-endpoints",
     "apply-config",
     "wait-for-api-server",
 )
@@ -85,9 +84,6 @@ class Follower:
 
     def _follow_on_hosts(self, step: procedure.Step) -> None:
         runbook = self._runbook
-        if step.kind == "upload-config":
-            control_planes.upload_config(runbook)
-            return
         for action in step.actions:
             machine = self._find_machine(action)
             if step.kind == "start-api-server":
@@ -111,7 +107,7 @@ class Follower:
 
     def _applies_to_unlisted_machines(self, step: procedure.Step) -> bool:
         """Leave out what needs the names of the control planes, and endpoints that end up as they were."""
-        if step.kind == "set-endpoints":
+        if step.kind == "set-endpoints" or (step.kind == "upload-config" and self._change.operation != "restore"):
             return set(self._change.members.values()) != set(self._runbook.survey.timeline.current.members.values())
         return step.kind not in ("copy-credentials", "restart-api-server")
 

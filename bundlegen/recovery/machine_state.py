@@ -22,7 +22,7 @@ class ApiServerState:
         wanted_endpoints: Those in the newest bundle that its machine has run.
         is_stopped: Whether its manifest was moved away, or kubelet is not running.
         has_outdated_ca: Whether it has to restart to read the CA certificate that a step has installed.
-        has_new_endpoints: Whether a step has changed its endpoints, and none has stored them in the cluster yet.
+        may_have_old_config: Whether a step has started it on data in which kubeadm's ConfigMap may be outdated.
         is_unverified: Whether it has failed or a step has changed it, and no step has waited for it since.
         were_remedies_applied: Whether the steps have the remedies of its host's checks.
     """
@@ -31,9 +31,24 @@ class ApiServerState:
     wanted_endpoints: frozenset[str]
     is_stopped: bool = False
     has_outdated_ca: bool = False
-    has_new_endpoints: bool = False
+    may_have_old_config: bool = False
     is_unverified: bool = False
     were_remedies_applied: bool = False
+
+    @property
+    def needs_link(self) -> bool:
+        """Whether it or kubeadm may not use the installed members and CA."""
+        return self.endpoints != self.wanted_endpoints or self.has_outdated_ca or self.may_have_old_config
+
+    def note_link(self) -> None:
+        """Note the effect of ``link``, which also waits for an API server that is not stopped."""
+        self.endpoints = self.wanted_endpoints
+        self.has_outdated_ca = self.may_have_old_config = self.is_unverified = False
+
+    def note_start(self) -> None:
+        """Note that a step has started it."""
+        self.is_stopped = False
+        self.may_have_old_config = self.is_unverified = True
 
 
 @dataclass(eq=False)

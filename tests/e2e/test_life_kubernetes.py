@@ -81,7 +81,7 @@ def test_ca_rotation_restarts_api_servers_only_in_the_second_round(running: Kube
         first.import_receipts(running.hosts)
         second = running.cluster.rotate_ca()
         restarts = [
-            command for command in control_planes.post_install_commands(second) if "kube-apiserver" in command.text
+            command for command in control_planes.post_install_commands(second) if command.text.endswith(" link")
         ]
         assert [command.host for command in restarts] == list(control_planes.CONTROL_PLANE_ADDRESSES)
         control_planes.run_record_commands(running, second)

@@ -49,12 +49,8 @@ def stacked(
     return move
 
 
-def test_preflight_names_the_encryption_that_the_specification_lacks(stacked: Move) -> None:
+def test_preflight_accepts_a_specification_that_lacks_the_encryption(stacked: Move) -> None:
     stacked.write_spec({})
-    stacked.build("restore")
-    assert "--encryption-provider-config" in stacked.refuse("cp0", "preflight")
-    stacked.bundlegen("withdraw", "cluster.yaml")
-    stacked.write_spec(ENCRYPTION_SETTINGS)
     stacked.build("restore")
     stacked.follow(stacked.read_commands("## Pre-change checks"))
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import shutil
 import time
 from pathlib import Path
 from typing import Any
@@ -139,32 +141,49 @@ def test_first_rotation_round_gives_control_planes_both_cas(directory: Path) -> 
     assert list_bundle_hosts(change) == ["cp0", "cp1", "infra0", "infra1", "infra2"]
     trusted = read_host_bundle(change, "cp0").content(layout.pki_path("etcd/ca.crt")) or b""
     assert trusted.count(b"BEGIN") == 2
-    assert "pkill" not in (change / "CHANGE.md").read_text()
+    assert "install.sh link" not in (change / "CHANGE.md").read_text()
 
 
 @pytest.mark.parametrize(
     ("edited", "command"),
     [
-        ({"hosts": make_spec_data(4)["hosts"]}, "kubeadm init phase upload-config kubeadm"),
-        ({"kubernetesVersion": "v1.32.1"}, "kubeadm upgrade apply v1.32.1 && kubeadm init phase upload-config kubeadm"),
+        ({"hosts": make_spec_data(4)["hosts"]}, "install.sh link"),
+        ({"kubernetesVersion": "v1.32.1"}, "install.sh apply-config --upgrade"),
     ],
 )
-def test_record_includes_kubeadm_command_for_edit(directory: Path, edited: dict[str, Any], command: str) -> None:
+def test_record_has_the_command_and_the_restarts_of_an_edit(
+    directory: Path, edited: dict[str, Any], command: str
+) -> None:
     build(directory)
     write_cluster_spec(directory, **CONTROL_PLANE_FIELDS, **edited)
     change = build(directory)
     assert {"cp0", "cp1"} < {*list_bundle_hosts(change)}
     assert command in (change / "CHANGE.md").read_text()
+    assert re.search(r"^Restarts: (?=.*API server).*cp0 and cp1", (change / "change.txt").read_text(), re.MULTILINE)
 
 
 def test_restore_record_stops_and_starts_api_servers(directory: Path) -> None:
     build(directory)
     assert run(directory, "restore", "cluster.yaml", "--snapshot", f"sha256:{'5c' * 32}").returncode == 0
     change = directory / "out/prod/2-restore"
-    assert list_bundle_hosts(change) == ["infra0", "infra1", "infra2"]
+    assert list_bundle_hosts(change) == ["cp0", "cp1", "infra0", "infra1", "infra2"]
     assert call_main(["verify", str(change)]) == 0
     commands = parse_record_commands((change / "CHANGE.md").read_text())
     assert [command.host for command in commands if "kube-apiserver.yaml" in command.text] == ["cp0", "cp1"] * 2
+
+
+def test_each_restore_gives_all_members_a_higher_revision_and_a_rebuild_keeps_it(directory: Path) -> None:
+    def restore(change: str, *options: str) -> int:
+        result = run(directory, "restore", "cluster.yaml", "--snapshot", f"sha256:{'5c' * 32}", *options)
+        assert result.returncode == 0, result.stderr
+        bundles = (read_host_bundle(directory / "out/prod" / change, f"infra{index}") for index in range(3))
+        (revision,) = {int(bundle.conf["RESTORE_REVISION"]) for bundle in bundles}
+        return revision
+
+    first, second = restore("1-restore"), restore("2-restore", "--new")
+    assert 10**12 < first < second - 10**9
+    shutil.rmtree(directory / "out/prod/2-restore")
+    assert restore("2-restore") == second
 
 
 def test_replace_rejects_control_plane(directory: Path) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -42,10 +41,11 @@ def test_every_operation_has_a_procedure() -> None:
     assert PROCEDURES.keys() == {operation.name for operation in OPERATIONS}
 
 
-def test_restore_onto_new_addresses_sets_the_endpoints_before_an_api_server_starts() -> None:
+@pytest.mark.parametrize("previous", [MOVED_MEMBERS, CONFIGURE.members], ids=["moved", "same"])
+def test_restore_links_before_and_after_an_api_server_starts(previous: Any) -> None:
     expected = ["stop-api-server", "stop", "install", "wait-for-members", "install", "set-endpoints"]
-    expected += ["start-api-server", "wait-for-api-server", "upload-config", "restart-kubelet", "wait-for-api-server"]
-    kinds = list_kinds(make_change(*RECONFIGURED, operation="restore", members_before=MOVED_MEMBERS))
+    expected += ["start-api-server", "upload-config", "restart-kubelet", "wait-for-api-server"]
+    kinds = list_kinds(make_change(*RECONFIGURED, operation="restore", members_before=previous))
     assert [kind for kind in kinds if kind in expected] == expected
 
 
@@ -55,6 +55,7 @@ def test_restore_updates_unlisted_api_servers_only_if_the_members_have_moved(has
         make_change(operation="restore", members_before=MOVED_MEMBERS if has_moved else CONFIGURE.members)
     )
     assert ("set-endpoints" in kinds[: kinds.index("start-api-server")]) == has_moved
+    assert kinds.index("upload-config") > kinds.index("start-api-server")
 
 
 @pytest.mark.parametrize("control_planes", [[], [make_control_plane("cp0")]], ids=["unlisted", "listed"])
@@ -66,7 +67,7 @@ def test_single_round_rotation_restarts_the_api_servers_before_the_final_checks(
 def test_new_first_control_plane_joins_an_existing_one_instead_of_initializing() -> None:
     procedure = build_procedure(make_change(make_control_plane("new", after=""), make_control_plane("old")))
     follow_up = [(step.kind, step.hosts) for step in procedure.implementation if step.kind != "bundle"]
-    assert follow_up == [("join-control-plane", ("old",))]
+    assert follow_up == [("link", ("old",)), ("join-control-plane", ("old",))]
 
 
 @pytest.mark.parametrize("has_binaries", [False, True])
@@ -78,18 +79,23 @@ def test_prerequisites_name_only_what_the_bundle_does_not_bring(has_binaries: bo
     assert "2380" in note
 
 
-@pytest.mark.parametrize(
-    "fields", [{}, {"members_before": MOVED_MEMBERS}, {"edited_fields": {"kubernetesVersion"}}, {"ca_round": "2"}]
-)
-def test_control_plane_installer_prints_the_commands_of_the_procedure(fields: dict[str, Any]) -> None:
-    change = make_change(*RECONFIGURED, **fields)
-    templates = Path(__file__).parents[2] / "templates/control-plane"
-    (seconds,) = re.findall(r"API_SERVER_START_SECONDS=(\d+)", (templates / "static_pods.sh").read_text())
-    script = (templates / "next_steps.sh").read_text().replace("${config}", layout.KUBEADM_CONFIG)
-    script = script.replace("$(print_api_server_wait_command)", f"{layout.HEALTH_COMMAND} --wait {seconds}")
-    script = script.replace("${CONF[KUBERNETES_VERSION]}", change.kubernetes_version)
-    steps = [step for step in build_procedure(change).implementation if step.kind != "bundle"]
-    commands = {part for step in steps for part in re.split(" && |; ", step.actions[0].command or "")}
-    assert commands
-    # The script appends the phase separately.
-    assert [command for command in commands if command.removesuffix(" phase control-plane") not in script] == []
+@pytest.mark.parametrize("operation", sorted(PROCEDURES))
+def test_change_to_etcd_never_lets_kubeadm_write_to_an_existing_control_plane(operation: str) -> None:
+    change = make_change(*RECONFIGURED, operation=operation, members_before=MOVED_MEMBERS, edited_fields={"hosts"})
+    steps = build_procedure(change).implementation
+    commands = [action.command or "" for step in steps for action in step.actions if action.host == "cp1"]
+    assert [command for command in commands if re.search("kubeadm|apply-config", command)] == []
+    assert any(command.endswith(" link") for command in commands) == (operation != "renew")
+
+
+def test_restore_of_an_earlier_version_does_not_downgrade_the_control_planes() -> None:
+    change = make_change(*RECONFIGURED, operation="restore", edited_fields={"kubernetesVersion"})
+    assert "apply-config" not in list_kinds(change)
+
+
+def test_edit_that_the_steps_cannot_put_into_effect_is_named() -> None:
+    fields = {f"controlPlane.clusterConfiguration.{name}" for name in ("dns.imageTag", "apiServer.certSANs")}
+    procedure = build_procedure(make_change(*RECONFIGURED, edited_fields=fields))
+    (step,) = (step for step in procedure.implementation if step.kind == "apply-config")
+    assert re.findall(r"`(\S+)` has no effect", step.note) == ["dns"]
+    assert procedure.rollback[-1].kind == "apply-config"

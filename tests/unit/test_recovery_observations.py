@@ -45,7 +45,7 @@ def test_api_server_that_is_older_than_its_ca_file_is_restarted_only_if_it_fails
     (api_server,) = (report.api_server for report in rehearsal.reports if report.host == "cp1")
     api_server = api_server.model_copy(update={"has_outdated_ca": True})
     edit_report(rehearsal, "cp1", api_server=api_server, checks=(read_old_check(name="api-server", verdict=verdict),))
-    assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == (verdict == "failed")
+    assert any(command.endswith(" link") for command in list_commands(rehearsal.diagnose())) == (verdict == "failed")
 
 
 def test_host_that_has_lost_its_next_keys_enrolls_before_the_ca_is_replaced():
@@ -371,7 +371,7 @@ def test_swapped_disks_are_named():
 @pytest.mark.parametrize("has_expired", [False, True])
 def test_new_store_restarts_an_api_server_only_if_its_certificate_has_expired(has_expired):
     rehearsal = break_site(*(["certificates_expired"] if has_expired else []), "store_lost", choices=FULL_SITE)
-    assert ("pkill -x kube-apiserver" in list_commands(rehearsal.diagnose())) == has_expired
+    assert any(command.endswith(" link") for command in list_commands(rehearsal.diagnose())) == has_expired
 
 
 CHECKS_AFTER_A_CRASH = (

@@ -166,7 +166,13 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
         _do_by_hand(model, machine, step.description)
     elif run := re.search(r"(?:^|&& )(sh|/usr/local/sbin/bundlegen-apply) (\S+)\.run(?: -- (.*))?$", step.command):
         _require_signature(model, machine, step.command, run[1], run[2])
-        _run_file(model, machine, run[2], (run[3] or "").split())
+        if step.command.endswith(" link"):
+            _link(model, machine)
+        else:
+            _run_file(model, machine, run[2], (run[3] or "").split())
+    elif step.command == f"{INSTALLED_COPY}link":
+        require(not machine.has_old_installer or machine.installed.change.number > 1, "unknown verb")
+        _link(model, machine)
     elif step.command.startswith(INSTALLED_COPY):
         require(machine.installed, "nothing is installed")
         words = step.command.removeprefix(INSTALLED_COPY).split()
@@ -192,7 +198,7 @@ def _do_by_hand(model: Model, machine: Machine, description: str) -> None:
         if other and machine.data and other.record == (machine.data.cluster_id, machine.data.member_id):
             machine.data, other.data = other.data, machine.data
     else:
-        assert "Restore the Kubernetes CAs" in description, "only a person could do this"
+        assert re.search("Kubernetes CAs|encryption configuration", description), "only a person could do this"
 
 
 def _require_signature(model: Model, machine: Machine, command: str, runner: str, name: str) -> None:
@@ -277,19 +283,28 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
         return
     require(machine.installed, "nothing is installed")
     endpoints = frozenset(machine.installed.change.members.values())
-    if command == "pkill -x kube-apiserver":
-        machine.api_ca = machine.installed.ca
-    elif "bundlegen-join" in command:
+    if "bundlegen-join" in command:
         machine.files[command.rsplit(" ", 1)[1].rstrip(")")] = "join"
-    elif re.search(r"kubeadm init (phase control-plane|--config)|^sh join-", command):
+    elif re.search(r"kubeadm init --config|^sh join-", command):
         machine.api_endpoints, machine.api_ca = endpoints, machine.installed.ca
     else:
         wait = re.search(r"bundlegen-health --wait (\d+)", command)
-        assert wait or "upload-config" in command, "unknown command"
-        assert not wait or int(wait[1]) > MAX_BACK_OFF_SECONDS, "the wait may end before kubelet starts the API server"
-        serving = model.list_serving()
-        require(serving and not machine.is_api_parked, "the API server is down")
-        require((machine.api_endpoints, machine.api_ca) == (set(model.listed), serving[0].installed.ca), "no etcd")
+        assert wait, "unknown command"
+        assert int(wait[1]) > MAX_BACK_OFF_SECONDS, "the wait may end before kubelet starts the API server"
+        _wait_for_api_server(model, machine)
+
+
+def _link(model: Model, machine: Machine) -> None:
+    require(machine.installed, "nothing is installed")
+    machine.api_endpoints, machine.api_ca = frozenset(machine.installed.change.members.values()), machine.installed.ca
+    if not machine.is_api_parked:
+        _wait_for_api_server(model, machine)
+
+
+def _wait_for_api_server(model: Model, machine: Machine) -> None:
+    serving = model.list_serving()
+    require(serving and not machine.is_api_parked, "the API server is down")
+    require((machine.api_endpoints, machine.api_ca) == (set(model.listed), serving[0].installed.ca), "no etcd")
 
 
 def _check_expected_data(model: Model, machine: Machine, words: list[str]) -> None:
