@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import subprocess
@@ -11,8 +12,10 @@ import pytest
 import yaml
 
 from bundlegen.bundle import install_script
+from tests.e2e.rig import cache, images
 from tests.support.builds import ROOT
 from tests.support.manual import read_code_blocks
+from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 
 RULES = (ROOT / "examples/alert-rules.yml").read_text(encoding="utf-8")
 HEALTHY_VALUES = {
@@ -44,8 +47,21 @@ def test_rules_use_only_metrics_that_health_writes() -> None:
     assert set(HEALTHY_VALUES) <= set(re.findall(r"bundlegen_health_(\w+)", RULES)) <= set(written)
 
 
-@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool (Debian package prometheus) is not installed")
-def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(tmp_path: Path) -> None:
+@pytest.fixture
+def promtool() -> Path:
+    """Return promtool. Debian 12 has it only in the server's package, whose installation would start a service."""
+
+    def extract(target: Path) -> None:
+        with images.extracted(target, "bookworm", "prometheus") as root:
+            shutil.copy2(root / "usr/bin/promtool", target)
+
+    require_command("mmdebstrap")
+    if os.geteuid() != 0:
+        skip_or_fail_in_ci("extracting promtool needs root")
+    return cache.made_once("promtool", ["bookworm"], extract) / "promtool"
+
+
+def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(promtool: Path, tmp_path: Path) -> None:
     faults = {
         None: {},
         "EtcdMemberDown": {"up": "0x200"},
@@ -82,5 +98,5 @@ def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(tmp_path: Pat
     (tmp_path / "prometheus.yml").write_text(configuration)
     (tmp_path / "tests.yml").write_text(yaml.safe_dump({"rule_files": ["alert-rules.yml"], "tests": tests}))
     for arguments in (("check", "config", "prometheus.yml"), ("test", "rules", "tests.yml")):
-        result = subprocess.run(["promtool", *arguments], cwd=tmp_path, capture_output=True, text=True, check=False)
+        result = subprocess.run([promtool, *arguments], cwd=tmp_path, capture_output=True, text=True, check=False)
         assert result.returncode == 0, result.stdout + result.stderr

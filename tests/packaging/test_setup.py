@@ -97,7 +97,7 @@ def test_root_installs_only_the_missing_packages(machine: Machine) -> None:
     log = machine.project / "apt.log"
     machine.command("apt-get", f'printf "%s\\n" "$*" >> "{log}"\nPATH=/usr/bin\n[[ $* != *update* ]] || exit 100')
     machine.command("apt-cache", APT_CACHE_WITH_CANDIDATE)
-    for name in TEST_TOOLS - {"makeself", "ssh-keygen", "promtool"}:
+    for name in TEST_TOOLS - {"makeself", "ssh-keygen"}:
         machine.command(name)
     result = machine.setup("dev", CI="true")
     assert result.returncode == 0, result.stderr
