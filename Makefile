@@ -10,12 +10,9 @@ SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 .PHONY: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older
-.PHONY: quick test-versions mutate mutate-installer
+.PHONY: quick test-rest test-versions mutate mutate-installer
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
-
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "make %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 setup: ## create .venv with .venv/bin/bundlegen; as root, also install missing Debian packages
 	@.ci/setup dev
@@ -28,9 +25,18 @@ quick: ## lint what has changed since the last commit, and run the unit tests an
 	@.ci/setup dev
 	@.ci/quick
 
-test: ## run all tests except those marked long
+test: ## run the linters, the unit tests, and the main paths of the commands, the installer and a real cluster
 	@.ci/setup test
-	@.ci/test
+	@.ci/test main
+
+fmt: ## format the Python and shell code
+	@.ci/setup dev
+	.venv/bin/ruff check --fix-only --quiet . && .venv/bin/ruff format .
+	shfmt -l -w .ci templates/install templates/control-plane tests
+
+test-rest: ## run the other tests that are not marked long; CI runs them after make test
+	@.ci/setup test
+	@.ci/test rest
 
 test-long: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older ## run the parts below
 
@@ -64,7 +70,7 @@ test-versions: ## run a cluster's life on test hosts with your downloads (needs 
 	@.ci/setup test
 	@.venv/bin/python -m tests.e2e.own_versions "$(SPEC)"
 
-test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (needs root; takes an hour)
+test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (needs root)
 	@.ci/fresh
 
 e2e: ## run the end-to-end tests on real test hosts (needs root)
@@ -86,11 +92,6 @@ bench: ## run the benchmarks
 lint: ## run ruff, mypy, shellcheck, shfmt and the project's own lint tests
 	@.ci/setup dev
 	$(DECLARED_ONLY) $(PYTEST) tests/lint
-
-fmt: ## format the Python and shell code
-	@.ci/setup dev
-	.venv/bin/ruff check --fix-only --quiet . && .venv/bin/ruff format .
-	shfmt -l -w .ci templates/install tests
 
 docs: ## regenerate the reference pages in docs/ from the code
 	@.ci/setup dev
@@ -122,3 +123,6 @@ release: ## record HEAD as the release of this version, and start the next one: 
 clean: ## remove build and test artifacts, but never bundles, a PKI store or .venv
 	rm -rf build dist out/dist bundlegen.egg-info .hypothesis .mypy_cache .pytest_cache .ruff_cache
 	find bundlegen tests templates -name __pycache__ -type d -prune -exec rm -rf {} +
+
+help: ## list the targets
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "make %-21s %s\n", $$1, $$2}' $(MAKEFILE_LIST)

@@ -40,6 +40,7 @@ pytest.register_assert_rewrite("tests.support")
 pytest_plugins = ("tests.support.cpu_time",)
 
 TESTS = Path(__file__).parent
+MAIN_PATHS = [TESTS / line for line in (TESTS / "main-paths.txt").read_text().splitlines() if line[:1] not in "#"]
 
 # With CI=true, a skip in these tiers is a failure, so that a missing tool cannot produce a passing run.
 MUST_RUN = ("e2e", "lint", "packaging")
@@ -50,6 +51,16 @@ SHOWN_TOOLS = (("makeself", "--version"), ("openssl", "version"), ("shfmt", "--v
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tiers", metavar="FILE", help="append a line for each tier to this file")
+    parser.addoption("--part", choices=("main", "rest"), help="collect only the files in main-paths.txt, or the others")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Leave out the test files of the other part."""
+    part = config.getoption("--part")
+    if part is None or not collection_path.match("test_*.py"):
+        return None
+    is_main = any(map(collection_path.is_relative_to, MAIN_PATHS))
+    return None if is_main == (part == "main") else True
 
 
 def pytest_report_header() -> list[str]:
