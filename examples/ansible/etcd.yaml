@@ -121,7 +121,7 @@
           applies: >-
             {{ not is_restore and control_planes | length > 0
                and (operation != 'renew' or control_planes | rejectattr('after') | list | length > 0) }}
-          reason: The control planes need kubeadm commands after their bundles.
+          reason: The control planes need further commands after their bundles.
 
     - name: Require every host of the change
       ansible.builtin.assert:

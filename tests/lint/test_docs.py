@@ -18,7 +18,7 @@ from tests.lint.tree import ROOT, project_files, text_of
 from tests.support import generated_pages, manual
 
 README = Path("README.md")
-PAGES = [file for file in project_files() if file.suffix == ".md" and file.parts[0] == "docs"]
+PAGES = [file for file in project_files() if file.suffix == ".md" and file.parent == Path("docs")]
 
 
 def test_readme_and_help_list_every_page() -> None:

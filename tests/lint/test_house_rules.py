@@ -39,11 +39,16 @@ def test_no_hint_contains_a_literal_command_with_a_placeholder() -> None:
 
 
 def test_paths_in_the_development_guide_exist() -> None:
-    text = text_of(Path("CONTRIBUTING.md"))
-    text = text[text.index("## Where to look") : text.index("## House rules")]
+    text = text_of(Path("docs/development/recipes.md"))
     cells = [row.split("|")[2] for row in text.splitlines() if row.startswith("| ")]
     named = [name for cell in cells for name in re.findall(r"`([^`]*[./][^`]*)`", cell)]
     assert len(named) > 20
     places = (ROOT, ROOT / "bundlegen", ROOT / "templates")
     patterns = [re.sub("<[a-z]+>", "*", name) for name in named]
     assert [pattern for pattern in patterns if not any(any(place.glob(pattern)) for place in places)] == []
+
+
+def test_main_paths_exist() -> None:
+    """A renamed file would otherwise leave ``make test`` unnoticed."""
+    paths = re.findall(r"^[^#\n]+", text_of(Path("tests/main-paths.txt")), re.MULTILINE)
+    assert [path for path in paths if not (ROOT / "tests" / path).exists()] == []

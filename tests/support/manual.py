@@ -17,7 +17,7 @@ from tests.lint.tree import project_files, text_of
 from tests.support.builds import ROOT
 
 PAGES = {
-    page.name: page for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
+    page.name: page for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
 }
 BLOCK_KINDS = {"sh", "sh host", "sh printed", "sh online", "sh checkout", "sh script", "yaml", "yaml other", "text"}
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
