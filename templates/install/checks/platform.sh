@@ -66,7 +66,8 @@ check_tools() {
   elif [[ ${VERB} == health ]] && ! output=$(openssl dgst -sha256 < /dev/null 2>&1); then
     fail_check "openssl does not work: ${output%%$'\n'*}" "Repair its configuration, or install the package again."
   elif [[ -n $(list_missing_tools find) ]]; then
-    warn_check "GNU find is missing, so a report cannot search this host's disks for snapshots and etcd data" \
+    PROBLEM_CODE=missing-find DEFAULT_PROBLEM_KIND=note warn_check \
+      "GNU find is missing, so a report cannot search this host's disks for snapshots and etcd data" \
       "Install the findutils package."
   fi
   pass_check_by_default tools "the ${#tools[@]} tools that the installer runs are installed"

@@ -180,7 +180,7 @@ verify_newer_kubeadm() {
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
 # Globals: sets HAS_RUNTIME_TIMED_OUT.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint error
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint error logged_code
   hint="Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
   if has_managed_binaries; then
     if [[ ${VERB} != health ]]; then
@@ -208,6 +208,7 @@ check_runtime() {
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
     error=$(find_runtime_start_error) || error=''
+    logged_code=${error:+runtime-error}
     if [[ -n ${error} && ${IS_STORE_DAMAGED} == no ]]; then
       hint="Remove the cause of that error. To see the unit and its drop-ins: systemctl cat $(print_runtime_unit)"
       hint+=$'\n'"Then run: systemctl daemon-reload; systemctl restart $(print_runtime_unit)"
@@ -216,7 +217,7 @@ check_runtime() {
     if [[ ! -S ${socket} ]]; then
       error=", where there is no socket${error}"
     fi
-    fail_check "the container runtime does not respond on ${socket}${error}" "${hint}"
+    PROBLEM_CODE=${logged_code} fail_check "the container runtime does not respond on ${socket}${error}" "${hint}"
   fi
   pass_check_by_default runtime "found the container runtime at ${socket}"
 }

@@ -123,7 +123,7 @@ postpone_rejoin() {
   IS_RUN_RECORDED=no
   die "${EXIT_UNHEALTHY}" \
     "${CONF[HOST]} has left the member list, and etcd has not admitted it again: ${MEMBER_CHANGE_ERROR}" \
-    "These members are not serving: ${ABSENT_PEERS}" \
+    "No data was deleted. These members are not serving: ${ABSENT_PEERS}" \
     "Start them, or run \`rejoin\` on them if they are broken. Then run this command again here."
 }
 

@@ -50,8 +50,8 @@ take_snapshot_without_etcd() {
       "If another member is healthy, take the snapshot on that host instead."
     report_snapshot "${file}"
   elif [[ ${IS_SOURCE_UNREADABLE} == yes ]]; then
-    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "${DATA_SNAPSHOT_HINT}" \
-      "$(print_without_wal_hint)"
+    PROBLEM_CODE=unreadable-data die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" \
+      "${DATA_SNAPSHOT_HINT}" "$(print_without_wal_hint)"
   elif is_running_member_requested; then
     remove_partial_snapshot
     warn "cannot include the writes that are only in the WAL: ${DATA_SNAPSHOT_ERROR}" "${DATA_SNAPSHOT_HINT}"
