@@ -396,7 +396,7 @@
           {{ [
             'Import the receipts: bundlegen reconcile %s %s --pki pki'
               | format(change_dir | dirname | quote, (receipts | default('receipts') ~ '/' ~ record.cluster) | quote)
-          ] + manual_steps | map(attribute='title') | map('regex_replace', '^', 'See CHANGE.md for step ') | list + ([
+          ] + manual_steps | map(attribute='description') | map('regex_replace', '^', 'See CHANGE.md: ') | list + ([
             'Update the API servers as the section "Post-change verification" of CHANGE.md describes.'
           ] if not steps and record.operation | default('create') in ['create', 'renew', 'add']
                and not record.controlPlanes | default([]) else []) + ([

@@ -134,7 +134,7 @@ def test_restore_follows_the_steps_and_stops_before_the_point_of_no_return(tmp_p
     result = run_locally(tmp_path, fields, *accept, "-e", "start_at_step=4", "-e", "confirm_switch=true")
     assert result.returncode == 0, result.stdout
     assert (tmp_path / "log").read_text() == "infra2 stop\ninfra1 stop\ninfra0 data\n"
-    assert "See CHANGE.md for step 5. Celebrate." in result.stdout
+    assert "See CHANGE.md: Celebrate." in result.stdout
     assert not list(tmp_path.glob("infra?"))
 
 
