@@ -5,7 +5,7 @@
 # to it, which are parsed but never executed: bundle.conf holds the settings, and MANIFEST lists the mode, owner,
 # SHA-256 checksum and destination of each file.
 #
-# The script is assembled from parts, and each part starts with a comment that names it. Start reading at `main`, below.
+# The script is assembled from parts, which the table of contents below lists. It reads from the top down.
 # The parts' directories are layers. A function calls only functions of its own layer or of a later one in this list:
 #
 #   golden/      The verbs for golden images. They are in image.sh.
