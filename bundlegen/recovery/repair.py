@@ -113,7 +113,7 @@ def _rejoin_in_turn(runbook: Runbook, fragile: Sequence[Member]) -> None:
     for machine in map(runbook.get_member_machine, fragile):
         if machine not in runbook.given_up:
             hosts.wait_for_all_members(runbook, machine)
-            rescue.rejoin_member(runbook, machine)
+            rescue.rejoin_members(runbook, [machine])
 
 
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
@@ -180,7 +180,7 @@ def require_no_manual_split(survey: Survey, member: Member) -> None:
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
-    """Return the members that need new data. etcd admits none while any other member is missing."""
+    """Return the members that need new data. A bundle adds none while another member is missing."""
     absent = [member for member in members if not member.is_startable]
     return [] if all(member.condition is Condition.JOINING for member in absent) else absent
 
@@ -197,7 +197,6 @@ def _can_rejoin(survey: Survey, broken: Sequence[Member]) -> bool:
 
 
 def _rejoin_members(runbook: Runbook, broken: Sequence[Member]) -> None:
-    """Re-create the members. All but the last only leave at first, because etcd admits none while one is missing."""
     survey = runbook.survey
     kept = survey.list_data_dirs(member for member in survey.members if member.is_startable)
     has_newer_data = any(copy.index for copy in rivals.list_newer_copies(survey, kept))
@@ -205,12 +204,7 @@ def _rejoin_members(runbook: Runbook, broken: Sequence[Member]) -> None:
     for machine in machines:
         if len(machines) > 1 and machine.report is not None and machine.report.etcd.is_running:
             rescue.stop_member(runbook, machine, "Stop the member, so that no other member copies its data.")
-    listed = [machine for machine in machines if machine.target.address in survey.listed or not survey.listed]
-    for machine in listed[:-1]:
-        rescue.rejoin_member(runbook, machine, has_newer_data=has_newer_data, must_wait=True)
-        machine.expected_data = "none"
-    for machine in dict.fromkeys([*listed[-1:], *machines]):
-        rescue.rejoin_member(runbook, machine, has_newer_data=has_newer_data)
+    rescue.rejoin_members(runbook, machines, has_newer_data=has_newer_data)
 
 
 def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) -> list[Machine]:
@@ -413,7 +407,7 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
     healthy.lacks_settings |= any(change.operation in ("configure", "upgrade") for change in missed)
     runbook.prepare_spec(remaining)
     removal = runbook.build_change(
-        "Build the removal of the members that cannot run. etcd admits no new member while another one is missing.",
+        "Build the removal of the members that cannot run. A bundle adds no member while another one is missing.",
         Request(by=healthy.target.name),
     )
     options = ["--ignore", "history", "--ignore", "configuration"] if missed else []

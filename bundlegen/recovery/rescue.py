@@ -7,6 +7,7 @@ They need no bundle: the installed copy of the installer runs them, or else repo
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from bundlegen import layout
@@ -40,23 +41,29 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     machine.has_payload = machine.has_verifier = machine.has_rescue_commands = machine.has_edited_files = False
 
 
-def rejoin_member(runbook: Runbook, machine: Machine, *, has_newer_data: bool = False, must_wait: bool = False) -> None:
-    """Re-create a member from its peers.
+def rejoin_members(runbook: Runbook, machines: Sequence[Machine], *, has_newer_data: bool = False) -> None:
+    """Re-create members from their peers. With an older etcd, all but the last listed one only leave at first.
 
     Args:
         runbook: The steps so far.
-        machine: The member's machine.
-        has_newer_data: Whether the operator has given up data on it that the others lack.
-        must_wait: Whether another member is broken too, so that this one can only leave the cluster for now.
+        machines: The members' machines.
+        has_newer_data: Whether the operator has given up data on them that the others lack.
     """
-    runbook.require_untried(machine, "rejoin")
-    words = ["rejoin", *(["--accept-loss"] if has_newer_data else []), *machine.guard]
-    if must_wait:
-        description = "Remove the member from the cluster. etcd admits it again only when no other member is missing."
-        run_verb(runbook, machine, words, description, "Exit status 14.", exit_codes=(EXIT_UNHEALTHY,))
-    else:
+    entries, repetitions = runbook.survey.listed, []
+    listed = [machine for machine in machines if machine.target.address in entries or not entries]
+    for machine in dict.fromkeys([*listed, *machines]):
+        runbook.require_untried(machine, "rejoin")
+        words = ["rejoin", *(["--accept-loss"] if has_newer_data else []), *machine.guard]
         run_verb(runbook, machine, words, "Re-create the member with the data of the others.", "Exit status 0.")
-    runbook.give_up_data(machine)
+        runbook.give_up_data(machine)
+        if machine in listed[:-1]:
+            step, expected = runbook.steps.pop(), "Exit status 0, or 14 if etcd lets it only leave for now."
+            runbook.steps.append(replace(step, expected=expected, exit_codes=(0, EXIT_UNHEALTHY)))
+            command = f"test ! -e {layout.state_dir(runbook.site.cluster.name)}/rejoin || {{ {step.command}; }}"
+            repetitions.append(
+                replace(step, description="Finish the rejoin if it had to wait.", command=command, copy=())
+            )
+    runbook.steps += repetitions
 
 
 def save_running_member(runbook: Runbook, machine: Machine) -> None:
@@ -106,13 +113,12 @@ def run_verb(
     *,
     copy: Sequence[Path] = (),
     fetch: Sequence[Fetch] = (),
-    exit_codes: tuple[int, ...] = (0,),
 ) -> None:
     """Add a step that runs the installed copy of the installer if that can do the job, and otherwise report.run."""
     arguments = " ".join(map(quote_host_word, words))
     if machine.has_rescue_commands and machine.has_payload:
         command = f"bash {layout.installed_script_path(runbook.site.cluster.name)} {arguments}"
-        runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch, exit_codes=exit_codes)
+        runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch)
         return
     runbook.run_file(
         machine,
@@ -122,5 +128,4 @@ def run_verb(
         expected=expected,
         copy=copy,
         fetch=fetch,
-        exit_codes=exit_codes,
     )

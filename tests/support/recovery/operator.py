@@ -164,6 +164,9 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
     machine.files |= {path.name: model.files[path] for path in step.copy}
     if step.command is None:
         _do_by_hand(model, machine, step.description)
+    elif repetition := re.fullmatch(r"test ! -e \S+/rejoin \|\| \{ (.*); \}", step.command):
+        if machine.is_rejoining:
+            _on_host(model, replace(step, command=repetition[1]))
     elif run := re.search(r"(?:^|&& )(sh|/usr/local/sbin/bundlegen-apply) (\S+)\.run(?: -- (.*))?$", step.command):
         _require_signature(model, machine, step.command, run[1], run[2])
         if step.command.endswith(" link"):
@@ -387,10 +390,11 @@ def _rejoin(model: Model, machine: Machine, words: list[str]) -> None:
     can_join = len(peers) == len(others)
     require(can_join or machine not in model.list_serving(), "it could not join again")
     require(not any(peer.data.is_full for peer in peers), "an alarm is active")
-    model.moved_aside |= {machine.address} if machine.data else set()
     model.listed.pop(machine.address, None)
-    machine.data, machine.is_rejoining = None, True
+    machine.is_started, machine.is_rejoining = False, True
     if can_join:
+        model.moved_aside |= {machine.address} if machine.data else set()
+        machine.data = None
         if machine.obstacle:
             fail(machine, "rejoin")
         _admit(model, machine)
