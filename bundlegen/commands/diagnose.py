@@ -78,7 +78,7 @@ def _load_site(arguments: Arguments) -> Site:
         snapshot=snapshot,
         accepts_loss=arguments.accept_loss,
         is_passphrase_lost=arguments.lost_passphrase,
-        encrypts_ca_key=arguments.ca_passphrase_file is not None or arguments.lost_passphrase,
+        encrypts_ca_key=site.encrypts_ca_key or arguments.ca_passphrase_file is not None or arguments.lost_passphrase,
     )
 
 
@@ -115,8 +115,8 @@ def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
     message = (
         f"{problem} To get the steps as complete commands, run the same command with --sign-key and a key that they "
         "trust. The diagnosis itself signs nothing. If every such key is lost or has expired, omit --sign-key, and "
-        "comment out trust in the specification until a step has you put it back. The steps then run unsigned bundles. "
-        "Afterward, give the hosts a new key: bundlegen help signing"
+        "comment out trust in the specification. The steps then run unsigned bundles. "
+        "Afterward, put it back with a new key: bundlegen help signing"
     )
     findings = (*recovery.findings, Finding("", "signing-key", message))
     risk = Answer(recovery.overview.data_at_risk.value) if recovery.loss else recovery.overview.data_at_risk

@@ -291,7 +291,10 @@ def _format_step(number: int, step: RecoveryStep, model: int | None) -> Iterator
 
 
 def _wrap(text: str, prefix: str = "") -> str:
+    """Wrap the first line of a text. Any others end with commands, which must stay intact."""
+    first, *others = text.split("\n")
     indent = "  " if prefix else ""
-    return textwrap.fill(
-        text, _WIDTH, initial_indent=prefix, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    wrapped = textwrap.fill(
+        first, _WIDTH, initial_indent=prefix, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
+    return f"\n{indent}".join([wrapped, *others])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -15,7 +15,7 @@ from bundlegen.recovery.runbook import Runbook
 from bundlegen.recovery.site import CaState
 from bundlegen.recovery.timeline import has_expired_certificates, is_unproven
 from bundlegen.store.entries import Request
-from bundlegen.system.invocation import quote_path
+from bundlegen.system.invocation import Command, quote_path
 
 _CA_FILES: Final = ("ca.crt", "ca.key")
 
@@ -48,6 +48,22 @@ def rebuild_store(runbook: Runbook) -> None:
         # The new store already has an external CA as its active one.
         rotation = Request(operation="rotate-ca", now=True, new=site.cluster.pki.ca_files is not None)
         runbook.build_change("Replace the hosts' CA in one round.", rotation)
+
+
+def list_lapses(runbook: Runbook) -> Iterator[str]:
+    """Yield each protection that the steps may leave off, and how to turn it on."""
+    site, latest = runbook.site, runbook.site.history.latest
+    is_from_host = any(item.destination == site.store / "ca/ca.key" for step in runbook.steps for item in step.fetch)
+    is_plain = is_from_host or not (site.encrypts_ca_key or site.cluster.pki.ca_files)
+    if runbook.survey.timeline.needs_adoption and is_plain:
+        command = Command("encrypt-ca-key", site.cluster.name)
+        yield f"The CA key in the new store is not encrypted. To encrypt it after the steps, run: {command}"
+    had_trust = any(report.installed and report.installed.has_verifier for report in runbook.survey.reports)
+    if site.cluster.trust is None and (had_trust or (latest and latest.spec.get("trust"))):
+        yield (
+            "The steps verify no signature, and may leave the hosts without that protection. Afterward, put trust back "
+            f"in {site.spec} with a new key, build with --sign-key, and run that change: bundlegen help signing"
+        )
 
 
 def _undo_unproven_edits(runbook: Runbook) -> None:

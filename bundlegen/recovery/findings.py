@@ -25,7 +25,7 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     """Yield every problem, starting with those of the workstation. Call this before any step is added."""
     survey, site = runbook.survey, runbook.site
     if survey.timeline.needs_adoption:
-        yield Finding("", "store", f"The store {site.store} {survey.timeline.store_problem}.")
+        yield Finding("", "store", site.store_conflict or f"The store {site.store} {survey.timeline.store_problem}.")
     if site.is_passphrase_lost:
         yield Finding("", "passphrase", "The passphrase of the CA key is lost, so no certificate can be issued.")
     if survey.is_database_full:
@@ -236,9 +236,11 @@ def list_notes(survey: Survey) -> Iterator[str]:
             yield f"The steps reuse the machine of {member.name}. If it is gone, delete {member.report.file} first."
     for report in survey.strays:
         yield f"If {report.label} no longer exists, delete {report.file}, and run diagnose again."
-    if "--seal" in survey.site.carried_options:
+    if survey.is_sealed:
         command = Command("unlock-codes", survey.site.cluster.name)
         yield f"The bundles ask for their unlock codes. To list them, run: {command}"
+    if survey.site.output_conflict:
+        yield survey.site.output_conflict[0]
     for change in survey.timeline.unstarted:
         yield f"{change.name} was built, but no report shows {change.describe_proof_of_start()}."
     for report in survey.reports:

@@ -104,7 +104,7 @@ def _describe_missing_remedy(survey: Survey) -> str:
 def _conclude_health(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     warnings = tuple(findings.list_warnings(runbook.survey))
     has_warnings = bool(warnings) or any(machine.api_server is None for machine in runbook.control_planes)
-    has_warnings |= any(report.other_data for report in runbook.survey.reports)
+    has_warnings |= bool(runbook.site.output_conflict) or any(report.other_data for report in runbook.survey.reports)
     notes = tuple(dict.fromkeys((*diagnosis.notes, *warnings)))
     return replace(diagnosis, outcome="healthy", notes=notes, has_warnings=has_warnings)
 
@@ -201,7 +201,7 @@ def _conclude(diagnosis: Recovery, runbook: Runbook, strategy: Strategy, loss: L
         steps=tuple(runbook.steps),
         loss=loss,
         given_up=tuple(findings.list_given_up_data(runbook)),
-        notes=(*diagnosis.notes, *findings.list_side_notes(runbook.survey)),
+        notes=(*diagnosis.notes, *findings.list_side_notes(runbook.survey), *certificates.list_lapses(runbook)),
     )
 
 

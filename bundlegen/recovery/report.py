@@ -78,6 +78,9 @@ class Installation(JsonModel):
     host: _Name
     address: _Address
     change: _Name
+    change_id: _Hex = ""
+    payload_digest: _Hex = ""
+    sealed: bool = False
     ca_fingerprint: _Hex = ""
     ca_not_after: _Count = 0
     not_before: _Count = 0

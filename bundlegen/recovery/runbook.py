@@ -228,6 +228,9 @@ class Runbook:
         """Make the history end with the current change, and make the specification differ only in its members."""
         if not self._is_history_ready:
             self._is_history_ready = True
+            if self.site.output_conflict and not self.survey.timeline.needs_adoption:
+                description = "Set aside the changes that the store lacks. No report shows that a host has run one."
+                self.add_workstation_step(description, self.site.output_conflict[1], "No output.")
             self._withdraw_unstarted_changes()
         machine_ids = {
             machine.target.name: machine.report.machine.id
@@ -260,9 +263,10 @@ class Runbook:
             "--now": request.now,
             "--new": request.new,
             "--thin": self.site.has_payload and plan.operation.installs_payload,
+            "--seal": self.survey.is_sealed,
         }
         words = [*request.hosts, *(["--by", request.by] if request.by else []), *options]
-        words += [*(flag for flag, is_set in flags.items() if is_set), *self.site.carried_options]
+        words += [flag for flag, is_set in flags.items() if is_set]
         change = Change(
             number=plan.number,
             operation=plan.operation.name,
@@ -438,7 +442,6 @@ class Runbook:
         fetch: Sequence[Fetch] = (),
         has_verifier: bool = False,
         signed_for: Trust | None = None,
-        exit_codes: tuple[int, ...] = (0,),
     ) -> None:
         """Copy a self-extracting file to a machine and run it, verifying its signature if the site has a signer."""
         trust, files = self.site.cluster.trust, [file, *copy]
@@ -451,7 +454,7 @@ class Runbook:
                 self.add_host_step(machine, "Name the trusted signing keys.", signers_command, "No output.")
         signer = "" if trust is None else trust.signer
         command = format_bundle_command(file.name, arguments, signer=signer, has_verifier=has_verifier and bool(signer))
-        self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch, exit_codes=exit_codes)
+        self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch)
 
     def import_receipt(self, machine: Machine, change: Change) -> None:
         """Record that the machine has run ``change``. Without that, no later change may revert it."""

@@ -117,7 +117,7 @@ class Site:
         spec: The path of the specification file.
         store: The path of the store, which may not exist.
         output: The directory that contains the change directories.
-        changes: The active changes, oldest first. Empty if the store is lost.
+        changes: The active changes, oldest first. Empty if the store is lost or has a conflict.
         history: The history that ``changes`` summarizes.
         withdrawn: The names of the withdrawn changes.
         has_store: Whether anything exists at the path of the store.
@@ -129,7 +129,8 @@ class Site:
         enrolled_key_ids: The key IDs of each host's enrollment that no change has used yet.
         next_key_ids: The key IDs of each host's next keys from a receipt, which a renewal prefers to its current ones.
         exposed_hosts: The hosts whose current keys were in a bundle or stolen, so that a new CA must not certify them.
-        carried_options: The options of the latest change that a new change should have too, such as ``--seal``.
+        store_conflict: The evidence in the store against its own history, with the ways out on further lines.
+        output_conflict: The description of changes in ``output`` that the store lacks, and the command that moves them.
         sources: The position of each member's list item (``""``), ``address`` and ``machineID``, by host and field.
         can_write_payload: Whether the workstation still has the binaries and images, in any form.
         report_paths: The reports and directories on the command line.
@@ -157,7 +158,8 @@ class Site:
     enrolled_key_ids: Mapping[str, frozenset[str]] = field(default_factory=dict)
     next_key_ids: Mapping[str, frozenset[str]] = field(default_factory=dict)
     exposed_hosts: frozenset[str] = frozenset()
-    carried_options: tuple[str, ...] = ()
+    store_conflict: str = ""
+    output_conflict: tuple[str, str] | None = None
     sources: Mapping[tuple[str, str], SourceText] = field(default_factory=dict)
     can_write_payload: bool = True
     report_paths: tuple[Path, ...] = ()

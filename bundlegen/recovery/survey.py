@@ -70,6 +70,15 @@ class Survey:
         """Return the data directories of these members."""
         return self.list_copies(Form.DATA_DIR, on=[member.report for member in members])
 
+    @property
+    def is_sealed(self) -> bool:
+        """Whether new bundles must be sealed, according to the specification, or else the store or the hosts."""
+        pki, latest = self.site.cluster.pki, self.site.history.latest
+        was_sealed = latest is not None and latest.request.seal
+        if self.timeline.needs_adoption:
+            was_sealed |= any(report.installed and report.installed.sealed for report in self.reports)
+        return not pki.has_host_keys and (was_sealed if pki.seal is None else pki.seal)
+
     def is_given_up(self, report: Report) -> bool:
         """Return whether the operator has named a machine with --lost."""
         return self.find_target(report).name in self.lost

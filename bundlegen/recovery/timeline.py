@@ -9,6 +9,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.recovery.report import ListedMember, Report
 from bundlegen.recovery.site import BundleFacts, Change, Site
+from bundlegen.store.lineage import ChangeGraph
 
 
 class Timeline(NamedTuple):
@@ -76,13 +77,18 @@ def _find_store_problem(site: Site, reports: Sequence[Report]) -> str:
         if report.installed is not None
         if report.data or latest.get(report.installed.host, report.installed.address) == report.installed.address
     ]
-    known_changes = {change.name for change in site.changes} | site.withdrawn
-    hosts = {installed.change: installed.host for installed in installations}
+    interrupted = {report.host for report in reports if report.interrupted_change}
+    witnesses = [
+        # An interrupted run may have replaced only one of the files from which the name and the digest are read.
+        (item.host, item.change, item.change_id, "" if item.host in interrupted else item.payload_digest)
+        for item in installations
+    ]
     # A machine that left the cluster long ago also has an uninstalled change, so those count only as a last resort.
     if not any(report.installed and report.data for report in reports):
-        hosts |= {report.uninstalled_change: report.host or report.label for report in reports}
-    if unknown := sorted(hosts.keys() - {*known_changes, ""}):
-        return f"does not have the change {unknown[-1]}, which {hosts[unknown[-1]]} has run"
+        witnesses += [(item.host or item.label, item.uninstalled_change, "", "") for item in reports]
+    graph = ChangeGraph(site.history)
+    if problem := max((graph.check_installed_change(*witness) for witness in witnesses if witness[1]), default=""):
+        return problem
     cas = {installed.ca_fingerprint for installed in installations} - {""}
     return "does not have the CA that the hosts trust" if cas and cas.isdisjoint(site.ca_dirs) else ""
 

@@ -20,14 +20,15 @@ from bundlegen.recovery.changes import compute_key_ids, list_edited_fields, summ
 from bundlegen.recovery.site import CaState, Change, Site, SourceText
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
+from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import find_first_expiry
 from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
-from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.system.invocation import SPEC, Command
 
 
 def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Site:
@@ -44,6 +45,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     history = history_file.load_history(store)
     require_history(store)
     external, ca_problem = _load_external_ca(cluster, store)
+    wants_encryption = cluster.pki.encrypt_ca_key
     site = Site(
         cluster=cluster,
         spec=loaded.path,
@@ -55,7 +57,12 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         ca_state=_judge_ca(cluster, None, external, now),
         ca_problem=ca_problem,
         sources=dict(_locate_members(loaded)),
+        encrypts_ca_key="encrypted-ca-key" in history.features if wants_encryption is None else wants_encryption,
     )
+    if conflict := contradictions.find_store_contradiction(store, history):
+        ways = [way for way in conflict.hint.splitlines() if not way.endswith(str(Command("diagnose", SPEC)))]
+        text = "\n".join([f"{conflict.message} The steps rebuild the store, but there may be a shorter way:", *ways])
+        return replace(site, history=history, store_conflict=text, ca_dirs=contradictions.list_generated_cas(store))
     info, latest = store_json.load_store_info(store / STORE_JSON, cluster.name), history.latest
     if latest is None:
         return replace(site, history=history)
@@ -66,6 +73,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     edits = list_host_differences(recorded, keep_ca_key_host(recorded, _with_recorded_binaries(cluster, recorded)))
     cas = {ca: authorities.ca_certificate_path(store, info, ca) for change in history.changes for ca in change.cas}
     withdrawn = (history.find_by_number(number) for number in range(1, history.next_number))
+    unknown = contradictions.find_output_contradiction(store, history, site.output)
     offers = history.key_offers_by_host
     inventories = {
         host.name: list_host_keys(host.name, history, offers.get(host.name, ())) for host in cluster.all_hosts
@@ -88,7 +96,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
             for name, keys in latest.public_keys.items()
             if history.is_stolen(keys) or classify_key_reuse(name, keys, history) == "workstation"
         ),
-        carried_options=_list_carried_options(latest.request),
+        output_conflict=None if unknown is None else (unknown.message, unknown.command),
     )
 
 
@@ -115,10 +123,6 @@ def _with_recorded_binaries(cluster: Cluster, recorded: Cluster) -> Cluster:
         if cluster.binaries and recorded.binaries
         else cluster
     )
-
-
-def _list_carried_options(request: Request) -> tuple[str, ...]:
-    return ("--seal",) if request.seal else ()
 
 
 def _load_external_ca(cluster: Cluster, store: Path) -> tuple[Authority | None, str]:

@@ -83,7 +83,14 @@ IO_MODULES = (
 )
 
 # Modules that match IO_MODULES but must be pure, because the planner uses them.
-PURE_EXCEPTIONS = ("store.compact_members", "store.entries", "store.formats", "store.history", "store.payload")
+PURE_EXCEPTIONS = (
+    "store.compact_members",
+    "store.entries",
+    "store.formats",
+    "store.history",
+    "store.lineage",
+    "store.payload",
+)
 
 # Packaged templates are as constant as the code, so reading them through this module does not count as I/O.
 RESOURCE_READER = "system.resources"

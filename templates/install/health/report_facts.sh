@@ -104,7 +104,7 @@ join_json_items() {
 # Prints the installed bundle and its certificates as a JSON object.
 # Returns: 1, without any output, if no bundle of this cluster is installed.
 print_installation_facts() {
-  local host address change version not_before fingerprint file expiry earliest=0 pki_dir=${CONF[PKI_DIR]}
+  local host address change version digest not_before fingerprint file expiry earliest=0 pki_dir=${CONF[PKI_DIR]}
   host=$(installed_conf_value HOST) && address=$(installed_conf_value ADDRESS) || return 1
   change=$(installed_conf_value CHANGE) || change=create
   version=$(installed_conf_value BUNDLEGEN_VERSION) || version=''
@@ -117,6 +117,9 @@ print_installation_facts() {
   parse_number expiry "$(print_certificate_expiry "${CA_FILE}")" || true
   json_printf '{"host": %s, "address": %s, "change": %s, "version": %s,\n  "caFingerprint": %s,\n' \
     "${host}" "${address}" "${change}" "${version}" "${fingerprint%% *}"
+  digest=$(sha256 "${HOST_STATE_DIR}/bundle/MANIFEST") || digest=''
+  json_printf '  "changeId": %s, "payloadDigest": %s, ' "$(installed_conf_value CHANGE_ID)" "${digest}"
+  printf '"sealed": %s,\n' "$(print_json_boolean test "$(installed_conf_value SEALED)" = yes)"
   printf '  "caNotAfter": %d, "notBefore": %d, "notAfter": %d, "hasCaKey": %s, "hasVerifier": %s}' \
     "${expiry}" "${not_before}" "${earliest}" "$(print_json_boolean test -s "${pki_dir}/etcd/ca.key")" \
     "$(print_json_boolean test -x "${APPLY_COMMAND_PATH}")"
