@@ -72,6 +72,7 @@ SHARED_PARTS: Final = (
     "checks/host_keys.sh",
     "checks/image_file.sh",
     "checks/image_store.sh",
+    "checks/lineage.sh",
     "checks/mounts.sh",
     "checks/payload.sh",
     "checks/platform.sh",

@@ -118,7 +118,7 @@ check_member() {
   fi
 }
 
-# Checks that the installed change, if any, belongs to the same cluster and is not newer than this bundle.
+# Checks that the installed change, if any, belongs to the same cluster and is in this bundle's history.
 check_history() {
   local bundle_dir state_dir installed_change installed_number
   for bundle_dir in "${HOST_STATE_DIR%/*}"/*/bundle; do
@@ -132,6 +132,8 @@ check_history() {
   if ! installed_change=$(installed_conf_value CHANGE) \
     || ! parse_number installed_number "$(installed_conf_value CHANGE_NUMBER)"; then
     record_verdict history ok "no change is installed yet"
+  elif has_forked_change; then
+    report_forked_change
   elif ((installed_number > CONF[CHANGE_NUMBER])); then
     record_verdict history failed \
       "this bundle belongs to change ${CONF[CHANGE]}, but the newer change ${installed_change} is installed" \
@@ -140,7 +142,8 @@ check_history() {
     record_verdict history failed "the switch of this host's API server to ${CONF[CLUSTER]} is unfinished" \
       "$(print_finish_switch_hint)"
   else
-    record_verdict history ok "change ${installed_change} is installed"
+    warn_about_withdrawn_change
+    pass_check_by_default history "change ${installed_change} is installed"
   fi
 }
 

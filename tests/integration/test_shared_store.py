@@ -199,6 +199,8 @@ def test_changes_of_a_release_are_recognized_also_after_regeneration(version, tm
     for change in ("2-configure", "3-renew"):
         assert host.judge(mine.output / change) == "ok"
         host.install(mine.output / change)
+    # An older bundle of the same history is refused for its age, and not as a fork.
+    assert host.judge(mine.output / "2-configure") == "ok"
     reconcile(mine, host)
 
 
@@ -293,3 +295,16 @@ def test_build_removes_what_a_killed_build_of_another_change_left(mine):
     mine.run("build")
     # The store's lock does not show whether a report is still being written.
     assert [path.name for path in mine.output.glob(".*")] == [".unfinished-report-a1_b2c3d"]
+
+
+def test_control_plane_refuses_a_bundle_from_the_other_copy(tmp_path):
+    mine, host = Workstation(tmp_path / "a/site"), Host(tmp_path, "cp0")
+    mine.edit(controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.20"}]})
+    mine.run("build")
+    theirs = mine.clone(tmp_path / "b/site")
+    host.install(mine.output / "create")
+    for station in (mine, theirs):
+        station.run("renew")
+    assert host.judge(mine.output / "2-renew") == "ok"
+    host.install(mine.output / "2-renew")
+    assert host.judge(theirs.output / "2-renew") == "failed"

@@ -11,7 +11,7 @@ import tarfile
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from bundlegen.bundle.install_script import build_install_script
+from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from bundlegen.system.text import format_timestamp
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.records import make_receipt_json
@@ -20,7 +20,9 @@ from tests.support.shell.functions import run_with_functions
 JUDGE = r"""
 HOST_STATE_DIR=$1
 while IFS="'" read -r key value _; do CONF[${key%=}]=${value}; done < <(grep '^[A-Z]' "$2")
-if has_forked_change; then report_forked_change; else warn_about_withdrawn_change; fi
+if [[ ${CONF[KIND]} == control-plane ]]; then check_history
+elif has_forked_change; then report_forked_change
+else warn_about_withdrawn_change; fi
 echo "${CHECK_VERDICT[0]-ok}"
 """
 
@@ -115,7 +117,8 @@ class Host:
         (self.path / "bundle/bundle.conf").write_bytes(self.installations[-1].conf)
         (self.path / "bundle/MANIFEST").write_bytes(self.installations[-1].manifest)
         (self.path / "offered.conf").write_bytes(self._load(change).conf)
-        return run_with_functions(build_install_script(), JUDGE, self.path, self.path / "offered.conf")[0]
+        installer = build_control_plane_script() if self.name.startswith("cp") else build_install_script()
+        return run_with_functions(installer, JUDGE, self.path, self.path / "offered.conf")[0]
 
     def install(self, change):
         self.installations.append(self._load(change))

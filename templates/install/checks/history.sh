@@ -82,11 +82,11 @@ check_history() {
     fail_check "this bundle is for change ${change}, but the newer change ${uninstalled} has already run here" "${hint}"
   elif [[ ${IS_RETURNING_MEMBER} == yes && -z ${installed} ]]; then
     pass_check_by_default history "change ${change} will be reinstalled with this member's existing data"
+  elif has_forked_change; then
+    report_forked_change
   elif ((installed_number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
     fail_check "this bundle is for change ${change}, but the newer change ${installed} is installed" \
       "Use the bundle from the newest change. To roll this host back instead, run: ${INSTALLED_COMMAND} rollback"
-  elif [[ ${CONF[OPERATION]} != adopt ]] && has_forked_change; then
-    report_forked_change
   elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
     hint="Build from the PKI store that this cluster was created with."
     hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"

@@ -24,12 +24,21 @@ is_installed_from_earlier_store() {
 
 # Succeeds if the installed change was built by another copy of the store, so that this bundle would undo it.
 has_forked_change() {
-  local id
-  if ! is_same_host_installed || is_installed_from_earlier_store; then
+  local id number known_ids='' withdrawn_ids=''
+  if [[ ${CONF[OPERATION]} == adopt ]] || ! is_same_host_installed || is_installed_from_earlier_store; then
     return 1
   fi
-  id=$(print_installed_change_id) || return 1
-  [[ " ${CONF[CHANGE_ID]} ${CONF[KNOWN_CHANGE_IDS]} ${CONF[WITHDRAWN_CHANGE_IDS]} " != *" ${id} "* ]]
+  if parse_number number "$(installed_conf_value CHANGE_NUMBER)" && ((number > CONF[CHANGE_NUMBER])); then
+    # Only the later of two changes can know the other.
+    get_installed_conf_value KNOWN_CHANGE_IDS known_ids || return 1
+    get_installed_conf_value WITHDRAWN_CHANGE_IDS withdrawn_ids || return 1
+    id=${CONF[CHANGE_ID]}
+  else
+    id=$(print_installed_change_id) || return 1
+    known_ids="${CONF[CHANGE_ID]} ${CONF[KNOWN_CHANGE_IDS]}"
+    withdrawn_ids=${CONF[WITHDRAWN_CHANGE_IDS]}
+  fi
+  [[ " ${known_ids} ${withdrawn_ids} " != *" ${id} "* ]]
 }
 
 # Fails the history check with both sides of the fork and the ways out.
