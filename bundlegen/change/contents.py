@@ -27,6 +27,7 @@ from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
+from bundlegen.plan.procedure import has_enrolled_verifier
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.record import builder, render
 from bundlegen.record.comparison import SpecEdit
@@ -175,6 +176,7 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
         update={
             "key_reuse": classify_key_reuse(bundle.host, keys, history),
             "has_verifier": history.has_installed_verifier(bundle.host),
+            "has_enrolled_verifier": has_enrolled_verifier(plan, bundle.host),
         }
     )
 

@@ -203,7 +203,11 @@ def _get_explicit_operation(name: str) -> Operation:
 
 def _make_first_transition(history: History, spec: Cluster, request: Request) -> Transition:
     return Transition(
-        number=history.next_number, cluster=spec, previous_cluster=None, prior_history=History(), request=request
+        number=history.next_number,
+        cluster=spec,
+        previous_cluster=None,
+        prior_history=History(key_offers=history.key_offers, stolen_keys=history.stolen_keys),
+        request=request,
     )
 
 
