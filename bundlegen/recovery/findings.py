@@ -261,6 +261,7 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     if report.installed and report.installed.change in site.withdrawn and not report.interrupted_change:
         yield f"{name} has {report.installed.change} installed, although that change was withdrawn."
     yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
+    yield from (_quote(name, check) for check in report.checks if check.code == "missing-find")
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
     for data in report.other_data:

@@ -53,7 +53,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         baseline = rivals.list_baseline(survey)
         leads = [rivals.describe_lead(survey, copy, baseline) for copy in rivals.list_newer_copies(survey, baseline)]
         recovery = replace(recovery, notes=(*leads, *recovery.notes), has_warnings=recovery.has_warnings or bool(leads))
-    return replace(recovery, overview=summarize_recovery(survey, recovery))
+    return replace(recovery, notes=tuple(dict.fromkeys(recovery.notes)), overview=summarize_recovery(survey, recovery))
 
 
 def _choose_remedy(survey: Survey) -> Recovery:
@@ -80,7 +80,7 @@ def _choose_remedy(survey: Survey) -> Recovery:
     startable = [member for member in survey.members if member.is_startable] + repair.list_fragile_members(survey)
     try:
         for member in startable:
-            repair.require_no_manual_split(survey, member)
+            repair.require_no_withdrawn_change(survey, member)
         if survey.has_quorum(startable) and not (survey.is_earlier_cluster or survey.is_split_by_peer_urls):
             return _plan_repair(diagnosis, runbook)
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))

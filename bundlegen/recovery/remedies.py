@@ -129,7 +129,7 @@ def find_broken_tools(report: Report) -> Check | None:
     """Return the check of the tools if it has found a problem, which may have caused the report's other failures."""
     if report.etcd.has_leader and not any(check.verdict == "failed" for check in report.checks):
         return None
-    return report.find_problem("tools")
+    return next((check for check in report.checks if check.code == "tools"), None)
 
 
 def find_peer_error(report: Report) -> Check | None:

@@ -154,6 +154,12 @@ def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
 def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
     """Stop a member that needs its bundle during an outage. After another one's repair, the quorum may need it."""
     machine, report = runbook.get_member_machine(member), member.report
+    if _shuts_out_intact_member(runbook.survey, member):
+        description = (
+            "Stop the member, because an intact member rejects its certificates. This takes the cluster down until a "
+            "majority has those of the bundles again."
+        )
+        rescue.stop_member(runbook, machine, description, accepts_downtime=True)
     if member.condition is not Condition.WAITING or runbook.survey.serving_reports or machine.open_change:
         return
     if report and _needs_repair(runbook, member):
@@ -161,8 +167,18 @@ def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
         rescue.stop_member(runbook, machine, f"Stop the member, so that its bundle can {purpose}.")
 
 
-def require_no_manual_split(survey: Survey, member: Member) -> None:
-    """Raise NoPlanError if someone has given a member a CA or settings that keep the members apart."""
+def _shuts_out_intact_member(survey: Survey, member: Member) -> bool:
+    """Return whether a member serves with foreign certificates, while one with the right ones has no leader."""
+    report = member.report
+    if member.condition is not Condition.SERVING or report is None or not remedies.has_foreign_certificates(report):
+        return False
+    intact = [other for other in survey.members if survey.has_current_installation(other)]
+    is_left_out = bool(intact) and all(other.condition is Condition.WAITING for other in intact)
+    return is_left_out and report.has_code("tls-error")
+
+
+def require_no_withdrawn_change(survey: Survey, member: Member) -> None:
+    """Raise NoPlanError if a member waits for a leader with the CA or the settings of a withdrawn change."""
     report = member.report
     if report is None or report.installed is None or report.interrupted_change:
         return
@@ -170,13 +186,6 @@ def require_no_manual_split(survey: Survey, member: Member) -> None:
     is_withdrawn = change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure"))
     if is_withdrawn and member.condition is Condition.WAITING:
         raise NoPlanError(f"{member.name} has the withdrawn {change}. To undo it, run there: bash {script} rollback")
-    intact = {other.condition for other in survey.members if survey.has_current_installation(other)}
-    is_rejected = remedies.has_foreign_certificates(report) and report.has_code("tls-error")
-    if is_rejected and member.condition is Condition.SERVING and intact == {Condition.WAITING}:
-        raise NoPlanError(
-            "The serving members have certificates that the intact ones reject. To get steps that restore those of the "
-            f"bundles, stop each serving member, and write new reports: bash {script} stop --local --accept-downtime"
-        )
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
@@ -277,6 +286,7 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
+    is_rejected |= _shuts_out_intact_member(runbook.survey, member)
     can_start = machine.report is not None and machine.report.has_payload and not machine.foreign_certificates
     is_outdated = is_rejected or bool(missed)
     can_catch_up_later = not is_rejected and all(change.operation == "renew" for change in missed)

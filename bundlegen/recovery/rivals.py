@@ -97,7 +97,8 @@ def list_notable_copies(survey: Survey) -> list[DataCopy]:
     newer, is_complete = list_newer_copies(survey, baseline), sources.has_every_write(survey)
 
     def is_notable(copy: DataCopy) -> bool:
-        if copy.form is Form.DATA_DIR or copy in newer:
+        is_remnant = copy.form in (Form.DATABASE, Form.LONE_WAL) and not (copy.report.data or copy.is_set_aside)
+        if copy.form is Form.DATA_DIR or is_remnant or copy in newer:
             return True
         is_covered = any(compare(copy, other) in (Order.BEHIND, Order.EQUAL) for other in baseline)
         return not (is_covered or _is_part_of_data_dir(copy) or (is_complete and not copy.cluster_id))

@@ -419,7 +419,7 @@ class Runbook:
             paths, suffix = machine.foreign_certificates, f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
             # The host confirms the edits first, because someone may have repaired them since the report.
             filters = "".join(f" | grep -F {path}" for path in paths)
-            edits = f"""'("editedPaths"|{legacy.EDITS_MARKER}): [^]}}]*'"""
+            edits = f"""'"editedPaths": [^]]*|{legacy.EDITS_MARKER}: [^"]*'"""
             guard = f"{layout.HEALTH_COMMAND} --json | grep -oE {edits}{filters}"
             self.add_host_step(
                 machine,

@@ -8,6 +8,8 @@ import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from bundlegen.recovery.report import Report, quote_host_word
+from tests.support.recovery.broken_sites import break_site, list_commands
+from tests.support.recovery.observations import PEER_KEY
 from tests.support.recovery.workstation import describe_blank_machine
 from tests.support.shell.functions import run_with_functions
 
@@ -71,6 +73,7 @@ CAUSES = {
     "tls-error symptom": MEMBER.format("client", "verify error:num=20"),
     "unexplained symptom": r"""report_crash 'lookup "backend1" \n: no such host'""",
     "expires-soon note": EXPIRY.format(3),
+    "missing-find note": "list_missing_tools() { [[ $* != find ]] || echo find; }; check tools",
     "profile note": "report_profile() { fail_check x; }; check profile",
     "reissued-certificates note": "entry a.crt; pass is_reissued_key_pair; check files",
 }
@@ -205,3 +208,18 @@ def test_any_path_survives_a_report_and_the_command_that_names_it(tmp_path, name
     (data,) = read_report(otherData=[*map(json.loads, run(tmp_path, script))]).other_data
     assert data.path.isprintable()
     assert subprocess.check_output(["bash", "-c", f"cat {quote_host_word(data.path)}/snap/db"]) == b"found"
+
+
+@pytest.mark.parametrize(
+    ("verdict", "is_confirmed"),
+    [
+        ("PROBLEM_EDITED_PATHS=$2 record_verdict files failed x", True),
+        ('record_verdict files failed "modified since the install: $2"', True),
+        ('PROBLEM_PATHS=$2 record_verdict files failed "missing files: $2; modified since the install: /a"', False),
+    ],
+    ids=["code", "0.6", "other-file"],
+)
+def test_key_is_moved_aside_only_if_the_host_confirms_its_edit(tmp_path, verdict, is_confirmed):
+    (command,) = (item for item in list_commands(break_site("key_overwritten db2").diagnose()) if " && mv " in item)
+    filters = command.partition(" | ")[2].partition(" && ")[0]
+    assert bool(run(tmp_path, f"{verdict}; verdicts_json | {filters} || true", PEER_KEY)) == is_confirmed

@@ -9,6 +9,7 @@ from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.shell.hints import read_report_file
 
 DATABASE_DIR = "/var/lib/etcd/member/snap"  # The fake etcd writes only a WAL.
+CLIENT_CERTIFICATE = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
 ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 
 
@@ -49,7 +50,10 @@ def test_machine_that_is_no_host_reports_without_a_name(host, tmp_path):
     "version",
     [
         "0.4.0",
-        *(pytest.param(old, marks=pytest.mark.long("the same as for 0.4")) for old in ("0.1.0", "0.2.0", "0.3.0")),
+        *(
+            pytest.param(old, marks=pytest.mark.long("the same as for 0.4"))
+            for old in ("0.1.0", "0.2.0", "0.3.0", "0.5.0", "0.6.0")
+        ),
     ],
 )
 def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_path, version):
@@ -68,3 +72,8 @@ def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_
         assert run_cli_in_process(site, "build", "cluster.yaml").returncode == 0
     result = run_cli_in_process(site, *diagnose)
     assert json.loads(result.stdout).get("outcome") == "healthy", result.stdout
+
+    host.path(CLIENT_CERTIFICATE).unlink()
+    run_in_media(host, "sh report.run")
+    problem = read_report(host, "infra0.report.txt").find_problem("files")
+    assert (problem.kind, problem.paths) == ("repairable", (CLIENT_CERTIFICATE,))

@@ -7,7 +7,7 @@ import pytest
 from bundlegen.commands.diagnosis_output import convert_to_json, format_recovery
 from bundlegen.commands.shared_findings import merge_sentences
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import MisplacedPart
+from bundlegen.recovery.report import Check, MisplacedPart
 from bundlegen.recovery.result import KnownLoss, NoLoss, Target, UnknownLoss
 from tests.support.recovery import rehearsal as rehearsal_module
 from tests.support.recovery.broken_sites import (
@@ -185,3 +185,11 @@ def test_build_in_a_plan_prints_no_steps_of_its_own():
 def test_sentences_are_merged_only_if_they_say_the_same(sentences, merged):
     hosts = [Target(name, name) for name in ("etcd", "a", "a.b")]
     assert merge_sentences(sentences, hosts) == ([merged] if merged else sentences)
+
+
+def test_host_that_cannot_search_its_disks_is_trusted_and_named():
+    rehearsal = break_site("data_deleted db1", members=1)
+    check = Check(name="tools", verdict="warning", code="missing-find", kind="note", text="find is missing")
+    edit_reports(rehearsal, checks=(check,))
+    recovery = rehearsal.diagnose()
+    assert (recovery.outcome, check.text in str(recovery.notes)) == ("no-data", True)

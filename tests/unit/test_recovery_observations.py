@@ -295,7 +295,7 @@ def test_machine_that_also_has_the_address_of_another_member_gives_it_up():
     assert (step.target.name, step.description.split()[:2]) == ("db1", ["Remove", "10.0.0.2"])
 
 
-def test_majority_with_foreign_certificates_is_left_to_the_operator():
+def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_the_intact_member():
     rehearsal = break_site("member_cut_off db1")
     files = read_old_check(
         name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt"
@@ -305,8 +305,8 @@ def test_majority_with_foreign_certificates_is_left_to_the_operator():
     )
     for host in ("db2", "db3"):
         edit_report(rehearsal, host, checks=(files, network))
-    admission = rehearsal.diagnose().findings[-1]
-    assert (admission.kind, admission.message.endswith("stop --local --accept-downtime")) == ("no-plan", True)
+    commands = [command for command in list_commands(rehearsal.diagnose()) if ".run" in command]
+    assert ["stop --local --accept-downtime" in command for command in commands] == [True, True, False, False]
 
 
 def test_steps_do_not_run_a_wrapper_command_that_was_modified():

@@ -51,6 +51,7 @@ declare -rA PROBLEM_KINDS=(
   ['unexplained']=symptom
 
   ['expires-soon']=note
+  ['missing-find']=note
   ['profile']=note
   ['reissued-certificates']=note
 )
