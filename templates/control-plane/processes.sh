@@ -72,7 +72,7 @@ locate_kubelet_and_runtime() {
   if has_managed_binaries; then
     return 0
   fi
-  if [[ $(systemctl show -p ExecStart kubelet.service 2> /dev/null) =~ path=(/[^\ ]*/kubelet)\  ]]; then
+  if [[ $(systemctl show -p ExecStart kubelet.service 2> /dev/null) =~ argv\[\]=(/[^\ ]*/kubelet)\  ]]; then
     CONF[KUBELET_BINARY]=${BASH_REMATCH[1]}
   fi
   if is_control_plane; then

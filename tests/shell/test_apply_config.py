@@ -125,8 +125,8 @@ def test_upgrade_checks_for_losses_first_and_never_lowers_the_version(host, site
 
 
 @variant
-def test_new_name_is_reported_as_having_no_effect_without_the_ca_key(host, site):
-    host.path(f"{PKI}/ca.key").unlink()
+def test_new_name_is_reported_as_having_no_effect_on_a_certificate_of_another_ca(host, site):
+    host.write(f"{PKI}/apiserver.crt", host.path("/tmp/new/server.crt").read_text())
     names = read_names(host)
     assert re.search(r"no effect.*api\.example\.com", site.expect_exit(0, "apply-config"))
     assert read_names(host) == names
