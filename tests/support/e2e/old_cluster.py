@@ -65,7 +65,7 @@ class OldCluster:
         encryption = {
             "apiVersion": "apiserver.config.k8s.io/v1",
             "kind": "EncryptionConfiguration",
-            "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}]}],
+            "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": [key]}}, {"identity": {}}]}],
         }
         for host in hosts:
             host.exec(["bash", "-euc", control_planes.read_manual_commands()[0]])
