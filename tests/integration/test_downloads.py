@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from bundlegen.verify.reader import read_bundle
 from tests.support.binaries import AARCH64, make_executable, write_release_files
 from tests.support.builds import build_cluster_in_process, make_spec_data, read_host_bundle, write_spec
 from tests.support.cli import run_bundlegen
@@ -42,6 +43,17 @@ def test_script_downloads_everything_that_a_build_needs(tmp_path: Path, server: 
     assert "warning: cluster.yaml: images" not in run_bundlegen(tmp_path, "plan", "cluster.yaml").stderr
     bundle = read_host_bundle(build_cluster_in_process(tmp_path))
     assert (len(bundle.binaries), len(bundle.images)) == (6, 2)
+
+
+def test_packer_writes_a_base_bundle_with_the_downloads_before_any_enrollment(
+    tmp_path: Path, server: DownloadServer
+) -> None:
+    write_spec(tmp_path, make_spec_data(1, pki={"keys": "host"}) | yaml.safe_load(run_script(tmp_path, server).stdout))
+    run_bundlegen(tmp_path, "packer", "--base")
+    run_bundlegen(tmp_path, "verify", "out/prod/packer/base/base.run", "--full")
+    bundle = read_bundle(tmp_path / "out/prod/packer/base/base.run")
+    assert (len(bundle.binaries), len(bundle.images)) == (6, 2)
+    assert not (tmp_path / "pki").exists()
 
 
 def test_second_run_does_not_append_the_section_again(tmp_path: Path, server: DownloadServer) -> None:

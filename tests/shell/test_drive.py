@@ -93,10 +93,10 @@ def test_drive_that_is_pulled_out_affects_neither_the_status_nor_the_cleanup(hos
     assert [*drive.iterdir(), *host.path("/run").glob("bundlegen-unpack.*")] == []
 
 
-def write_production_spec(site, keys, signer=SIGNER):
+def write_production_spec(site, keys, signer=SIGNER, **fields):
     trust = {"signer": signer, "signers": [keys.allowed.decode().splitlines()[0].replace(SIGNER, signer)]}
     pki = {"keys": "host", "encryptionAlgorithm": "ECDSA-P256"}
-    write_spec(site, make_spec_data(1, pki=pki, trust=trust, **SANDBOX_FIELDS))
+    write_spec(site, make_spec_data(1, pki=pki, trust=trust, **SANDBOX_FIELDS, **fields))
 
 
 def carry(host, site, *words):
@@ -153,6 +153,20 @@ def test_image_of_a_production_cluster_is_baked_before_its_hosts_enroll(host, si
     enroll(host, site)
     [command] = carry(host, site, "build", "--sign-key", str(keys.good))
     assert f"Signed by {SIGNER}" in run(host, command)
+
+
+@pytest.mark.long("a member runs the same shared code")
+def test_control_plane_verifies_its_first_bundle_and_leaves_its_receipts(host, site, keys):
+    write_production_spec(site, keys, controlPlane={"hosts": [{"name": "cp0", "address": "10.0.1.21"}]})
+    enroll(host, site)
+    run(host, f"rm {layout.APPLY_COMMAND}; ip address del 10.0.0.6/24 dev lo; ip address add 10.0.1.21/24 dev lo")
+    enroll(host, site)
+    [command] = (line for line in carry(host, site, "build", "--sign-key", str(keys.good)) if "cp0.run" in line)
+    run(host, command, expect=11)
+    # The sandbox has neither a cluster nor the kernel settings of a control plane.
+    assert f"Signed by {SIGNER}" in run(host, f"{command} --ignore etcd --ignore forwarding --ignore system")
+    receipts = host.path("/media/prod-create/receipts").iterdir()
+    assert {json.loads(file.read_text())["outcome"] for file in receipts} == {"refused", "installed"}
 
 
 def test_report_travels_on_the_drive(host, site):
