@@ -46,20 +46,25 @@ def _write_bare_layer(target: Path) -> None:
     (target / "etc/systemd/system.conf.d/one-processor.conf").write_text(rig_binaries.SYSTEMD)
 
 
-def containerd_archive() -> Path:
-    """Return Debian's containerd in the layout of the upstream release archive."""
+def containerd_archive(suite: str = "trixie") -> Path:
+    """Return a Debian suite's containerd in the layout of the upstream release archive."""
 
     def pack(target: Path) -> None:
         with tarfile.open(target / "containerd.tar.gz", "w:gz", compresslevel=6) as archive:
             archive.add(target, "bin", recursive=False)
             for name in CONTAINERD_BINARIES:
-                archive.add(rootfs() / "usr/bin" / name, f"bin/{name}")
+                archive.add(rootfs(suite) / "usr/bin" / name, f"bin/{name}")
 
-    return cache.made_once("containerd-release", [str(rootfs()), CONTAINERD_BINARIES], pack) / "containerd.tar.gz"
+    recipe = [str(rootfs(suite)), CONTAINERD_BINARIES]
+    return cache.made_once("containerd-release", recipe, pack) / "containerd.tar.gz"
 
 
 def release_spec_fields(
-    binaries: Binaries, directory: Path, etcd_name: str = "", etcd_suite: str = images.ETCD_SUITE
+    binaries: Binaries,
+    directory: Path,
+    etcd_name: str = "",
+    etcd_suite: str = images.ETCD_SUITE,
+    host_suite: str = "trixie",
 ) -> dict[str, Any]:
     """Return the specification fields that make bundles carry all binaries and images.
 
@@ -68,6 +73,7 @@ def release_spec_fields(
         directory: An empty directory for links to the image archives.
         etcd_name: The name of the etcd image, if it is not kubeadm's default.
         etcd_suite: The Debian suite that provides etcd.
+        host_suite: The hosts' Debian suite. It provides containerd and runc, which need its C library.
     """
     archives = {
         f"etcd-{binaries.version}.tar": etcd_image.archive(etcd_name or binaries.etcd_image, etcd_suite),
@@ -78,8 +84,8 @@ def release_spec_fields(
     files = {
         "kubelet": binaries.kubelet,
         "kubeadm": binaries.kubeadm,
-        "containerd": containerd_archive(),
-        "runc": rootfs() / "usr/sbin/runc",
+        "containerd": containerd_archive(host_suite),
+        "runc": rootfs(host_suite) / "usr/sbin/runc",
     }
     return {
         "binaries": {name: str(path) for name, path in files.items()},

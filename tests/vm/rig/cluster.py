@@ -15,6 +15,7 @@ from tests.e2e.rig.keeper import Keeper
 from tests.support.e2e.bare_hosts import release_spec_fields
 from tests.support.e2e.clusters import BuiltCluster
 from tests.vm.rig.machine import ADDRESS, CLIENT_PORT
+from tests.vm.rig.system_disk import SUITE
 
 NAME = "vm"
 
@@ -40,7 +41,7 @@ def build_cluster(directory: Path, binaries: Binaries, *options: str, with_binar
     """Build the `create` change in ``directory``, with optional command-line arguments."""
     fields = get_image_fields(directory, binaries, OLD_ETCD)
     if with_binaries:
-        fields["binaries"] = release_spec_fields(binaries, directory)["binaries"]
+        fields["binaries"] = release_spec_fields(binaries, directory, host_suite=SUITE)["binaries"]
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     return BuiltCluster.make(directory, NAME, binaries.version, [ADDRESS], pki=pki, build_options=options, **fields)
 
