@@ -39,7 +39,7 @@ GUIDE = Path(__file__).parents[2] / "docs" / "air-gap.md"
 BINARY_NAME = f"bundlegen-{__version__}-linux-x86_64"
 UPSTREAM, REGISTRY = "registry.k8s.io", "127.0.0.1:5000"
 MIRROR_PORT = 5001
-CONTAINERD_VERSION = "1.6.20"
+CONTAINERD_VERSION = "1.7.24"
 
 
 def read_section_blocks(section: str) -> list[str]:

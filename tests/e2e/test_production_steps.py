@@ -11,6 +11,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
 import yaml
 
 from bundlegen import layout
@@ -18,6 +19,8 @@ from bundlegen.commands.drive import MOUNT_POINT
 from tests.e2e.rig.host import Host
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment
 from tests.support.e2e.host_keys import only_write_spec
+
+pytestmark = pytest.mark.long("shell/test_drive.py and shell/test_host_keys_page.py run these steps on one host")
 
 USER = "operator1"
 # These steps state conditions that do not apply: the hosts have packages, and Kubernetes does not use the cluster.
@@ -95,7 +98,8 @@ def test_printed_steps_create_and_renew_a_production_cluster(make_cluster, boot,
     operator.follow(steps)
     assert (list(operator.visits.values()), operator.command_count) == ([2, 2, 2], 17)
     [ca_key] = tmp_path.glob("pki/**/*.key")
-    assert ca_key.read_text().splitlines()[0] == "-----BEGIN ENCRYPTED PRIVATE KEY-----"
+    pem_labels = re.findall("BEGIN ([A-Z ]+)", ca_key.read_text())
+    assert pem_labels == ["ENCRYPTED PRIVATE KEY"]
     for timer in ("health", "maintain", "snapshot"):
         hosts[0].exec(["systemctl", "is-active", f"bundlegen-{timer}.timer"])
 
