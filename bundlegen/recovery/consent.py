@@ -68,10 +68,9 @@ def _list_alternatives_to_repair(survey: Survey) -> Iterator[str]:
             )
 
     yield from _list_diverged_data(survey, kept)
-    if newer := _list_usable_newer_copies(survey, kept):
-        yield from (rivals.describe_lead(survey, copy, kept) for copy in newer)
-        is_misplaced = newer[0].form in (Form.HIDDEN_DATA, Form.MISPLACED_DATABASE)
-        yield claims.describe_use(survey, newer[0]) if is_misplaced else remedy
+    newer, misplaced = _list_usable_newer_copies(survey, kept), (Form.HIDDEN_DATA, Form.MISPLACED_DATABASE)
+    yield from (rivals.describe_lead(survey, copy, kept) for copy in newer)
+    yield from dict.fromkeys(claims.describe_use(survey, copy) if copy.form in misplaced else remedy for copy in newer)
 
 
 def _list_usable_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy]:

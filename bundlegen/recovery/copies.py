@@ -91,6 +91,9 @@ def compare(copy: DataCopy, other: DataCopy) -> Order:
     # A later term proves nothing, because any start raises it, even that of an older copy. A committed entry does.
     if copy.term > other.term > 0 and copy.commit > other.commit > 0:
         return Order.AHEAD
+    if copy.term > other.term > 0 and copy.index <= other.commit:
+        # The two logs have forked.
+        return Order.UNKNOWN
     # The log of a former leader can be the longest, and still end with entries that were never committed.
     index = copy.commit if 0 < copy.term < other.term else copy.index
     if index == other.index:

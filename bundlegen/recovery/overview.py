@@ -89,7 +89,8 @@ def _list_machines(survey: Survey) -> Iterator[MachineRow]:
             continue
         copies = tuple(_describe_copy(survey, copy) for copy in notable if copy.report is report)
         change = report.installed.change if report.installed else ""
-        yield MachineRow(target, "api-server-down" if report.has_failed("api-server") else state, change, copies)
+        is_failing = state in ("serving", "control-plane") and report.has_failed("member", "api-server")
+        yield MachineRow(target, "failing" if is_failing else state, change, copies)
 
 
 def _describe_copy(survey: Survey, copy: DataCopy) -> str:

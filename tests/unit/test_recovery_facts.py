@@ -193,3 +193,11 @@ def test_host_that_cannot_search_its_disks_is_trusted_and_named():
     edit_reports(rehearsal, checks=(check,))
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, check.text in str(recovery.notes)) == ("no-data", True)
+
+
+def test_shorter_log_of_a_later_term_is_listed_because_it_has_forked():
+    rehearsal = break_site("all_members_stopped")
+    data = find_report(rehearsal, "db1").data
+    copies = [data.model_copy(update={"path": f"/{term}", "term": term, "index": 9, "commit": 9}) for term in (2, 3)]
+    edit_report(rehearsal, "db1", other_data=tuple(copies))
+    assert rehearsal.diagnose().overview.machines[0].data[1:] == ("data directory /3, term 3, index 9",)
