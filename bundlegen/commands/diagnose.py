@@ -13,9 +13,9 @@ from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json,
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.host_files import report_files
 from bundlegen.plan.recorded_spec import parse_recorded_spec
+from bundlegen.recovery.inputs.site import Site
 from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
 from bundlegen.recovery.result import Answer, Finding, Recovery, SetAsideFile
-from bundlegen.recovery.site import Site
 from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.load import load_spec

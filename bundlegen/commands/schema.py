@@ -15,7 +15,7 @@ from bundlegen.commands.schema_names import apply_published_names
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.host_files.enrollment_import import Enrollment
 from bundlegen.record import receipts, schema
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.schema import build_json_schema
 from bundlegen.store import entries

@@ -13,9 +13,9 @@ from bundlegen import layout
 from bundlegen.errors import Problem, UsageError, VerificationError
 from bundlegen.host_files.enrollment_import import Enrollment
 from bundlegen.host_files.reader import HostFile, UnusedFile, read_host_files
-from bundlegen.recovery.changes import compute_key_ids
-from bundlegen.recovery.report import REPORT_FORMAT, Report
-from bundlegen.recovery.site import EnrollmentFile
+from bundlegen.recovery.inputs.changes import compute_key_ids
+from bundlegen.recovery.inputs.report import REPORT_FORMAT, Report
+from bundlegen.recovery.inputs.site import EnrollmentFile
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.json_model import JsonModel

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from bundlegen.recovery import evidence, remedies
-from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Check, EtcdProcess, Report, quote_host_word
+from bundlegen.recovery.assessment import problems, report_selection
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.assessment.timeline import has_expired_certificates
+from bundlegen.recovery.inputs.report import Check, EtcdProcess, Report, quote_host_word
 from bundlegen.recovery.result import Finding, GivenUpData
-from bundlegen.recovery.runbook import Runbook
-from bundlegen.recovery.survey import Survey
-from bundlegen.recovery.timeline import has_expired_certificates
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.system.invocation import Command
 from bundlegen.system.text import format_timestamp, truncate_list
 
@@ -72,7 +72,7 @@ def _list_machine_findings(runbook: Runbook, machine: Machine, *, is_failing: bo
     name, report = machine.target.name, machine.report
     if report is None:
         return
-    if remedies.needs_mount(report):
+    if problems.needs_mount(report):
         # Whatever else the report shows may be the effect of that.
         yield from (Finding(name, "unmounted", f"{path} is not mounted on {name}.") for path in report.unmounted)
         return
@@ -89,12 +89,12 @@ def _list_machine_findings(runbook: Runbook, machine: Machine, *, is_failing: bo
         if report.find_problem("runtime"):
             problem = "the container runtime does not answer"
         yield Finding(name, "payload", f"On {name}, {problem}.", is_consequence=report.has_code("runtime-error"))
-    damage = remedies.list_damage(report)
-    if remedies.has_foreign_certificates(report) or (report.data and is_failing):
+    damage = problems.list_damage(report)
+    if problems.has_foreign_certificates(report) or (report.data and is_failing):
         damage += [check for check in report.checks if check not in damage and check.edited_paths]
-    damage += filter(None, [remedies.find_peer_error(report)])
-    damage += [check for check in remedies.list_api_server_obstacles(report) if check not in damage]
-    for check in (*damage, *remedies.list_obstacles(report, runbook.site.now)):
+    damage += filter(None, [problems.find_peer_error(report)])
+    damage += [check for check in problems.list_api_server_obstacles(report) if check not in damage]
+    for check in (*damage, *problems.list_obstacles(report, runbook.site.now)):
         # The member's own finding quotes the error with which etcd has exited.
         if check.name != "diagnosis" or not report.etcd.error_class:
             is_consequence = check.kind == "symptom" and has_expired_certificates(report, runbook.site.now)
@@ -117,7 +117,7 @@ def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator
         yield Finding(name, "control-plane", f"The manifest of the API server on {name} was moved away.")
     elif api_server is not None and not report.is_kubelet_active:
         yield Finding(name, "control-plane", f"kubelet is not running on {name}.")
-    elif remedies.needs_api_server_restart(report):
+    elif problems.needs_api_server_restart(report):
         yield Finding(name, "control-plane", f"The API server on {name} fails, and is older than its etcd CA file.")
     elif api_server and set(api_server.etcd_addresses) != set(runbook.survey.timeline.current.members.values()):
         yield Finding(name, "control-plane", f"The --etcd-servers on {name} differ from the members' addresses.")
@@ -136,7 +136,7 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
         observers = [
             survey.name_machine(observer)
             for observer in survey.reports[:index]
-            if (view := evidence.find_view(observer, subject)) and not view.is_reachable
+            if (view := report_selection.find_view(observer, subject)) and not view.is_reachable
         ]
         if observers and subject.etcd.has_leader:
             name = survey.name_machine(subject)
@@ -162,7 +162,7 @@ def list_side_notes(survey: Survey) -> Iterator[str]:
     """Yield the failed runs, and the remedies for the failed checks that the steps do not deal with."""
     yield from (finding.message for finding in list_failed_runs(survey))
     for name, report in survey.assignment.by_host.items():
-        yield from (_quote(name, check) for check in remedies.list_side_failures(report, survey.site.now))
+        yield from (_quote(name, check) for check in problems.list_side_failures(report, survey.site.now))
 
 
 def list_unconfirmed_hosts(survey: Survey) -> Iterator[str]:
@@ -252,15 +252,15 @@ def list_notes(survey: Survey) -> Iterator[str]:
 
 def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     site, name, created_at = survey.site, survey.name_machine(report), format_timestamp(report.created_at)
-    if evidence.has_wrong_clock(report, site.now):
+    if report_selection.has_wrong_clock(report, site.now):
         yield f"The clock of {name} or that of the workstation is wrong: {report.file} is dated {created_at}."
     elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
-    elif evidence.is_from_earlier_round(report, survey.reports[0], site.now):
+    elif report_selection.is_from_earlier_round(report, survey.reports[0], site.now):
         yield f"{report.file} is from an earlier round than {survey.reports[0].file}, and may be outdated."
     if report.installed and report.installed.change in site.withdrawn and not report.interrupted_change:
         yield f"{name} has {report.installed.change} installed, although that change was withdrawn."
-    yield from (_quote(name, check) for check in remedies.list_future_obstacles(report))
+    yield from (_quote(name, check) for check in problems.list_future_obstacles(report))
     yield from (_quote(name, check) for check in report.checks if check.code == "missing-find")
     damaged = (item for item in report.snapshots if item.is_intact is False)
     yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
@@ -273,9 +273,9 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
         )
     if (hidden := report.hidden_data) and hidden.index > report.position[1]:
         yield f"The mount at {hidden.mount_point} on {name} hides etcd data up to Raft index {hidden.index:,}."
-    if evidence.has_misread_position(site, report):
+    if report_selection.has_misread_position(site, report):
         yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
-    if report.unmounted and not remedies.needs_mount(report):
+    if report.unmounted and not problems.needs_mount(report):
         state = "is serving" if report.etcd.has_leader else "has its files"
         yield f"{name} {state}, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
     if report.find_problem("requests") and report is next(iter(survey.serving_reports), None):

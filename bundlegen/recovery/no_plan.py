@@ -6,11 +6,12 @@ import shlex
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from bundlegen.recovery import findings, rescue
-from bundlegen.recovery.report import Report
+from bundlegen.recovery import findings
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.result import Finding, Recovery
-from bundlegen.recovery.runbook import HOST_DIR, Runbook
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps import data_steps
+from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
 
 
 def admit_no_plan(diagnosis: Recovery, survey: Survey, reason: str) -> Recovery:
@@ -35,7 +36,7 @@ def _save_data(runbook: Runbook, report: Report) -> None:
     machine = runbook.get_reporting_machine(report)
     description = "Save this machine's data, and copy the file to another machine. It contains all Kubernetes Secrets."
     if report.etcd.has_leader or (report.etcd.is_running and report.is_healthy):
-        rescue.run_verb(runbook, machine, ["snapshot", "--output", f"{name}.db"], description, f"{name}.db exists.")
+        data_steps.run_verb(runbook, machine, ["snapshot", "--output", f"{name}.db"], description, f"{name}.db exists.")
         return
     directories = [f"{site.cluster.etcd.data_dir}/member"]
     if report.data is not None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bundlegen.recovery import rivals
-from bundlegen.recovery.copies import DataCopy, Form
-from bundlegen.recovery.members import Condition
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Condition
+from bundlegen.recovery.data import rivals
+from bundlegen.recovery.inputs.copies import DataCopy, Form
 from bundlegen.recovery.result import Answer, KnownLoss, MachineRow, NoLoss, Overview, Recovery
-from bundlegen.recovery.runbook import Runbook
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps.runbook import Runbook
 
 
 def summarize_recovery(survey: Survey, recovery: Recovery) -> Overview:

@@ -10,28 +10,17 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-from bundlegen.recovery import (
-    certificates,
-    claims,
-    consent,
-    evidence,
-    findings,
-    hosts,
-    inquiry,
-    misplaced,
-    moving_in,
-    repair,
-    restore,
-    rivals,
-    sources,
-)
+from bundlegen.recovery import findings
+from bundlegen.recovery.assessment import moving_in, report_selection
+from bundlegen.recovery.assessment.cluster_state import Survey, survey_cluster
+from bundlegen.recovery.data import claims, consent, rivals, sources
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.site import Site
 from bundlegen.recovery.no_plan import admit_no_plan
 from bundlegen.recovery.overview import summarize_recovery
-from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Finding, Loss, NoPlanError, Recovery, SetAsideFile, Strategy
-from bundlegen.recovery.runbook import Runbook
-from bundlegen.recovery.site import Site
-from bundlegen.recovery.survey import Survey, survey_cluster
+from bundlegen.recovery.steps import certificates, host_steps, misplaced, prerequisites, repair, restore
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.system.text import truncate_list
 
 UNUSABLE_CA: Final = "unusable-ca"
@@ -59,7 +48,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
 def _choose_remedy(survey: Survey) -> Recovery:
     site, runbook = survey.site, Runbook(survey)
     problems = tuple(findings.list_findings(runbook))
-    dates = [evidence.date_report(report, site.now) for report in survey.reports]
+    dates = [report_selection.date_report(report, site.now) for report in survey.reports]
     diagnosis = Recovery(
         outcome="needs-input",
         findings=problems,
@@ -70,8 +59,8 @@ def _choose_remedy(survey: Survey) -> Recovery:
     if move := moving_in.find_unfinished_move(survey):
         return replace(diagnosis, findings=(move,))
     if problems and (targets := moving_in.list_unreported_control_planes(survey)):
-        return _ask(diagnosis, runbook, inquiry.request_reports(runbook, targets))
-    if questions := inquiry.inquire(runbook, has_problems=bool(problems)):
+        return _ask(diagnosis, runbook, prerequisites.request_reports(runbook, targets))
+    if questions := prerequisites.inquire(runbook, has_problems=bool(problems)):
         return _ask(diagnosis, runbook, questions)
     if not problems:
         if not any(findings.list_unexplained_failures(survey)):
@@ -109,9 +98,9 @@ def _conclude_health(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     return replace(diagnosis, outcome="healthy", notes=notes, has_warnings=has_warnings)
 
 
-def _ask(diagnosis: Recovery, runbook: Runbook, questions: inquiry.Inquiry) -> Recovery:
+def _ask(diagnosis: Recovery, runbook: Runbook, questions: prerequisites.Inquiry) -> Recovery:
     if questions.question and questions.question.kind == "disputed-data":
-        questions = inquiry.request_comparable_reports(runbook) or questions
+        questions = prerequisites.request_comparable_reports(runbook) or questions
     return replace(
         diagnosis,
         findings=(*diagnosis.findings, *filter(None, [questions.question])),
@@ -123,11 +112,11 @@ def _ask(diagnosis: Recovery, runbook: Runbook, questions: inquiry.Inquiry) -> R
 def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     survey = runbook.survey
     if question := consent.ask_before_repair(survey):
-        return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
+        return _ask(diagnosis, runbook, prerequisites.Inquiry(question=question))
     _prepare_site(runbook, survey.lost)
     fragile = repair.list_fragile_members(survey)
     repair.repair_cluster(runbook, fragile)
-    hosts.postpone_new_machines(runbook)
+    host_steps.postpone_new_machines(runbook)
     if len(runbook.steps) == 1:
         # That is the final check, which would lead to the same diagnosis forever.
         raise NoPlanError(_describe_missing_remedy(survey))
@@ -139,11 +128,11 @@ def _plan_restore(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     survey = runbook.survey
     _require_outage(survey)
     if survey.site.snapshot is None and (targets := misplaced.return_misplaced_data(runbook)):
-        return _ask(diagnosis, runbook, inquiry.request_reports(runbook, targets))
+        return _ask(diagnosis, runbook, prerequisites.request_reports(runbook, targets))
     source = sources.choose_source(survey)
     if source and (question := consent.ask_before_restore(survey, source)):
-        return _ask(diagnosis, runbook, inquiry.Inquiry(question=question))
-    if (source or survey.members_running_from_memory) and (questions := inquiry.settle_data(runbook)):
+        return _ask(diagnosis, runbook, prerequisites.Inquiry(question=question))
+    if (source or survey.members_running_from_memory) and (questions := prerequisites.settle_data(runbook)):
         return _ask(diagnosis, runbook, questions)
     if source is None:
         if holders := [report for report in survey.reports if report.data or report.database or report.other_data]:
@@ -185,7 +174,7 @@ def _require_outage(survey: Survey) -> None:
 def _prepare_site(runbook: Runbook, lost: Collection[str]) -> None:
     for machine in runbook.machines:
         if machine.target.name in lost:
-            hosts.provide_machine(runbook, machine)
+            host_steps.provide_machine(runbook, machine)
     if runbook.survey.timeline.needs_adoption:
         certificates.rebuild_store(runbook)
 

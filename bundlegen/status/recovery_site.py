@@ -16,8 +16,8 @@ from bundlegen.pki.authority import Authority
 from bundlegen.pki.validation import parse_certificate
 from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
 from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
-from bundlegen.recovery.changes import compute_key_ids, list_edited_fields, summarize_changes
-from bundlegen.recovery.site import CaState, Change, Site, SourceText
+from bundlegen.recovery.inputs.changes import compute_key_ids, list_edited_fields, summarize_changes
+from bundlegen.recovery.inputs.site import CaState, Change, Site, SourceText
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status import contradictions

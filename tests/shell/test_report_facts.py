@@ -8,8 +8,8 @@ import struct
 
 import pytest
 
-from bundlegen.recovery.remedies import list_foreign_certificates
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.assessment.problems import list_foreign_certificates
+from bundlegen.recovery.inputs.report import Report
 from tests.support.etcd_database import make_database
 from tests.support.shell.control_plane import ControlPlanePayload
 from tests.support.shell.member_data import write_member_data

@@ -6,8 +6,8 @@ import pytest
 
 from bundlegen.commands.diagnosis_output import convert_to_json, format_recovery
 from bundlegen.commands.shared_findings import merge_sentences
+from bundlegen.recovery.inputs.report import Check, MisplacedPart
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Check, MisplacedPart
 from bundlegen.recovery.result import KnownLoss, NoLoss, Target, UnknownLoss
 from tests.support.recovery import rehearsal as rehearsal_module
 from tests.support.recovery.broken_sites import (

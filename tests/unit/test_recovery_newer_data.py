@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.report import ApiServer, EtcdProcess, MisplacedPart, Snapshot, UnreadFile
+from bundlegen.recovery.inputs.report import ApiServer, EtcdProcess, MisplacedPart, Snapshot, UnreadFile
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import (
     break_site,

@@ -5,9 +5,9 @@ from datetime import timedelta
 
 import pytest
 
+from bundlegen.recovery.inputs.report import Alarm, EtcdProcess, MachineIdentity
+from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Alarm, EtcdProcess, MachineIdentity
-from bundlegen.recovery.site import CaState
 from tests.support.recovery.broken_sites import (
     break_site,
     edit_report,

@@ -5,13 +5,13 @@ from functools import cache
 
 import pytest
 
-from bundlegen.recovery import claims, rivals, sources
-from bundlegen.recovery.copies import Form
-from bundlegen.recovery.members import Condition
+from bundlegen.recovery.assessment.cluster_state import survey_cluster
+from bundlegen.recovery.assessment.members import Condition
+from bundlegen.recovery.data import claims, rivals, sources
+from bundlegen.recovery.inputs.copies import Form
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
-from bundlegen.recovery.survey import survey_cluster
 from tests.support.recovery.model import Model
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.rehearsal import Rehearsal

@@ -2,7 +2,7 @@
 
 from pydantic import TypeAdapter
 
-from bundlegen.recovery.report import AnyCheck, AnyFailedRun
+from bundlegen.recovery.inputs.report import AnyCheck, AnyFailedRun
 from tests.support.recovery.model import Model
 from tests.support.recovery.rehearsal import Rehearsal
 from tests.support.site_choices import PLAIN_SITE

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 
-from bundlegen.recovery.site import CaState
+from bundlegen.recovery.inputs.site import CaState
 from bundlegen.store.entries import Request
 from tests.support.recovery.model import PAST, Built, Data, Entry, Machine, Model, Snapshot
 

@@ -13,9 +13,9 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen.recovery.changes import compute_key_ids, summarize_changes
-from bundlegen.recovery.forecast import Forecast
-from bundlegen.recovery.site import CaState, Change
+from bundlegen.recovery.inputs.changes import compute_key_ids, summarize_changes
+from bundlegen.recovery.inputs.site import CaState, Change
+from bundlegen.recovery.steps.forecast import Forecast
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History

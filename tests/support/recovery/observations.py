@@ -6,8 +6,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from bundlegen.recovery.report import Report
-from bundlegen.recovery.site import BundleFacts, CaState, EnrollmentFile, Site, SourceText
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.site import BundleFacts, CaState, EnrollmentFile, Site, SourceText
 from tests.support.recovery.model import START, Data, Machine, Model
 
 FIRST_HOST_LINE = 10

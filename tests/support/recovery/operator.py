@@ -11,8 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from bundlegen.layout import parse_change_number
+from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.result import RecoveryStep
-from bundlegen.recovery.site import CaState
 from bundlegen.store.entries import Request
 from tests.support.recovery.model import Built, Data, Entry, Machine, Model, Snapshot
 from tests.support.recovery.observations import FIRST_HOST_LINE, MOUNT_POINTS, OTHER_DATA_DIR, PEER_KEY

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
 
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import NoLoss, Recovery
 from tests.support.recovery.faults import FAULTS, PARTIAL_LOSSES
 from tests.support.recovery.model import Machine, Model

@@ -13,8 +13,8 @@ import yaml
 
 from bundlegen.commands.schema import build_output_schema
 from bundlegen.record.procedure import Procedure
-from bundlegen.recovery.changes import compute_key_ids
-from bundlegen.recovery.site import compute_cluster_id
+from bundlegen.recovery.inputs.changes import compute_key_ids
+from bundlegen.recovery.inputs.site import compute_cluster_id
 from bundlegen.store.history_file import load_history
 from tests.support import enrollment
 from tests.support.builds import run_cli_in_process

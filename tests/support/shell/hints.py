@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from bundlegen.host_files.report_files import read_reports
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.inputs.report import Report
 
 
 def find_report_command(output: str) -> str:

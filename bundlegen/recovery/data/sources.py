@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from bundlegen.recovery.copies import DataCopy, Form, Order, compare
-from bundlegen.recovery.evidence import has_wrong_clock
-from bundlegen.recovery.report import Report
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.report_selection import has_wrong_clock
+from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare
+from bundlegen.recovery.inputs.report import Report
 
 _CLOCK_SKEW_SECONDS: Final = 60
 

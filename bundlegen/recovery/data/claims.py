@@ -8,14 +8,14 @@ from datetime import UTC, datetime
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery import rivals, sources
-from bundlegen.recovery.copies import DataCopy, Form, Order, compare
-from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Report, quote_host_word
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.data import rivals, sources
+from bundlegen.recovery.data.sources import Source
+from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare
+from bundlegen.recovery.inputs.report import Report, quote_host_word
+from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, UnknownLoss
-from bundlegen.recovery.site import Change
-from bundlegen.recovery.sources import Source
-from bundlegen.recovery.survey import Survey
 from bundlegen.system.text import format_timestamp, truncate_list
 
 NO_REVERT: Final = (

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.recovery import remedies
-from bundlegen.recovery.report import Report, has_release
+from bundlegen.recovery.assessment import problems
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.inputs.report import Report, has_release
 from bundlegen.recovery.result import Target
-from bundlegen.recovery.survey import Survey
 
 
 @dataclass
@@ -127,7 +127,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         lacks_settings=any(run.code == "configuration" for run in report.list_failed_runs("install")),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
-        has_payload=not remedies.needs_bundle(report) or (report.is_rejoining and report.has_payload),
+        has_payload=not problems.needs_bundle(report) or (report.is_rejoining and report.has_payload),
         # An interrupted run may have installed only a part of its files.
         has_rescue_commands=installed is not None
         and has_release(installed.version, 0, 6)
@@ -137,14 +137,14 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
 
 def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]:
     """Return the foreign certificates and keys, unless a new store adopts the CA that has issued them."""
-    paths = remedies.list_foreign_certificates(report)
+    paths = problems.list_foreign_certificates(report)
     adopts_ca = is_adopted and report.installed is not None and bool(report.installed.ca_fingerprint)
     return [] if adopts_ca and any(path.endswith("/ca.crt") for path in paths) else paths
 
 
 def _has_damaged_verifier(report: Report) -> bool:
     """Return whether bundlegen-apply or its list of keys is missing or modified."""
-    return any(remedies.is_file_damaged(report, path) for path in (layout.ALLOWED_SIGNERS, layout.APPLY_COMMAND))
+    return any(problems.is_file_damaged(report, path) for path in (layout.ALLOWED_SIGNERS, layout.APPLY_COMMAND))
 
 
 def _has_edited_files(report: Report) -> bool:
@@ -163,7 +163,7 @@ def _describe_api_server(survey: Survey, target: Target, report: Report | None) 
         return None
     is_stopped = report.api_server.is_parked or not report.is_kubelet_active
     endpoints = frozenset(report.api_server.etcd_addresses)
-    has_outdated_ca = remedies.needs_api_server_restart(report)
+    has_outdated_ca = problems.needs_api_server_restart(report)
     # A problem of etcd hides any other reason for which the API server fails.
     is_unverified = report.has_failed("api-server") and any(member.reason for member in survey.members)
     return ApiServerState(endpoints, members, is_stopped, has_outdated_ca, is_unverified=is_unverified)

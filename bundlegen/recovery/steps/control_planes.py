@@ -8,10 +8,11 @@ from bundlegen import layout
 from bundlegen.procedure.control_planes import BACK_OFF_NOTE, WAIT_COMMAND, format_link_command
 from bundlegen.procedure.restore import START_API_SERVER_COMMAND, STOP_API_SERVER_COMMAND
 from bundlegen.record import procedure
-from bundlegen.recovery import certificates, hosts, remedies
-from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.result import Fetch, RecoveryStep
-from bundlegen.recovery.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.steps import certificates, host_steps
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
 LINK_KINDS: Final = ("link", "set-endpoints", "upload-config", "restart-api-server")
@@ -41,7 +42,7 @@ def install_files(runbook: Runbook, machine: Machine) -> None:
     if api_server is None:
         return
     _remove_obstacles(runbook, machine)
-    if hosts.needs_bundle(runbook, machine):
+    if host_steps.needs_bundle(runbook, machine):
         missed = runbook.list_missed_changes(machine)
         api_server.has_outdated_ca |= any(change.ca_round in ("2", "now", "renewal") for change in missed)
         api_server.has_outdated_ca |= layout.pki_path("etcd/ca.crt") in machine.foreign_certificates
@@ -96,7 +97,7 @@ def complete_control_planes(runbook: Runbook) -> None:
             description = "Check that kubelet stays active. If not, fix the error in: journalctl -u kubelet -n 50"
             runbook.add_host_step(machine, description, "systemctl is-active kubelet", "active")
     for machine in runbook.control_planes:
-        if machine not in initialized and hosts.needs_bundle(runbook, machine):
+        if machine not in initialized and host_steps.needs_bundle(runbook, machine):
             # kubeadm reset deletes the certificates, but leaves the record of the bundle.
             report = machine.report
             is_new_system = report is None or report.installed is None or report.has_failed("files")
@@ -122,13 +123,13 @@ def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
     if report is None or api_server is None or api_server.were_remedies_applied:
         return
     api_server.were_remedies_applied = True
-    obstacles = remedies.list_obstacles(report, runbook.site.now)
-    if not hosts.needs_bundle(runbook, machine) and not machine.has_new_install:
-        obstacles += remedies.list_api_server_obstacles(report)
+    obstacles = problems.list_obstacles(report, runbook.site.now)
+    if not host_steps.needs_bundle(runbook, machine) and not machine.has_new_install:
+        obstacles += problems.list_api_server_obstacles(report)
         if error := runbook.survey.find_client_error(report):
             description = (
                 f"Let this host connect to TCP port {runbook.site.cluster.ports.client} of the members. It reports: "
-                f'"{error.text}". {hosts.NETWORK_CHECKLIST}'
+                f'"{error.text}". {host_steps.NETWORK_CHECKLIST}'
             )
             runbook.add_manual_step(machine, description, "The check etcd of bundlegen-health passes.")
             api_server.is_unverified = True

@@ -11,11 +11,11 @@ from typing import Final, TypeAlias
 
 from bundlegen.plan.procedure import plan_procedure
 from bundlegen.record import procedure
-from bundlegen.recovery import control_planes, hosts
-from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.members import Condition
+from bundlegen.recovery.assessment.members import Condition
 from bundlegen.recovery.result import Fetch, RecoveryStep, Target
-from bundlegen.recovery.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.steps import control_planes, host_steps
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
 from bundlegen.system.invocation import quote_path
 
 MemberHandler: TypeAlias = Callable[[Machine, procedure.Step], None]
@@ -64,14 +64,14 @@ class Follower:
             self._check_cluster()
         elif runbook.control_planes and not was_serving and not is_checked_first:
             # The bundle of a control plane needs a cluster that answers.
-            hosts.wait_for_quorum(runbook, runbook.get_final_member())
+            host_steps.wait_for_quorum(runbook, runbook.get_final_member())
         self._follow(self._other_steps)
         control_planes.complete_control_planes(runbook)
         self._follow(self._procedure.verification)
 
     def _check_cluster(self) -> None:
         """Add the check of all members. One host is enough, because it asks the others."""
-        hosts.wait_for_health(self._runbook, self._runbook.get_final_member(), "Check the cluster.")
+        host_steps.wait_for_health(self._runbook, self._runbook.get_final_member(), "Check the cluster.")
 
     def _follow(self, steps: Sequence[procedure.Step]) -> None:
         for step in steps:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from bundlegen import layout
 from bundlegen.record.bundle_commands import format_bundle_command
-from bundlegen.recovery.report import Report, has_release
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.inputs.report import Report, has_release
 from bundlegen.recovery.result import Finding, Target
-from bundlegen.recovery.survey import Survey
 
 
 def list_unreported_control_planes(survey: Survey) -> list[Target]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.result import Target
 
 

@@ -7,8 +7,8 @@ from datetime import datetime
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery.report import Check, Report
-from bundlegen.recovery.timeline import has_expired_certificates
+from bundlegen.recovery.assessment.timeline import has_expired_certificates
+from bundlegen.recovery.inputs.report import Check, Report
 
 _CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
 _CHECK_BY_ERROR_CLASS: Final = {"full-disk": "disk", "flag": "leftovers", "port": "ports", "": "containers"}

@@ -8,13 +8,15 @@ from itertools import permutations
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery import evidence, remedies, rescue, rivals
-from bundlegen.recovery.copies import Form
-from bundlegen.recovery.evidence import Doubt
-from bundlegen.recovery.members import Condition, Member
+from bundlegen.recovery.assessment import problems, report_selection
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.assessment.report_selection import Doubt
+from bundlegen.recovery.data import rivals
+from bundlegen.recovery.inputs.copies import Form
 from bundlegen.recovery.result import Finding, Target
-from bundlegen.recovery.runbook import HOST_DIR, Runbook
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps import data_steps
+from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 
@@ -49,15 +51,15 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
     unread = (member for member in survey.members if member.report and member.report.is_database_unread)
     writers += [member for member in unread if member not in writers]
     for member in survey.members_serving_from_memory:
-        rescue.save_running_member(runbook, runbook.get_member_machine(member))
+        data_steps.save_running_member(runbook, runbook.get_member_machine(member))
     # Members with trusted data stop last, so that they receive every write that the others still acknowledge.
     for member in sorted(writers, key=lambda member: member.is_startable):
         description = "Stop the member, so that the data no longer changes. A serving cluster goes down here."
         if member in survey.members_running_from_memory:
             description += " Use only this command, because it saves the database that etcd still has open."
-        rescue.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
+        data_steps.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
     holders = [member for member in survey.members if member.report and member.report.data]
-    has_misread = any(evidence.has_misread_position(survey.site, report) for report in survey.reports)
+    has_misread = any(report_selection.has_misread_position(survey.site, report) for report in survey.reports)
     if writers or (has_misread and len(holders) > 1):
         return request_reports(runbook, [member.target for member in (*writers, *holders)])
     return None
@@ -95,7 +97,8 @@ def request_comparable_reports(runbook: Runbook) -> Inquiry | None:
     survey = runbook.survey
     reported = [(member.target, member.report) for member in survey.members if member.report and member.target.address]
     is_mixed = any(
-        report.requested_at != other.requested_at and evidence.is_from_earlier_round(report, other, survey.site.now)
+        report.requested_at != other.requested_at
+        and report_selection.is_from_earlier_round(report, other, survey.site.now)
         for _, report in reported
         for _, other in reported
     )
@@ -105,7 +108,7 @@ def request_comparable_reports(runbook: Runbook) -> Inquiry | None:
 def _repair_tools(runbook: Runbook) -> None:
     """Add a step for each member whose report cannot be trusted, because a tool that writes it does not work."""
     for member in runbook.survey.members:
-        check = member.report and remedies.find_broken_tools(member.report)
+        check = member.report and problems.find_broken_tools(member.report)
         if check and member.condition is Condition.UNKNOWN:
             description = f"Fix what the check tools reports: {check.quotation}"
             runbook.add_manual_step(runbook.get_member_machine(member), description, "The check tools passes.")
@@ -115,7 +118,7 @@ def _mount_disks(runbook: Runbook) -> Iterator[Target]:
     """Add the steps that mount what a host lacks. Its report shows nothing of what is on these disks."""
     for machine in runbook.machines:
         name, report = machine.target.name, machine.report
-        if report is None or not remedies.needs_mount(report) or name in runbook.survey.lost:
+        if report is None or not problems.needs_mount(report) or name in runbook.survey.lost:
             continue
         runbook.add_host_step(
             machine,
@@ -194,7 +197,7 @@ def _list_unconfirmed_members(survey: Survey) -> list[Target]:
     earlier = [
         member
         for member, report in reported
-        if any(evidence.is_from_earlier_round(report, other, survey.site.now) for _, other in reported)
+        if any(report_selection.is_from_earlier_round(report, other, survey.site.now) for _, other in reported)
     ]
     has_only_moved = all(member.condition is Condition.MOVED for member, _ in reported if member not in earlier)
     return [member.target for member in earlier if member.is_startable] if has_only_moved else []

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Final
 
-from bundlegen.recovery.report import MemberData, Report
+from bundlegen.recovery.inputs.report import MemberData, Report
 
 _RESTORE_REVISION_JUMP: Final = 1_000_000_000
 

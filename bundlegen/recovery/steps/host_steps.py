@@ -8,13 +8,14 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
-from bundlegen.recovery import certificates, remedies, rescue
-from bundlegen.recovery.evidence import is_from_earlier_round
-from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.assessment import problems
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.assessment.report_selection import is_from_earlier_round
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.result import NoPlanError
-from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Runbook
+from bundlegen.recovery.steps import certificates, data_steps
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, Runbook
 from bundlegen.system.text import truncate_list
 
 _WAIT_SECONDS: Final = 180
@@ -39,7 +40,7 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
         command = f"systemctl unmask {' '.join(report.masked_units)}"
         runbook.add_host_step(machine, "Unmask the units that etcd needs.", command, "Exit status 0.")
         runbook.mark_attended(machine)
-    obstacles = remedies.list_obstacles(report, runbook.site.now)
+    obstacles = problems.list_obstacles(report, runbook.site.now)
     unstarted = (change.name for change in runbook.survey.timeline.unstarted if change.operation != "restore")
     # etcd's last error does not matter for a member that gets new data or returns to its previous settings.
     is_error_relevant = member.has_intact_data and report.interrupted_change not in unstarted
@@ -111,7 +112,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         blocked = [peer.address for peer in report.peers if peer.address in others and not peer.is_reachable]
         observers = (other for other in runbook.survey.reports if not has_other_steps or other.etcd.has_leader)
         views = (peer for other in observers for peer in other.peers if peer.address == member.address)
-        evidence = remedies.find_peer_error(report) or (report.has_failed("network") and report.find_problem("network"))
+        evidence = problems.find_peer_error(report) or (report.has_failed("network") and report.find_problem("network"))
         # An etcd that has stalled during its start would stall again, and one that serves others must keep running.
         if report.has_failed("diagnosis") or (not report.etcd.members and _is_seen_healthy(runbook, report)):
             continue
@@ -120,7 +121,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         elif not report.etcd.members and (has_other_steps or not report.was_restart_tried):
             runbook.require_untried(machine, "stop")
             description = f"Stop the member, because its etcd did not answer the report. First look for {_STARVATION}."
-            rescue.stop_member(runbook, machine, description)
+            data_steps.stop_member(runbook, machine, description)
             start_kubelet(runbook, machine)
         elif evidence and not has_other_steps and hanging in ([], [member]):
             description = f"Repair the network, the certificates or the clocks of the members: {evidence.quotation}"
@@ -203,7 +204,7 @@ def clear_strays(runbook: Runbook) -> None:
                 "specification is outdated, restore the latest one. If the report is outdated, delete it."
             )
         description = "Uninstall this machine, which is no member. If it no longer exists, skip this step."
-        rescue.clear_machine(runbook, runbook.get_reporting_machine(report), description)
+        data_steps.clear_machine(runbook, runbook.get_reporting_machine(report), description)
 
 
 def needs_clearing(member: Member) -> bool:
@@ -256,9 +257,11 @@ def prepare_for_new_member(runbook: Runbook, member: Member, *, can_move: bool) 
         return
     is_cleared = needs_clearing(member) or (not can_move and bool(report.installed or report.data or report.database))
     if report.etcd.has_leader or (report.data and not is_cleared and member.condition is not Condition.MOVED):
-        rescue.stop_member(runbook, machine, "Stop the member, if the others can do without it.")
+        data_steps.stop_member(runbook, machine, "Stop the member, if the others can do without it.")
     if is_cleared:
-        rescue.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can become a new member.")
+        data_steps.clear_machine(
+            runbook, machine, "Uninstall what is on this machine, so that it can become a new member."
+        )
 
 
 def wait_for_quorum(runbook: Runbook, machine: Machine) -> None:
@@ -314,7 +317,7 @@ def reclaim_space(runbook: Runbook, machines: Sequence[Machine], *, is_complete:
 def needs_bundle(runbook: Runbook, machine: Machine) -> bool:
     """Return whether a control plane has to run its newest bundle."""
     report = machine.report
-    is_damaged = report is not None and (remedies.needs_bundle(report) or certificates.has_expired(runbook, machine))
+    is_damaged = report is not None and (problems.needs_bundle(report) or certificates.has_expired(runbook, machine))
     return (is_damaged and not machine.has_new_install) or bool(runbook.list_missed_changes(machine))
 
 

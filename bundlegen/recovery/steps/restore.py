@@ -6,18 +6,18 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.record import procedure
-from bundlegen.recovery import certificates, hosts, rescue
-from bundlegen.recovery.copies import DataCopy, Form
-from bundlegen.recovery.following import Follower
-from bundlegen.recovery.forecast import make_placeholder_digest
-from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Report, quote_host_word
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.data.sources import Source
+from bundlegen.recovery.inputs.copies import DataCopy, Form
+from bundlegen.recovery.inputs.report import Report, quote_host_word
+from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import Fetch, Target
-from bundlegen.recovery.runbook import HOST_DIR, Runbook
-from bundlegen.recovery.site import Change
-from bundlegen.recovery.sources import Source
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps import certificates, data_steps, host_steps
+from bundlegen.recovery.steps.change_steps import Follower
+from bundlegen.recovery.steps.forecast import make_placeholder_digest
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import quote_path
 
@@ -37,7 +37,7 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
     ]
     machines = [*map(runbook.get_member_machine, members)]
     for member in members:
-        hosts.remove_obstacles(runbook, member)
+        host_steps.remove_obstacles(runbook, member)
     snapshot = _save_snapshot(runbook, source)
     certificates.provide_certificates(runbook, _list_hosts_without_bundle(runbook), issues_later=True)
 
@@ -50,7 +50,7 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
     request = Request(operation="restore", snapshot=make_placeholder_digest(snapshot.name))
     change = runbook.build_change("Build the restore. This also checks the snapshot.", request, "--snapshot", snapshot)
 
-    hosts.clear_strays(runbook)
+    host_steps.clear_strays(runbook)
     for target in survey.former_members:
         _clear_former_member(runbook, runbook.get_machine(target, survey.find_report(target.address)))
     by_target = {member.target: member for member in members}
@@ -68,20 +68,20 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
     follower = Follower(runbook)
     follower.follow_member_steps(handle)
     if survey.is_database_full:
-        hosts.wait_for_quorum(runbook, machines[0])
-        hosts.reclaim_space(runbook, machines, is_complete=True)
+        host_steps.wait_for_quorum(runbook, machines[0])
+        host_steps.reclaim_space(runbook, machines, is_complete=True)
     follower.follow_remaining_steps()
 
 
 def _clear_former_member(runbook: Runbook, machine: Machine) -> None:
     if machine.report is not None and machine.report.installed is not None and machine not in runbook.given_up:
-        rescue.clear_machine(runbook, machine, "Uninstall the member, which is not part of the restored cluster.")
+        data_steps.clear_machine(runbook, machine, "Uninstall the member, which is not part of the restored cluster.")
 
 
 def _stop_old_member(runbook: Runbook, change: Change, member: Member, step: procedure.Step) -> None:
     machine = runbook.get_member_machine(member)
-    if hosts.needs_clearing(member):
-        rescue.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can be restored.")
+    if host_steps.needs_clearing(member):
+        data_steps.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can be restored.")
     elif member.report is not None and member.report.installed is not None:
         runbook.require_untried(machine, "stop")
         runbook.run_changing_bundle(
@@ -107,7 +107,7 @@ def _list_hosts_without_bundle(runbook: Runbook) -> list[Machine]:
         expiry = change and change.bundles[member.name].expiry
         if expiry and expiry <= runbook.site.now:
             machines.append(runbook.get_member_machine(member))
-    return machines + hosts.list_control_planes_without_bundle(runbook)
+    return machines + host_steps.list_control_planes_without_bundle(runbook)
 
 
 def _save_snapshot(runbook: Runbook, source: Source) -> Path:
@@ -128,7 +128,7 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
     _save_source(runbook, source, source.copy, base)
     machine = _stop_for_saving(runbook, source.later_wal.report)
     description = "Add the later writes in the WAL of this machine. If that fails, write new reports."
-    rescue.apply_wal(runbook, machine, base, file, description)
+    data_steps.apply_wal(runbook, machine, base, file, description)
     return file
 
 
@@ -142,7 +142,7 @@ def _save_source(runbook: Runbook, source: Source, copy: DataCopy, file: Path) -
         machine.files[file.name] = file
     elif copy.form is Form.OTHER_DATA:
         description = f"Save the data in {copy.path}, the most complete usable data found. {_CAUTION}"
-        rescue.save_other_data(runbook, machine, copy, file, description)
+        data_steps.save_other_data(runbook, machine, copy, file, description)
     else:
         _stop_for_saving(runbook, copy.report)
         description = f"Save the data of this machine, the most complete usable data in the reports. {_CAUTION}"
@@ -150,7 +150,7 @@ def _save_source(runbook: Runbook, source: Source, copy: DataCopy, file: Path) -
             description = f"Save the database of this machine. The next steps add the later writes. {_CAUTION}"
         # The end of this machine's own WAL may be entries that were never committed.
         without_wal = copy.form is Form.DATABASE or source.later_wal is not None
-        rescue.save_data(runbook, machine, file, description, without_wal=without_wal)
+        data_steps.save_data(runbook, machine, file, description, without_wal=without_wal)
 
 
 def _stop_for_saving(runbook: Runbook, report: Report) -> Machine:
@@ -158,5 +158,5 @@ def _stop_for_saving(runbook: Runbook, report: Report) -> Machine:
     machine = runbook.get_reporting_machine(report)
     may_run = report.etcd.is_running or (report.is_kubelet_active and report.etcd.error_class)
     if may_run and not machine.was_stopped:
-        rescue.stop_member(runbook, machine, "Stop the member, so that its data does not change while it is saved.")
+        data_steps.stop_member(runbook, machine, "Stop the member, so that its data does not change while it is saved.")
     return machine

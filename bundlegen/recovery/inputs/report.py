@@ -10,7 +10,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 
 from pydantic import AfterValidator, AwareDatetime, BeforeValidator, Field
 
-from bundlegen.recovery import legacy
+from bundlegen.recovery.inputs import legacy
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 

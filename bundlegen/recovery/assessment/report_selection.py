@@ -13,9 +13,9 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery import remedies
-from bundlegen.recovery.report import Peer, Report, has_release
-from bundlegen.recovery.site import Site
+from bundlegen.recovery.assessment import problems
+from bundlegen.recovery.inputs.report import Peer, Report, has_release
+from bundlegen.recovery.inputs.site import Site
 
 ROUND_DURATION: Final = timedelta(hours=1)
 """How far apart the reports of one collection may be."""
@@ -114,7 +114,7 @@ def _drop_misread_position(site: Site, report: Report) -> Report:
 def _drop_edited_ca(report: Report) -> Report:
     """Ignore a CA certificate that was replaced on a host that does not work. It is no evidence against the store."""
     is_edited = layout.pki_path("etcd/ca.crt") in report.edited_files
-    if report.installed is None or not is_edited or not remedies.has_foreign_certificates(report):
+    if report.installed is None or not is_edited or not problems.has_foreign_certificates(report):
         return report
     return report.model_copy(update={"installed": report.installed.model_copy(update={"ca_fingerprint": ""})})
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery.machine_state import Machine
+from bundlegen.recovery.assessment.timeline import has_expired_certificates, is_unproven
+from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.result import Fetch
-from bundlegen.recovery.runbook import Runbook
-from bundlegen.recovery.site import CaState
-from bundlegen.recovery.timeline import has_expired_certificates, is_unproven
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import Command, quote_path
 

@@ -15,15 +15,16 @@ from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.plan.model import Plan
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
-from bundlegen.recovery import legacy, remedies
-from bundlegen.recovery.forecast import Forecast
-from bundlegen.recovery.machine_state import Machine, describe_machine
-from bundlegen.recovery.members import Member
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.assessment import problems
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Member
+from bundlegen.recovery.inputs import legacy
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.site import BundleFacts, CaState, Change
 from bundlegen.recovery.result import Fetch, NoPlanError, RecoveryStep, Target
-from bundlegen.recovery.site import BundleFacts, CaState, Change
-from bundlegen.recovery.spec_edits import SpecEditor
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps.forecast import Forecast
+from bundlegen.recovery.steps.machine_state import Machine, describe_machine
+from bundlegen.recovery.steps.spec_edits import SpecEditor
 from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import SPEC, Command
@@ -161,7 +162,7 @@ class Runbook:
             return command
         script = layout.installed_script_path(self.site.cluster.name)
         for wrapper, verb in _WRAPPED_VERBS.items():
-            if remedies.is_file_damaged(machine.report, wrapper):
+            if problems.is_file_damaged(machine.report, wrapper):
                 command = command.replace(wrapper, f"bash {script} {verb}")
         return command
 

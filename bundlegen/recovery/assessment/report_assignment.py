@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from bundlegen.recovery.evidence import is_from_earlier_round
-from bundlegen.recovery.report import Report
-from bundlegen.recovery.site import Site
+from bundlegen.recovery.assessment.report_selection import is_from_earlier_round
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.site import Site
 
 
 class Assignment(NamedTuple):

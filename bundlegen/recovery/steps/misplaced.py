@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from bundlegen.recovery import rescue
-from bundlegen.recovery.copies import DataCopy, Form, Order, compare
-from bundlegen.recovery.report import Report, quote_host_word
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare
+from bundlegen.recovery.inputs.report import Report, quote_host_word
 from bundlegen.recovery.result import Target
-from bundlegen.recovery.runbook import Runbook
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps import data_steps
+from bundlegen.recovery.steps.runbook import Runbook
 
 
 class _Return(NamedTuple):
@@ -28,7 +28,7 @@ def return_misplaced_data(runbook: Runbook) -> list[Target]:
             continue
         if step := next(_list_returns(survey, report), None):
             machine = runbook.get_member_machine(member)
-            rescue.stop_member(runbook, machine, "Keep etcd from starting while its files change.")
+            data_steps.stop_member(runbook, machine, "Keep etcd from starting while its files change.")
             description = f"{step.description} To give up that data instead, add --lost {member.name} to diagnose."
             runbook.add_host_step(machine, description, step.command, "No output.")
             targets.append(member.target)

@@ -8,15 +8,17 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.record import procedure
-from bundlegen.recovery import certificates, hosts, remedies, rescue, rivals
-from bundlegen.recovery.following import Follower
-from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Report
+from bundlegen.recovery.assessment import problems
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.data import rivals
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import NoPlanError, Target
-from bundlegen.recovery.runbook import Runbook
-from bundlegen.recovery.site import Change
-from bundlegen.recovery.survey import Survey
+from bundlegen.recovery.steps import certificates, data_steps, host_steps
+from bundlegen.recovery.steps.change_steps import Follower
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
@@ -33,16 +35,16 @@ def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
     startable = [member for member in survey.members if member.is_startable]
     broken = list_members_to_recreate([member for member in survey.members if member not in fragile])
     for member in fragile[:1]:
-        rescue.save_running_member(runbook, runbook.get_member_machine(member))
+        data_steps.save_running_member(runbook, runbook.get_member_machine(member))
     can_rejoin = _can_rejoin(survey, broken)
     for member in startable:
         _hold_back_outdated_member(runbook, member)
         _hold_back_damaged_member(runbook, member)
-    attended = [member for member in survey.members if hosts.remove_obstacles(runbook, member)]
+    attended = [member for member in survey.members if host_steps.remove_obstacles(runbook, member)]
     certificates.provide_certificates(
         runbook, _list_hosts_without_bundle(runbook, startable), issues_later=bool(broken) and not can_rejoin
     )
-    hosts.clear_strays(runbook)
+    host_steps.clear_strays(runbook)
     # No bundle succeeds while the alarm is active, so it is cleared as soon as there is a quorum.
     serving = next((member for member in startable if member.condition is Condition.SERVING), None)
     if survey.has_refuted_alarm and serving is not None:
@@ -61,19 +63,19 @@ def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
         key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running, item.condition in _HEALTHY),
     ):
         _start_member(runbook, member, has_remedy=member in attended)
-    hosts.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
+    host_steps.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
 
     first = runbook.get_member_machine([*startable, *fragile][0])
     has_wrong_list = bool(survey.former_members or survey.phantom_members or survey.wrong_peer_urls)
     needs_quorum = len(startable) < len(survey.members) or has_wrong_list or survey.is_database_full
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
-        hosts.wait_for_quorum(runbook, first)
-    with hosts.suspend_authentication(runbook):
+        host_steps.wait_for_quorum(runbook, first)
+    with host_steps.suspend_authentication(runbook):
         if survey.has_refuted_alarm and serving is None:
             _clear_refuted_alarm(runbook, first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
-            hosts.reclaim_space(
+            host_steps.reclaim_space(
                 runbook, [*map(runbook.get_member_machine, [*startable, *fragile])], is_complete=not broken
             )
         # New certificates from another CA reach a member only with a bundle.
@@ -112,8 +114,8 @@ def list_fragile_members(survey: Survey) -> list[Member]:
 def _rejoin_in_turn(runbook: Runbook, fragile: Sequence[Member]) -> None:
     for machine in map(runbook.get_member_machine, fragile):
         if machine not in runbook.given_up:
-            hosts.wait_for_all_members(runbook, machine)
-            rescue.rejoin_members(runbook, [machine])
+            host_steps.wait_for_all_members(runbook, machine)
+            data_steps.rejoin_members(runbook, [machine])
 
 
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
@@ -147,8 +149,8 @@ def _hold_back_outdated_member(runbook: Runbook, member: Member) -> None:
     machine, report = runbook.get_member_machine(member), member.report
     if member.condition is not Condition.DOWN or report is None or not report.is_kubelet_active:
         return
-    if runbook.list_missed_changes(machine) and remedies.list_obstacles(report, runbook.site.now):
-        rescue.stop_member(runbook, machine, "Stop the member, so that it does not start before its bundle runs.")
+    if runbook.list_missed_changes(machine) and problems.list_obstacles(report, runbook.site.now):
+        data_steps.stop_member(runbook, machine, "Stop the member, so that it does not start before its bundle runs.")
 
 
 def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
@@ -159,18 +161,18 @@ def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
             "Stop the member, because an intact member rejects its certificates. This takes the cluster down until a "
             "majority has those of the bundles again."
         )
-        rescue.stop_member(runbook, machine, description, accepts_downtime=True)
+        data_steps.stop_member(runbook, machine, description, accepts_downtime=True)
     if member.condition is not Condition.WAITING or runbook.survey.serving_reports or machine.open_change:
         return
     if report and _needs_repair(runbook, member):
         purpose = "undo the edits" if report.edited_files else "repair its files"
-        rescue.stop_member(runbook, machine, f"Stop the member, so that its bundle can {purpose}.")
+        data_steps.stop_member(runbook, machine, f"Stop the member, so that its bundle can {purpose}.")
 
 
 def _shuts_out_intact_member(survey: Survey, member: Member) -> bool:
     """Return whether a member serves with foreign certificates, while one with the right ones has no leader."""
     report = member.report
-    if member.condition is not Condition.SERVING or report is None or not remedies.has_foreign_certificates(report):
+    if member.condition is not Condition.SERVING or report is None or not problems.has_foreign_certificates(report):
         return False
     intact = [other for other in survey.members if survey.has_current_installation(other)]
     is_left_out = bool(intact) and all(other.condition is Condition.WAITING for other in intact)
@@ -212,8 +214,8 @@ def _rejoin_members(runbook: Runbook, broken: Sequence[Member]) -> None:
     machines = [*map(runbook.get_member_machine, broken)]
     for machine in machines:
         if len(machines) > 1 and machine.report is not None and machine.report.etcd.is_running:
-            rescue.stop_member(runbook, machine, "Stop the member, so that no other member copies its data.")
-    rescue.rejoin_members(runbook, machines, has_newer_data=has_newer_data)
+            data_steps.stop_member(runbook, machine, "Stop the member, so that no other member copies its data.")
+    data_steps.rejoin_members(runbook, machines, has_newer_data=has_newer_data)
 
 
 def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) -> list[Machine]:
@@ -229,7 +231,7 @@ def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) ->
         needs_bundle = missed or _needs_repair(runbook, member) or certificates.has_expired(runbook, machine)
         if needs_bundle and certificates.needs_new_bundle(runbook, machine):
             machines.append(machine)
-    return machines + hosts.list_control_planes_without_bundle(runbook)
+    return machines + host_steps.list_control_planes_without_bundle(runbook)
 
 
 def _needs_repair(runbook: Runbook, member: Member) -> bool:
@@ -237,7 +239,7 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
     report = member.report
     if report is None or member.condition is Condition.STOPPED:
         return False
-    if runbook.survey.has_current_installation(member) and remedies.list_obstacles(report, runbook.site.now):
+    if runbook.survey.has_current_installation(member) and problems.list_obstacles(report, runbook.site.now):
         return False
     if member.condition is Condition.WAITING and report.edited_files:
         # An edit may be intended, so it stays if the absence of other members explains all that the report shows.
@@ -246,7 +248,7 @@ def _needs_repair(runbook: Runbook, member: Member) -> bool:
         is_shared = any(other and set(other.edited_files) & set(report.edited_files) for other in down)
         if runbook.survey.has_quorum(running) or not report.etcd.members or is_shared:
             return True
-    return member.condition in (Condition.DOWN, Condition.NEW) or remedies.needs_bundle(report)
+    return member.condition in (Condition.DOWN, Condition.NEW) or problems.needs_bundle(report)
 
 
 def _can_run(runbook: Runbook, member: Member, changes: Sequence[Change]) -> bool:
@@ -291,9 +293,9 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
     is_outdated = is_rejected or bool(missed)
     can_catch_up_later = not is_rejected and all(change.operation == "renew" for change in missed)
     if member.condition is Condition.STOPPED and not is_outdated:
-        hosts.start_kubelet(runbook, machine, has_remedy=has_remedy)
+        host_steps.start_kubelet(runbook, machine, has_remedy=has_remedy)
     elif member.condition is Condition.DOWN and has_remedy and not is_outdated and not _needs_repair(runbook, member):
-        hosts.start_kubelet(runbook, machine, has_remedy=True)
+        host_steps.start_kubelet(runbook, machine, has_remedy=True)
     elif not member.is_running and machine.open_change in ("", runbook.get_newest_change(machine).name):
         description = "Bring the member back with its own data."
         if member.report and member.report.etcd.error_class and runbook.survey.has_current_installation(member):
@@ -306,7 +308,7 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
         if not member.is_running or is_left_out:
             runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
             if member.report and not member.report.is_kubelet_active:
-                hosts.start_kubelet(runbook, machine)
+                host_steps.start_kubelet(runbook, machine)
     elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
         if missed and _can_install_in_place(runbook, member):
             _install_missed_changes(runbook, machine)
@@ -330,17 +332,17 @@ def _catch_up(runbook: Runbook, member: Member) -> None:
     machine = runbook.get_member_machine(member)
     missed = runbook.list_missed_changes(machine)
     if member.is_startable and machine.lacks_settings and missed:
-        hosts.wait_for_all_members(runbook, machine)
+        host_steps.wait_for_all_members(runbook, machine)
         runbook.mark_attended(machine)
         _reinstall(runbook, machine)
     elif member.is_startable and machine.open_change and not missed and not _needs_repair(runbook, member):
         # A rollback may restart etcd.
-        hosts.wait_for_all_members(runbook, machine)
+        host_steps.wait_for_all_members(runbook, machine)
         runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
     elif not member.is_startable or machine.has_new_install or _can_run(runbook, member, missed):
         _install_missed_changes(runbook, machine)
     elif missed or _needs_repair(runbook, member):
-        hosts.wait_for_all_members(runbook, machine)
+        host_steps.wait_for_all_members(runbook, machine)
         _reinstall(runbook, machine)
 
 
@@ -365,7 +367,7 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
     # An earlier step may have started the member, so only the identity of its data is still known.
     machine.expected_data = ":".join(machine.expected_data.split(":")[:2])
     if not machine.was_stopped or machine.has_new_install:
-        rescue.stop_member(runbook, machine, description, accepts_downtime=is_indispensable)
+        data_steps.stop_member(runbook, machine, description, accepts_downtime=is_indispensable)
     _install_newest_bundle(runbook, machine, "Install everything that the member lacks, and start it.")
 
 
@@ -386,10 +388,10 @@ def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Mach
                 _let_join(runbook, member)
     machines = [*map(runbook.get_member_machine, broken)]
     for member in broken:
-        hosts.prepare_for_new_member(runbook, member, can_move=len(broken) == 1 and not former)
+        host_steps.prepare_for_new_member(runbook, member, can_move=len(broken) == 1 and not former)
     for machine in former:
         if machine.report is not None and machine.report.data is not None:
-            rescue.clear_machine(runbook, machine, "Uninstall the member, which is no longer part of the cluster.")
+            data_steps.clear_machine(runbook, machine, "Uninstall the member, which is no longer part of the cluster.")
     if len(broken) == 1 and not former:
         name = broken[0].name
         runbook.prepare_spec({**runbook.changes[-1].members, name: broken[0].target.address}, machines)

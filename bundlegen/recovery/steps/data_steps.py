@@ -11,11 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.recovery.copies import DataCopy
-from bundlegen.recovery.machine_state import Machine
-from bundlegen.recovery.report import quote_host_word
+from bundlegen.recovery.inputs.copies import DataCopy
+from bundlegen.recovery.inputs.report import quote_host_word
 from bundlegen.recovery.result import Fetch
-from bundlegen.recovery.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
+from bundlegen.recovery.steps.machine_state import Machine
+from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
 
 
 def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts_downtime: bool = False) -> None:

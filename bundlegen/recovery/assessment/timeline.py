@@ -7,8 +7,8 @@ from datetime import datetime
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery.report import ListedMember, Report
-from bundlegen.recovery.site import BundleFacts, Change, Site
+from bundlegen.recovery.inputs.report import ListedMember, Report
+from bundlegen.recovery.inputs.site import BundleFacts, Change, Site
 from bundlegen.store.lineage import ChangeGraph
 
 

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from bundlegen.recovery import sources
-from bundlegen.recovery.copies import DataCopy, Form, Order, compare, list_copies, span_revisions
-from bundlegen.recovery.evidence import find_view, is_from_earlier_round
-from bundlegen.recovery.survey import STATUS_SKEW_ENTRIES, Survey
+from bundlegen.recovery.assessment.cluster_state import STATUS_SKEW_ENTRIES, Survey
+from bundlegen.recovery.assessment.report_selection import find_view, is_from_earlier_round
+from bundlegen.recovery.data import sources
+from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare, list_copies, span_revisions
 
 
 def list_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from bundlegen.recovery.inputs.site import Site
 from bundlegen.recovery.result import RecoveryStep
-from bundlegen.recovery.site import Site
 from bundlegen.system.invocation import quote_path
 
 

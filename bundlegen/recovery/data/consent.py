@@ -6,11 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.recovery import claims, rivals, sources
-from bundlegen.recovery.copies import DataCopy, Form
+from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.data import claims, rivals, sources
+from bundlegen.recovery.data.sources import Source
+from bundlegen.recovery.inputs.copies import DataCopy, Form
 from bundlegen.recovery.result import Finding
-from bundlegen.recovery.sources import Source
-from bundlegen.recovery.survey import Survey
 from bundlegen.system.invocation import SPEC, Command
 
 _POSSIBLE_LAG_SECONDS: Final = 24 * 3600

@@ -9,15 +9,15 @@ from functools import cached_property
 from typing import Final
 
 from bundlegen.addresses import format_url_host
-from bundlegen.recovery import remedies
-from bundlegen.recovery.copies import DataCopy, Form, list_copies
-from bundlegen.recovery.evidence import Doubt, SetAside, is_from_earlier_round, weigh_reports
-from bundlegen.recovery.machines import Assignment, assign_reports
-from bundlegen.recovery.members import Condition, Member
-from bundlegen.recovery.report import Check, ListedMember, MemberData, Report
+from bundlegen.recovery.assessment import problems
+from bundlegen.recovery.assessment.members import Condition, Member
+from bundlegen.recovery.assessment.report_assignment import Assignment, assign_reports
+from bundlegen.recovery.assessment.report_selection import Doubt, SetAside, is_from_earlier_round, weigh_reports
+from bundlegen.recovery.assessment.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
+from bundlegen.recovery.inputs.copies import DataCopy, Form, list_copies
+from bundlegen.recovery.inputs.report import Check, ListedMember, MemberData, Report
+from bundlegen.recovery.inputs.site import Change, Site
 from bundlegen.recovery.result import Target
-from bundlegen.recovery.site import Change, Site
-from bundlegen.recovery.timeline import Timeline, build_timeline, find_member_list, has_expired_certificates
 
 _FULL_FRACTION: Final = 0.95
 STATUS_SKEW_ENTRIES: Final = 1000
@@ -378,7 +378,7 @@ class Survey:
         if report is None or report.installed is None or change is None or self.timeline.needs_adoption:
             return False
         is_current = (report.installed.host, report.installed.change) == (member.name, change.name)
-        is_intact = not (remedies.needs_bundle(report) or report.find_problem("files") or report.interrupted_change)
+        is_intact = not (problems.needs_bundle(report) or report.find_problem("files") or report.interrupted_change)
         is_intact |= report.is_rejoining and report.has_payload
         has_address = member.address in report.machine.addresses
         return is_current and is_intact and has_address and not has_expired_certificates(report, self.site.now)
@@ -418,7 +418,7 @@ class Survey:
         runs = report.list_failed_runs("install", "" if self.timeline.needs_adoption else change.operation)
         # The steps build a renewal if that bundle is unusable.
         runs += report.list_failed_runs("install", "renew")
-        return any(run.code == "etcd-crashed" for run in runs) and not remedies.list_obstacles(report, self.site.now)
+        return any(run.code == "etcd-crashed" for run in runs) and not problems.list_obstacles(report, self.site.now)
 
     def _crashes_without_cause(self, member: Member) -> bool:
         report = member.report
@@ -427,7 +427,7 @@ class Survey:
         if not report.has_failed("diagnosis"):
             # etcd has crashed after the checks ran, so the host has not looked for the cause.
             return False
-        return self.has_current_installation(member) and not remedies.list_obstacles(report, self.site.now)
+        return self.has_current_installation(member) and not problems.list_obstacles(report, self.site.now)
 
     def _find_machine_address(self, name: str, address: str, report: Report | None) -> str:
         specified = next((host.address for host in self.site.cluster.hosts if host.name == name), address)
@@ -443,9 +443,9 @@ class Survey:
         """Return a member's condition and the reason for it."""
         if report is None:
             return (Condition.NO_DATA, "is lost") if name in self.lost else self._judge_unreported(address)
-        if (tools := remedies.find_broken_tools(report)) and name not in self.lost:
+        if (tools := problems.find_broken_tools(report)) and name not in self.lost:
             return Condition.UNKNOWN, f'has written an unreliable report: "{tools.text}"'
-        if remedies.has_outdated_diagnosis(report) and name not in self.lost:
+        if problems.has_outdated_diagnosis(report) and name not in self.lost:
             return Condition.UNKNOWN, "was down when its report began, but answered before it ended"
         if report.is_rejoining and not report.unmounted and self.serving_reports:
             return Condition.BAD_DATA, "has not finished its rejoin"
@@ -563,7 +563,7 @@ def _judge_process(report: Report, data: MemberData) -> tuple[Condition, str]:
     if report.etcd.is_running and not report.etcd.error_class:
         problem = "has no leader" if report.etcd.members else "a request from its own host has failed"
         return Condition.WAITING, f"runs, but {problem}"
-    is_complete = not remedies.needs_bundle(report) and not report.interrupted_change
+    is_complete = not problems.needs_bundle(report) and not report.interrupted_change
     has_crashed = bool(report.etcd.error_class) or report.has_failed("diagnosis")
     is_port_open = any(peer.is_reachable and peer.address in report.machine.addresses for peer in report.peers)
     occupied = "has no etcd on its data directory, but another process has its peer port" if is_port_open else ""

@@ -10,7 +10,7 @@ from typing import Final
 from bundlegen.pki.catalog import KeySet
 from bundlegen.plan.decision import decide_rebuild
 from bundlegen.plan.operations.operation import is_member_identity
-from bundlegen.recovery.site import BundleFacts, Change, compute_cluster_id, get_etcd_version
+from bundlegen.recovery.inputs.site import BundleFacts, Change, compute_cluster_id, get_etcd_version
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry

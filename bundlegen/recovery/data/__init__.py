@@ -1,0 +1,1 @@
+"""The choice of the data to keep, and what that choice loses."""
