@@ -133,7 +133,7 @@ generate_settings() {
 collect_settings() {
   local errors
   if ! errors=$(list_live_settings 2>&1); then
-    refuse "cannot read the current settings: ${errors}" "Correct the manifest or the ConfigMap that this error is about."
+    refuse "cannot read the current settings: ${errors}" "Correct that manifest or the ConfigMap."
   elif ! errors=$(generate_settings wanted "${HOST_STATE_DIR}/${WANTED_CONFIG}" 2>&1); then
     refuse "kubeadm cannot use the bundle's configuration: ${errors}" \
       "Correct kubernetesVersion or controlPlane in the specification, and build the next change."

@@ -2,7 +2,7 @@
 # The restore operation, which re-creates the cluster from a snapshot after `stop` has run on every host.
 # The previous data is moved aside, not deleted. As a cluster's first change, it needs no `stop` (see is_moving_in).
 
-# The restored revision is raised by at least this much, so that watchers notice the restore (etcd.io, Disaster recovery).
+# The revision rises by at least this much, so that watchers notice the restore (etcd.io, Disaster recovery).
 readonly MIN_REVISION_BUMP=1000000000
 readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, for each member that precedes it.
 
