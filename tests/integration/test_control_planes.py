@@ -19,7 +19,6 @@ from tests.support.builds import (
     make_environment,
     make_spec_data,
     read_host_bundle,
-    read_tree,
     write_spec,
 )
 from tests.support.builds import run_cli_in_process as run
@@ -49,16 +48,14 @@ def list_key_paths(change: Path, host: str) -> list[str]:
     return [path for path in read_host_bundle(change, host).destinations if path.endswith(".key")]
 
 
-def test_control_planes_do_not_alter_member_bundles(tmp_path: Path) -> None:
+def test_control_planes_alter_only_the_change_id_in_member_bundles(tmp_path: Path) -> None:
     write_cluster_spec(tmp_path)
-    before = read_tree(build(tmp_path))
+    before = read_host_bundle(build(tmp_path), "infra0")
     clear_history(tmp_path / "pki/prod")
     write_cluster_spec(tmp_path, **CONTROL_PLANE_FIELDS)
-    after = read_tree(build(tmp_path, "--replace"))
-    assert [name for name in before if name.endswith(".run")] == ["infra0.run", "infra1.run", "infra2.run"]
-    assert {name: after[name] for name in before if name.endswith(".run")} == {
-        name: content for name, content in before.items() if name.endswith(".run")
-    }
+    after = read_host_bundle(build(tmp_path, "--replace"), "infra0")
+    assert {name for name, _ in before.files.items() ^ after.files.items()} == {"bundle.conf", "MANIFEST"}
+    assert {key for key, _ in before.conf.items() ^ after.conf.items()} - {"HISTORY_STARTED_AT"} == {"CHANGE_ID"}
 
 
 def test_adding_control_planes_builds_only_their_bundles(tmp_path: Path) -> None:

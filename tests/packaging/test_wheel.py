@@ -41,7 +41,7 @@ def test_wheel_contains_exactly_the_package_the_templates_and_the_manual(wheel: 
     assert {"bundlegen/cli.py", "bundlegen/store/store.py", "bundlegen/py.typed"} <= code
     assert {"bundlegen/templates/kubeadmcfg.yaml.j2", "bundlegen/templates/install/core/log.sh"} <= templates
     manual_files = (file for file in project_files() if file.parts[0] in ("docs", "examples") and file.suffix != ".png")
-    manual = {f"bundlegen/{file.as_posix()}" for file in manual_files}
+    manual = {f"bundlegen/{file.as_posix()}" for file in manual_files if file.parts[1] != "development"}
     metadata = {
         f"{DIST_INFO}/{name}"
         for name in ("METADATA", "RECORD", "WHEEL", "entry_points.txt", "licenses/LICENSE", "top_level.txt")

@@ -30,21 +30,24 @@ def test_newest_intact_snapshot_is_reported(tmp_path):
     ("flag", "advice"),
     [
         ("--secure-port=6443", []),
-        ("--etcd-cafile=/pki/ca.crt", ["Set --etcd-cafile=/pki/etcd/ca.crt."]),
+        ("--etcd-cafile=/pki/ca.crt", ["Run: install.sh link"]),
         ("--etcd-servers-overrides=/events#https://old:2379", ["Check that --etcd-servers-overrides is intended."]),
     ],
 )
-def test_hint_for_a_failing_api_server_names_only_the_etcd_flags_that_differ_from_the_bundle(flag, advice):
+def test_hint_for_a_failing_api_server_covers_only_what_differs_from_the_bundle(flag, advice, tmp_path):
     script = r"""
-        FLAG=$1 CONF[PKI_DIR]=/pki
-        list_pod_flags() {
-          printf '%s\n' --etcd-servers=https://10.0.0.6:2379 --etcd-cafile=/pki/etcd/ca.crt \
-            --etcd-certfile=/pki/apiserver-etcd-client.crt --etcd-keyfile=/pki/apiserver-etcd-client.key "${FLAG}"
+        FLAG=$1 PKI=$2 INSTALLED_COMMAND=install.sh MEMBERS=(a) MEMBER_ADDRESS=([a]=10.0.0.6)
+        CONF=([PKI_DIR]=$PKI [CLIENT_PORT]=2379)
+        mkdir "$PKI/etcd" && touch "$PKI"/{etcd/ca.crt,apiserver-etcd-client.{crt,key}}
+        list_pod_mounts() { :; }
+        list_api_server_flags() {
+          printf '%s\n' --etcd-servers=https://10.0.0.6:2379 "--etcd-cafile=$PKI/etcd/ca.crt" \
+            "--etcd-certfile=$PKI/apiserver-etcd-client.crt" "--etcd-keyfile=$PKI/apiserver-etcd-client.key" "$FLAG"
         }
         print_api_server_hint
     """
-    *lines, _log_hint = run_with_functions(build_control_plane_script(), script, flag)
-    assert [line.partition(".yaml. ")[2] for line in lines] == advice
+    *lines, _log_hint = run_with_functions(build_control_plane_script(), script, flag, tmp_path)
+    assert [line.partition(". ")[2] for line in lines] == advice
 
 
 def test_only_archives_that_may_hold_data_are_reported(tmp_path):
