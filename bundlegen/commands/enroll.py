@@ -188,6 +188,7 @@ def _list_enrollment_steps(cluster: Cluster, hosts: Sequence[AnyHostSpec], direc
         "",
         f"2. Run it on {targets}, and write down the key fingerprint that it prints.",
         *list_script_lines(layout.ENROLL_SCRIPT, drive, checksum, is_verified=cluster.trust is not None),
+        "It also checks the host. Fix any failed check while you are there.",
         "",
         "3. Import the public keys from the drive, and compare the fingerprints:",
         f"  {Command('enroll', SPEC, drive, without=('--sign-key',))}",

@@ -85,6 +85,9 @@ def _list_production_steps(spec: Path) -> list[str]:
         f"3. In {spec.name}, set backup.afterSnapshot to a program that copies snapshots off the hosts, and",
         "list any control planes. Later, either takes another visit. See: bundlegen help production",
         "",
-        "4. Have the hosts generate their keys. This command prints how, and each one after it prints the next:",
+        "4. Prepare the hosts: Linux with systemd, their addresses, a correct clock, ssh-keygen (openssh-client),",
+        "and open TCP ports for etcd. Without step 2, they need packages and images. See: bundlegen help requirements",
+        "",
+        "5. Have the hosts generate their keys. This command prints how, and each one after it prints the next:",
         f"  {Command('enroll', spec)}",
     ]

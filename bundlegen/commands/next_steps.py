@@ -20,6 +20,7 @@ from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import bundle_commands
 from bundlegen.record.procedure import PLACE_NAMES, Step
+from bundlegen.spec.load import find_allowed_signers_file
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 _WIDTH: Final = 100
@@ -57,13 +58,14 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
     elif action.copy_snapshot and snapshot and not snapshot.startswith(DIGEST_PREFIX):
         yield f"  cp {quote_path(snapshot)} {drive}/{action.copy_snapshot}"
     elif action.copy_snapshot:
-        yield f"It must be at {drive}/{action.copy_snapshot}."
+        yield f"Its place on the drive: {drive}/{action.copy_snapshot}"
         if result.record.snapshot:
             yield f"SHA-256 of the snapshot: {result.record.snapshot}"
     elif step.kind == "import-receipts":
         yield f"  {Command('reconcile', SPEC, drive)}"
     elif step.kind == "back-up-store":
         yield f"  {_format_backup_command(result)}"
+        yield from _list_first_change_advice(result)
     elif step.place != "workstation":
         yield from _format_host_commands(step, result, drive)
     elif action.command:
@@ -73,8 +75,22 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
 def _format_backup_command(result: BuildResult) -> str:
     """Return the command that archives the store, outside the working directory, which may be a Git repository."""
     invocation, record = get_invocation(), result.record
-    paths = " ".join(map(quote_path, (invocation.spec or Path(SPEC), invocation.pki / record.cluster)))
+    spec = invocation.spec or Path(SPEC)
+    files = (spec, find_allowed_signers_file(spec), invocation.pki / record.cluster)
+    paths = " ".join(quote_path(file) for file in files if file is not None)
     return f"(umask 077; tar -czf ~/{record.cluster}-{record.change}-backup.tar.gz {paths})"
+
+
+def _list_first_change_advice(result: BuildResult) -> Iterator[str]:
+    """Yield what else a new, protected cluster depends on."""
+    if result.record.after:
+        return
+    secrets = ["the signing key"] * result.record.signed
+    if result.plan.cluster.pki.ca_files is None and not result.has_unencrypted_ca_key:
+        secrets.append("the CA key's passphrase")
+    if secrets:
+        yield f"Later changes also need {' and '.join(secrets)}. Keep a copy apart from the backup."
+        yield "Before you go live, test a restore, and set up alerts and reminders: bundlegen help production"
 
 
 def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterator[str]:

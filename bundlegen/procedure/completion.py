@@ -20,7 +20,7 @@ def list_completion_steps(change: Outline) -> tuple[Step, ...]:
         ),
         *do_at(
             "workstation",
-            "Back up the store, and keep it on another machine with any files that the specification names.",
+            "Back up the store. Keep the backup on another machine, with any downloads or external CA files.",
             kind="back-up-store",
         ),
     )

@@ -30,7 +30,8 @@ _INSTRUCTIONS = {
     "copy-files": "Any other way to the hosts works too, such as scp.",
     "import-receipts": "On the workstation, run `bundlegen reconcile cluster.yaml DIRECTORY` with the drive, or with "
     "another directory that contains the receipts.",
-    "back-up-store": "The store is in `pki/`, and contains the CA key. See `bundlegen help backups`.",
+    "back-up-store": "The store is in `pki/`, and contains the CA key. Include the specification and its allowed "
+    "signers. See `bundlegen help backups`.",
 }
 """What the record says in place of the commands that depend on the workstation's paths."""
 

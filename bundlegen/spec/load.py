@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -167,6 +168,15 @@ def read_cluster_name(path: Path) -> str | None:
         return None
     name = data.get("name") if isinstance(data, dict) else None
     return name if isinstance(name, str) else None
+
+
+def find_allowed_signers_file(path: Path) -> Path | None:
+    """Return the allowed signers file that a specification file names, or None if it is unreadable or names none."""
+    with suppress(SpecError, YamlParseError):
+        match parse_yaml(_read_text(path)).data:
+            case {"trust": {"allowedSigners": str(name)}}:
+                return path.parent / name
+    return None
 
 
 def _find_preexisting_violations(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import os
+import sys
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -20,6 +21,7 @@ from bundlegen.spec.referenced_files import read_allowed_signers_content
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE
 from bundlegen.system import process
+from bundlegen.system.console import print_stderr
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 
 _SSH_KEYGEN: Final = "ssh-keygen"
@@ -48,7 +50,19 @@ def sign_content(content: bytes, key: Path) -> bytes:
     env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
     argv = (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
+    if _is_encrypted_key(key) and sys.stderr is not None and sys.stderr.isatty():
+        # The prompt of ssh-keygen does not name the key, and may follow that for the CA key.
+        print_stderr(f"signing with the SSH key {key}, whose passphrase ssh-keygen may ask for", "bundlegen: ")
     return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
+
+
+def _is_encrypted_key(key: Path) -> bool:
+    """Return whether the header of a private key file, in PEM or OpenSSH format, shows that it is encrypted."""
+    try:
+        content = read_small_file(key, MAX_KEY_FILE_BYTES)
+        return b"ENCRYPTED" in content or b"bcrypt" in base64.b64decode(content.splitlines()[1][:68])
+    except (OSError, ValueError, IndexError):
+        return False
 
 
 def _read_public_key(key: Path) -> bytes:

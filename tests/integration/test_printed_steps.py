@@ -200,9 +200,9 @@ def test_restore_steps_copy_the_snapshot_and_stop_all_members_first(tmp_path: Pa
     calls = paste_steps(shell, tmp_path, output)
     drive = "drive/prod-2-restore"
     assert (tmp_path / drive / remote_name).read_bytes() == snapshot
-    runs = [call[2:] for call in calls if call[1] in ("sh", "bash") and call[2] != "-c" and call[-1] != "prepare"]
+    runs = [call[2:] for call in calls if call[-1].endswith(("stop", "--no-etcd", "--write-back"))]
     assert runs[:2] == [[f"{drive}/infra{index}.run", "--", "stop"] for index in (0, 1)]
-    assert runs[2][1:] == ["uninstall", "--no-etcd"]
+    assert runs[2][-1].endswith(" uninstall --no-etcd")
     assert runs[3:] == [[f"{drive}/infra{index}.run", "--", "--write-back"] for index in (0, 1)]
     assert calls[-2] == ["sudo", "systemctl", "restart", "kubelet"]
 

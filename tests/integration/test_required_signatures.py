@@ -6,6 +6,7 @@ import hashlib
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,6 +15,7 @@ import yaml
 
 from bundlegen import layout
 from bundlegen.record.bundle_commands import SIGNED_RUNNER, SIGNERS_FILE
+from bundlegen.verify.signature import sign_content
 from tests.support import enrollment
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
@@ -223,3 +225,30 @@ def test_unsigned_change_is_reported_despite_quiet_and_needs_only_the_key(direct
     notes.unlink()
     assert run(directory, *command).returncode == 0
     assert run(directory, "verify", "--allowed-signers", "allowed", "--signer", SIGNER).returncode == 0
+
+
+def test_printed_backup_and_the_secrets_that_it_names_build_the_next_change(directory: Path) -> None:
+    write_trust_spec(directory)
+    (directory / "passphrase").touch(0o600)
+    (directory / "passphrase").write_text("correct horse battery staple")
+    secrets = ("--sign-key", str(directory / "key"), "--ca-passphrase-file", str(directory / "passphrase"))
+    output = run(directory, "build", "--encrypt-ca-key", *secrets).stdout
+    assert "the signing key and the CA key's passphrase" in output
+    [backup] = re.findall(r"^  (.* tar -czf .*)$", output, re.MULTILINE)
+    script = f"HOME=$PWD; {backup}; mkdir restored; tar -C restored -xf *-backup.tar.gz; rm -r pki out"
+    subprocess.run(["bash", "-ec", script], cwd=directory, check=True)
+    result = run(directory / "restored", "renew", *secrets)
+    assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("passphrase", ["", "a passphrase"])
+def test_key_is_named_before_its_passphrase_is_asked_for(passphrase, tmp_path, monkeypatch, capsys) -> None:
+    key, askpass = tmp_path / "other-key", tmp_path / "askpass"
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-a", "1", "-N", passphrase, "-f", key], check=True)
+    askpass.write_text(f"#!/bin/sh\necho {passphrase}\n")
+    askpass.chmod(0o755)
+    monkeypatch.setenv("SSH_ASKPASS", str(askpass))
+    monkeypatch.setenv("SSH_ASKPASS_REQUIRE", "force")
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    sign_content(b"text", key)
+    assert (str(key) in capsys.readouterr().err) == bool(passphrase)

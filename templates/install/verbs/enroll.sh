@@ -33,8 +33,7 @@ do_enroll() {
   log_info "Wrote ${file}, which contains no secret. The private keys stay in ${HOST_STATE_DIR}/keys."
   log_info "Key fingerprint: ${KEY_FINGERPRINT}"
   if [[ ${VERB} == enroll ]]; then
-    log_info "Take the file to the workstation, and check that this command prints the same fingerprint:"
-    log_info "  bundlegen enroll cluster.yaml ${file##*/}"
+    log_info "Write it down. When you import the file, \`bundlegen enroll\` must print the same fingerprint."
   fi
 }
 

@@ -30,7 +30,7 @@ do_report() {
     health=$(run_installed_health_check "${installer}") || true
   fi
   save_support_report "${host}" "${health}"
-  log_info "Take it to the workstation, and run: bundlegen diagnose cluster.yaml ${REPORT_FILE##*/}"
+  log_info "Take it to the workstation, and add its path there to: bundlegen diagnose cluster.yaml"
 }
 
 # Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
