@@ -13,6 +13,7 @@ import yaml
 from bundlegen.layout import STATIC_POD_DIR
 from bundlegen.record.bundle_commands import SIGNERS_FILE
 from bundlegen.record.procedure import Procedure
+from tests.support.company_pki import ROOT_CA, make_ca, write_pkcs12
 from tests.support.e2e.bare_hosts import boot_bare_hosts
 from tests.support.e2e.clusters import USB_DIR
 from tests.support.e2e.control_planes import SKIP_ADDONS
@@ -162,7 +163,8 @@ def test_replacement_keeps_an_edited_config_map_an_upgrade_and_an_audit_log(site
 def test_renewal_and_rotation_keep_proxy_variables(site):
     site.edit_manifest(env=[{"name": "HTTPS_PROXY", "value": "http://127.0.0.1:9"}, {"name": "NO_PROXY", "value": "*"}])
     site.change_etcd("renew")
-    site.edit_spec(lambda spec: spec["pki"].pop("ca"))
+    next_ca = write_pkcs12(site.move.directory / "next.p12", make_ca("next etcd CA", ROOT_CA))
+    site.edit_spec(lambda spec: spec["pki"].update(ca=next_ca | {"previous": spec["pki"]["ca"]}))
     site.change_etcd("rotate-ca")
     assert "has not loaded" in site.on(HEALTH)
     site.change_etcd("rotate-ca")
