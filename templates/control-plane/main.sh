@@ -118,7 +118,7 @@ install_images_and_files() {
     place_files
     reload_systemd || warn "systemctl daemon-reload failed"
   fi
-  apply_health_timer_setting
+  apply_timer_settings
 }
 
 # Starts containerd if the bundle provides it. A running one is left for the operator to restart. Exits on failure.

@@ -34,7 +34,8 @@ print_verb_command() {
   if is_installed_copy; then
     printf '%s %s' "${INSTALLED_COMMAND}" "$*"
   elif is_report_script; then
-    printf '%s report.run -- %s' "${RUN}" "$*"
+    # bundlegen-apply runs only bundles.
+    printf 'sh report.run -- %s' "$*"
   else
     printf '%s %s.run -- %s' "${RUN}" "${CONF[HOST]}" "$*"
   fi

@@ -31,7 +31,7 @@ reload_systemd() {
 
 # Enables or disables the health timer and the maintenance timer, if the installed unit file says that the specification
 # decides. Otherwise, a timer stays as the operator set it. A failure only prints a warning.
-apply_health_timer_setting() {
+apply_timer_settings() {
   local timer header action
   is_live_system || return 0
   for timer in bundlegen-health.timer bundlegen-maintain.timer; do

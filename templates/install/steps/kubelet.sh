@@ -44,7 +44,7 @@ start_bundlegen_units() {
     warn "cannot start ${SHUTDOWN_UNIT}, so a shutdown of this host may cost a leader election" \
       "Enable it: systemctl enable --now ${SHUTDOWN_UNIT}"
   fi
-  apply_health_timer_setting
+  apply_timer_settings
   [[ -n ${schedule} ]] || return 0
   if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
     warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
