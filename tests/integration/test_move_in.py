@@ -52,7 +52,7 @@ def test_later_changes_keep_the_token_and_a_later_restore_needs_a_snapshot(tmp_p
     )
     assert renewal["INITIAL_CLUSTER_TOKEN"] == first["INITIAL_CLUSTER_TOKEN"]
     assert renewal["REQUIRED_CHANGE"] == "1-restore"
-    assert read_history_entries(tmp_path, "change")[0]["format"] == 4, "0.4 must report the store as newer"
+    assert read_history_entries(tmp_path, "change")[0]["format"] == 6, "earlier releases must report the store as newer"
     result = run(tmp_path, "restore", "cluster.yaml")
     assert (result.returncode, "needs --snapshot" in result.stderr) == (2, True)
 

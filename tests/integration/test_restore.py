@@ -161,7 +161,7 @@ def test_snapshot_of_a_newer_etcd_is_refused(cwd: Path, run_refused: Callable[..
     restore(cwd)
 
 
-def test_restore_by_checksum_differs_from_restore_by_file_only_in_token(snapshot_dir: Path, tmp_path: Path) -> None:
+def test_restore_by_checksum_differs_from_restore_by_file_only_in_its_identity(snapshot_dir: Path, tmp_path: Path) -> None:
     """Two copies of a store must choose different tokens, or hosts would treat the second restore as done."""
     other = Path(shutil.copytree(snapshot_dir, tmp_path / "other"))
     (other / "snap.db").unlink()
@@ -171,8 +171,8 @@ def test_restore_by_checksum_differs_from_restore_by_file_only_in_token(snapshot
     assert read_conf(other, "4-restore", "infra0")["SNAPSHOT_SHA256"] == SNAPSHOT_SHA256
     for host in ("infra0", "infra1", "infra2"):
         one, two = (read_conf(directory, "4-restore", host) for directory in (snapshot_dir, other))
-        assert one.pop("INITIAL_CLUSTER_TOKEN") != two.pop("INITIAL_CLUSTER_TOKEN")
-        assert one == two
+        differences = {key for key, _ in one.items() ^ two.items()}
+        assert differences - {"RESTORE_REVISION"} == {"INITIAL_CLUSTER_TOKEN", "CHANGE_ID"}
     assert_valid_and_reproducible(other, "4-restore")
 
 

@@ -77,8 +77,8 @@ def test_images_are_in_one_tar_archive_and_not_in_the_bundles(built_change: Path
         for image in bundle.images:
             assert hashlib.sha256(shared_content[image.offset : image.offset + image.size]).hexdigest() == image.sha256
         assert sum(image.size for image in bundle.images) == len(shared_content)
-        # The installer alone takes over 200 kB, so a bundle that also held the images would exceed this limit.
-        assert bundle.size < 200_000 + len(shared_content)
+        # The installer alone takes over 300 kB, so a bundle that also held the images would exceed this limit.
+        assert bundle.size < 300_000 + len(shared_content)
 
 
 def test_shared_file_equals_the_pieces_that_a_bundle_would_embed(
