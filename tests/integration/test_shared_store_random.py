@@ -74,6 +74,15 @@ class Team:
             self.merged.add(station)
         assert self.attempt(station, "status").returncode in (0, 6)
 
+    def amend_installed_change(self, station):
+        """Amend a change that a host has run, before its receipt arrives. Random steps rarely get that far."""
+        station.run("renew")
+        self.offer(self.random.choice(self.hosts), station, self.note_build(station))
+        station.run("renew --amend 2-renew")
+        self.note_build(station)
+        self.reconcile(station)
+        self.build(station, "renew --new")
+
     def check_out_spec(self, station):
         latest = list_active_changes(station)[-1]
         station.edit(etcd={"extraArgs": latest["spec"]["etcd"]["extraArgs"]})
@@ -174,6 +183,8 @@ class Team:
 )
 def test_no_change_or_key_is_lost_unseen_and_every_way_out_works(seed, tmp_path):
     team = Team(tmp_path, seed)
+    if seed % 2 == 0:
+        team.amend_installed_change(team.stations[0])
     for _ in range(24):
         team.step()
     station = team.stations[0]
