@@ -64,7 +64,8 @@ def run(arguments: Arguments, console: Console) -> int:
     for file in found.unused:
         console.info(f"skipped {file.name}: it {file.reason}")
     if found.expected:
-        console.info(f"skipped {pluralize(len(found.expected), 'file')}: bundlegen's own, copies, or other clusters'")
+        count = pluralize(len(found.expected), "other file")
+        console.info(f"{count} needed no import: bundles, records, copies, or the receipts of other clusters")
     with use_cluster_spec(cluster):
         state = _reconcile(evidence, arguments)
     result = state.result

@@ -136,7 +136,7 @@ def _describe_cause(decision: Decision, request: Request, rebuild: str | None) -
     if previous_change is None:
         return "the cluster has no changes yet"
     if request.operation:
-        return "--new was given" if request.new else f"{request.operation} does not repeat a recent change"
+        return "--new was given" if request.new else f"{request.operation} was requested"
     if not decision.transition.differences:
         return f"{request.by} has to remove a former member"
     return f"the specification differs from {previous_change.name}"

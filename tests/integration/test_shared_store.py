@@ -219,7 +219,7 @@ def test_drive_with_changes_and_repeated_receipts_shows_whether_the_change_is_co
     for path in (drive, drive / "2-renew", drive / "2-renew/receipts", drive / "create"):
         output = mine.run(f"reconcile {path}")
         assert output.endswith("The change is complete.\n")
-        assert output.count("skipped") <= 1
+        assert "skipped" not in output
 
 
 def test_windows_text_and_stray_files_give_the_same_bundles(mine):
