@@ -161,7 +161,9 @@ def test_snapshot_of_a_newer_etcd_is_refused(cwd: Path, run_refused: Callable[..
     restore(cwd)
 
 
-def test_restore_by_checksum_differs_from_restore_by_file_only_in_its_identity(snapshot_dir: Path, tmp_path: Path) -> None:
+def test_restore_by_checksum_differs_from_restore_by_file_only_in_its_identity(
+    snapshot_dir: Path, tmp_path: Path
+) -> None:
     """Two copies of a store must choose different tokens, or hosts would treat the second restore as done."""
     other = Path(shutil.copytree(snapshot_dir, tmp_path / "other"))
     (other / "snap.db").unlink()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import pty
-import re
 import shutil
 import subprocess
 import time
@@ -16,6 +15,7 @@ import yaml
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError
+from bundlegen.record.bundle_commands import SIGNERS_FILE, format_bundle_command
 from tests.support.builds import (
     BUNDLEGEN_ARGV,
     build_cluster_in_process,
@@ -35,7 +35,6 @@ from tests.support.bundle_verification import (
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.spec_changes import import_fake_receipts
 
-MANUAL = Path(__file__).parents[2] / "docs/signing.md"
 SIGNER = "ops@example.net"
 
 
@@ -166,41 +165,22 @@ def test_encrypted_key_prompts_for_its_passphrase_on_the_terminal(tmp_path: Path
     assert fatal_findings(tmp_path / "out/prod/create", allowed=allowed, signer=SIGNER) == []
 
 
-def read_documented_commands() -> str:
-    """Return the commands in docs/signing.md that check a signature on a host."""
-    blocks = re.findall(r"^```sh host\n(.*?)^```$", MANUAL.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
-    (signature_block,) = (block for block in blocks if "ssh-keygen" in block)
-    return signature_block
+def run_host_verification(change: Path, workdir: Path) -> int:
+    """Run the command that verifies and starts a bundle on a host without the apply command. Return its status."""
+    command = format_bundle_command("infra1.run", signer=SIGNER).replace(SIGNERS_FILE, str(workdir / "allowed_signers"))
+    argv = ["/bin/sh", "-c", f"sh() {{ :; }}; {command}"]
+    return subprocess.run(argv, cwd=change, capture_output=True, check=False).returncode
 
 
-def run_documented_commands(change: Path, workdir: Path, tmp_path: Path) -> int:
-    """Run the commands with only cat, sha256sum and ssh-keygen on PATH, and return the exit status."""
-    bin_dir = tmp_path / "bin"
-    bin_dir.mkdir(exist_ok=True)
-    for name in ("cat", "sha256sum", "ssh-keygen"):
-        if not (bin_dir / name).exists():
-            (bin_dir / name).symlink_to(str(shutil.which(name)))
-    shutil.copy(workdir / "allowed_signers", change / "allowed_signers")
-    result = subprocess.run(
-        ["/bin/sh", "-c", read_documented_commands()],
-        cwd=change,
-        env={"PATH": str(bin_dir)},
-        capture_output=True,
-        check=False,
-    )
-    (change / "allowed_signers").unlink()
-    return result.returncode
-
-
-def test_documented_commands_accept_only_an_intact_signed_change(workdir: Path, change: Path, tmp_path: Path) -> None:
-    assert run_documented_commands(change, workdir, tmp_path) == 0
+def test_printed_command_accepts_only_an_intact_signed_change(workdir: Path, change: Path) -> None:
+    assert run_host_verification(change, workdir) == 0
     bundle = (change / "infra1.run").read_bytes()
     (change / "infra1.run").write_bytes(bundle.replace(b"umask", b"umasc", 1))
-    assert run_documented_commands(change, workdir, tmp_path) != 0
+    assert run_host_verification(change, workdir) != 0
     rewrite_checksums(change)
-    assert run_documented_commands(change, workdir, tmp_path) != 0
+    assert run_host_verification(change, workdir) != 0
     (change / "infra1.run").write_bytes(bundle)
     rewrite_checksums(change)
-    assert run_documented_commands(change, workdir, tmp_path) == 0
+    assert run_host_verification(change, workdir) == 0
     (change / layout.SIGNATURE_FILE).unlink()
-    assert run_documented_commands(change, workdir, tmp_path) != 0
+    assert run_host_verification(change, workdir) != 0
