@@ -43,12 +43,16 @@ class FailureOutput(TypedDict):
 
 
 class HostCheckOutput(TypedDict):
-    """The result of one check on a host."""
+    """The result of one check on a host. Since 0.7, a health check also classifies each warning and failure."""
 
     name: str
     verdict: Literal["ok", "warning", "failed"]
     text: str
     hint: str
+    code: NotRequired[str]
+    kind: NotRequired[Literal["obstacle", "repairable", "data", "symptom", "note"]]
+    paths: NotRequired[list[str]]
+    editedPaths: NotRequired[list[str]]
 
 
 class HygieneOutput(TypedDict):

@@ -151,7 +151,7 @@ def test_class_of_an_error_does_not_depend_on_names_in_either_release(tmp_path, 
         etcd = read_report(etcd=facts).etcd
         assert (etcd.error_class, etcd.is_data_damaged) == (expected, facts["isDataDamaged"])
         if etcd.is_data_damaged or expected == "unknown":
-            assert read_report(etcd=omit(facts, "errorClass") | {"isDataDamaged": True}).etcd == etcd
+            assert read_report(etcd=omit(facts, "errorClass") | {"isDataDamaged": True}).etcd.error_class == expected
 
 
 FAILURES = {

@@ -41,14 +41,14 @@ class SetAside(NamedTuple):
     reason: str
 
 
-class Evidence(NamedTuple):
+class ReportSelection(NamedTuple):
     """The reports that describe the present, newest first, and all others."""
 
     current: tuple[Report, ...]
     set_aside: tuple[SetAside, ...]
 
 
-def weigh_reports(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Evidence:
+def weigh_reports(site: Site, reports: Sequence[Report], lost: Collection[str]) -> ReportSelection:
     """Separate the current reports from those that are foreign or outdated."""
     current = sorted(
         (_drop_edited_ca(_drop_misread_position(site, report)) for report in reports),
@@ -69,7 +69,7 @@ def weigh_reports(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         for item in rule(site, current):
             set_aside.setdefault(id(item.report), item)
         current = [report for report in current if id(report) not in set_aside]
-    return Evidence(tuple(current), tuple(set_aside.values()))
+    return ReportSelection(tuple(current), tuple(set_aside.values()))
 
 
 def has_wrong_clock(report: Report, now: datetime) -> bool:

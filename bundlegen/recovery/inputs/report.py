@@ -181,6 +181,7 @@ class EtcdProcess(JsonModel):
     Attributes:
         fatal_error: The message with which etcd last exited, if it does not respond.
         error_class: The meaning of that message, from ``facts/etcd_errors.sh``. Empty if there is no message.
+        reports_damaged_data: Whether the host blames the data. The diagnosis uses ``error_class`` instead.
     """
 
     is_running: bool = False
@@ -189,6 +190,7 @@ class EtcdProcess(JsonModel):
     alarms: tuple[Alarm, ...] = Field(default=(), max_length=_MAX_ITEMS)
     fatal_error: _Text = ""
     error_class: _Name = ""
+    reports_damaged_data: bool = Field(default=False, alias="isDataDamaged")
 
     @property
     def is_data_damaged(self) -> bool:
@@ -257,8 +259,8 @@ class Check(JsonModel):
 
     name: _Name
     verdict: Literal["ok", "warning", "failed"]
-    code: _Name
-    kind: _Name
+    code: _Name = ""
+    kind: _Name = ""
     paths: tuple[_Text, ...] = Field(default=(), max_length=_MAX_ITEMS)
     edited_paths: tuple[_Text, ...] = Field(default=(), max_length=_MAX_ITEMS)
     text: _Text = ""
