@@ -57,7 +57,7 @@ has_etcd_locked_database() {
       && grep -q -s -E '^lock:.* FLOCK ' -- "${descriptor%/fd/*}/fdinfo/${descriptor##*/}"; then
       return 0
     fi
-  done < <(list_open_files "${ETCD_PIDS[0]-}")
+  done <<< "$(list_open_files "${ETCD_PIDS[0]-}")"
   return 1
 }
 
