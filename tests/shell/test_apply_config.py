@@ -7,6 +7,7 @@ import pytest
 import yaml
 from cryptography import x509
 
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
 from tests.support.shell.old_control_plane import SETTINGS
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI
@@ -130,3 +131,30 @@ def test_new_name_is_reported_as_having_no_effect_on_a_certificate_of_another_ca
     names = read_names(host)
     assert re.search(r"no effect.*api\.example\.com", site.expect_exit(0, "apply-config"))
     assert read_names(host) == names
+
+
+def test_upgrade_is_due_only_if_something_is_older_and_no_component_is_newer():
+    setup = """
+        stub print_component_version 'echo "$1"'; prints list_components v1.34.10; prints print_stored_version v1.34.10
+    """
+    table = {
+        "": "no",
+        "prints list_components v1.34.9": "yes",
+        "prints list_components 'v1.34.9 v1.34.11'": "no",
+        "prints print_stored_version v1.33.20": "yes",
+        "prints print_stored_version v1.33.20; prints list_components v1.35.0": "no",
+    }
+    assert_decisions("ask is_behind_version v1.34.10", setup, table, control_plane=True)
+
+
+def test_previous_manifest_is_put_back_if_the_api_server_does_not_start():
+    setup = """
+        prints list_components 'kube-apiserver kube-scheduler'; spy replace_site_file overwrite_site_file
+        given get_api_server_pid has_other_settings wait_for_new_api_server find_api_server_exit_cause
+    """
+    table = {
+        "": "replace_site_file replace_site_file",
+        "without has_other_settings": "ok",
+        "without wait_for_new_api_server": "replace_site_file overwrite_site_file failed",
+    }
+    assert_decisions("replace_manifests", setup, table, control_plane=True)

@@ -161,17 +161,16 @@ def test_only_a_later_change_than_the_installed_one_was_missed():
 @NEEDS_ROOT
 def test_api_server_is_switched_only_if_the_bundle_can_edit_and_watch_it():
     setup = """
-        prints print_api_server_manifest_path manifest; prints print_api_server_port 6443
-        prints print_api_server_address "${CONF[ADDRESS]}"; prints print_mounted_pki_dir /pki
-        prints read_api_server_flag ''; given has_replaceable_etcd_flags; CURRENT_CHECK=api-server
+        prints print_api_server_manifest_path manifest; given get_api_server_pid
+        prints print_api_server_address "${CONF[ADDRESS]}"; given list_link_flags
+        prints read_api_server_flag ''; given print_linked_manifest; CURRENT_CHECK=api-server
     """
     table = {
         "": "no",
-        "without has_replaceable_etcd_flags": "yes",
+        "without print_linked_manifest": "yes",
         "prints read_api_server_flag /events": "yes",
-        "prints print_api_server_port 8443": "yes",
         "prints print_api_server_address 10.0.0.9": "yes",
-        "prints print_mounted_pki_dir ''": "yes",
+        "without list_link_flags": "yes",
     }
     assert_decisions(
         "report_unswitchable_api_server; ask has_check_problem api-server", setup, table, control_plane=True
