@@ -109,7 +109,8 @@ def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
     """Return the names of the clusters that have a store in ``pki``. Raise StoreError if there are none."""
     names, other_entries = discovery.list_stores(pki)
     for entry in other_entries:
-        console.info(f"skipped {pki / entry}: not a PKI store")
+        reason = "it was set aside" if discovery.is_set_aside(entry) else "not a PKI store"
+        console.info(f"skipped {pki / entry}: {reason}")
     if not names:
         raise StoreError(
             f"no PKI store found in {pki}", hint="use --pki to specify the directory that contains the stores"
@@ -183,7 +184,8 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
 def _format_cluster_row(cluster: ClusterStatus, now: datetime) -> tuple[str, ...]:
     """Return a cluster's cells for the table of clusters."""
     if cluster.problem:
-        return (cluster.name, "newer" if cluster.is_newer else "damaged", *([_UNKNOWN] * 5))
+        state = "not-ready" if cluster.is_not_ready else "damaged"
+        return (cluster.name, "newer" if cluster.is_newer else state, *([_UNKNOWN] * 5))
     return (
         cluster.name,
         cluster.latest_change or _UNKNOWN,

@@ -54,6 +54,7 @@ class ClusterStatus(NamedTuple):
         problem: Why the cluster's store could not be read. If set, all other fields except the name are empty.
         contradiction: The evidence against the history and the ways out, if there is any.
         warnings: The warnings about the clock.
+        is_not_ready: Whether the problem is only that the store must be decrypted, merged or made private.
         is_newer: Whether the problem is that a newer bundlegen wrote the store.
         first_change_command: The command that builds the first change, if the cluster has no active change because
             all were withdrawn or the first build was interrupted.
@@ -70,6 +71,7 @@ class ClusterStatus(NamedTuple):
     hosts: tuple[HostStatus, ...] = ()
     problem: str = ""
     is_newer: bool = False
+    is_not_ready: bool = False
     first_change_command: str = ""
     validity: timedelta = timedelta()
     contradiction: str = ""

@@ -31,6 +31,7 @@ from bundlegen.store.history import History
 from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.lineage import ChangeGraph
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
+from bundlegen.store.storage_states import StoreNotReadyError
 from bundlegen.store.store_json import StoreInfo
 from bundlegen.system import clock
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
@@ -46,7 +47,12 @@ def load_cluster_status(pki: Path, name: str) -> ClusterStatus:
     try:
         return _read_status(pki / name, name)
     except StoreError as error:
-        return ClusterStatus(name, problem=error.lines()[0], is_newer=isinstance(error, NewerStoreError))
+        return ClusterStatus(
+            name,
+            problem=error.lines()[0],
+            is_newer=isinstance(error, NewerStoreError),
+            is_not_ready=isinstance(error, StoreNotReadyError),
+        )
     except RecursionError:
         return ClusterStatus(name, problem=f"{pki / name} contains a file that is nested too deeply ({_RESTORE_HINT})")
 

@@ -23,8 +23,14 @@ def list_stores(pki: Path) -> tuple[tuple[str, ...], tuple[str, ...]]:
     with translate_os_errors("read", pki):
         names = sorted(path.name for path in pki.iterdir())
     require_secure_pki_root(pki)
-    stores = tuple(name for name in names if is_store(pki / name) or has_enrollments(pki / name))
+    current_names = (name for name in names if not is_set_aside(name))
+    stores = tuple(name for name in current_names if is_store(pki / name) or has_enrollments(pki / name))
     return stores, tuple(name for name in names if name not in stores)
+
+
+def is_set_aside(name: str) -> bool:
+    """Return whether a recovery, or the way out of a fork, gives this name to a store that is no longer used."""
+    return ".outdated-" in name or name.startswith("set-aside.")
 
 
 def is_store(path: Path) -> bool:

@@ -16,7 +16,12 @@ from typing import Final, Self
 
 from bundlegen.errors import BundlegenError, OutputError, StoreError
 from bundlegen.store.filesystems import can_change_mode, describe_filesystem_without_modes, is_secret_mount
-from bundlegen.store.storage_states import normalize_text, require_checked_out, require_no_encrypted_copy
+from bundlegen.store.storage_states import (
+    StoreNotReadyError,
+    normalize_text,
+    require_checked_out,
+    require_no_encrypted_copy,
+)
 from bundlegen.system.files import MAX_KEY_FILE_BYTES
 
 MAX_LOG_BYTES: Final = 512 << 20
@@ -327,7 +332,7 @@ def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:
             f"{path} is on {filesystem}, which cannot protect private keys from other users",
             hint=f"copy it to a Linux file system and use that path: install -b -m 600 {shlex.quote(str(path))} ~/",
         )
-    return StoreError(
+    return StoreNotReadyError(
         f"{path} is accessible to other users (mode {mode:04o})",
         hint=f"check whether anyone has read it, then run: {remedy}",
     )

@@ -26,6 +26,10 @@ _STATES: Final = (
 _ENCRYPTED_SUFFIXES: Final = (".age", ".asc", ".enc", ".gpg", ".secret")
 
 
+class StoreNotReadyError(StoreError):
+    """A file is not damaged, but must first be decrypted, downloaded, merged or made private."""
+
+
 def normalize_text(content: bytes) -> bytes:
     """Return text without the byte order mark and the line ends of Windows."""
     return content.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
@@ -35,7 +39,7 @@ def require_checked_out(path: Path, content: bytes) -> None:
     """Raise StoreError if a file is intact, but a tool has yet to decrypt, download or merge it."""
     for pattern, state, hint in _STATES:
         if re.match(pattern, content, re.DOTALL):
-            raise StoreError(f"{path} {state}", hint=hint)
+            raise StoreNotReadyError(f"{path} {state}", hint=hint)
     if content.startswith(b"<<<<<<<") or b"\n<<<<<<<" in content:
         hint = (
             "two copies of the store have each written it; run git merge --abort or git rebase --abort, and continue "
@@ -46,14 +50,14 @@ def require_checked_out(path: Path, content: bytes) -> None:
                 "keep the lines of both sides, so that bundlegen can tell whether they agree: "
                 f"sed -i '/^[<|=>]/d' {quote_path(path.parent)}/*.jsonl"
             )
-        raise StoreError(f"{path} has an unresolved merge conflict", hint=hint)
+        raise StoreNotReadyError(f"{path} has an unresolved merge conflict", hint=hint)
 
 
 def require_no_encrypted_copy(path: Path) -> None:
     """Raise StoreError if a missing file exists in encrypted form, as git-secret and BlackBox keep it."""
     for suffix in _ENCRYPTED_SUFFIXES:
         if os.path.lexists(f"{path}{suffix}"):
-            raise StoreError(
+            raise StoreNotReadyError(
                 f"{path} is still encrypted, as {path.name}{suffix}",
                 hint="decrypt the files of the store, and run the command again",
             )

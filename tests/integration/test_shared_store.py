@@ -152,8 +152,8 @@ def test_receipt_of_replaced_build_is_evidence_but_does_not_complete_the_change(
 def test_rebuilt_store_is_no_fork_but_the_lost_one_is_outdated(mine, theirs, host, monkeypatch):
     mine.run("renew")
     host.install(mine.output / "2-renew")
-    for directory in (mine.store, mine.output):
-        shutil.rmtree(directory)
+    mine.store.rename(f"{mine.store}.outdated-20270101T000000Z")
+    shutil.rmtree(mine.output)
     mine.store.mkdir(mode=0o700)
     shutil.copytree(theirs.store / "ca", mine.store / "ca")
     later = time.time() + 60
@@ -163,6 +163,7 @@ def test_rebuilt_store_is_no_fork_but_the_lost_one_is_outdated(mine, theirs, hos
     assert host.judge(mine.output / "2-renew") == "ok"
     host.install(mine.output / "2-renew")
     assert "from an earlier or unrelated store" in reconcile(mine, host)
+    mine.run("status")
     theirs.run("renew")
     assert host.judge(theirs.output / "2-renew") == "failed"
 
@@ -260,7 +261,7 @@ def test_store_that_a_tool_has_not_restored_is_named_and_left_alone(mine, patter
     for command in ("build", "renew", "status"):
         message = mine.run(command, 4)
         assert cause in message
-        assert "backup" not in message
+        assert not re.search("backup|damaged", message)
     assert read_tree(mine.path) == before
 
 
