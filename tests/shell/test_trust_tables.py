@@ -161,7 +161,7 @@ def test_only_a_later_change_than_the_installed_one_was_missed():
 @NEEDS_ROOT
 def test_api_server_is_switched_only_if_the_bundle_can_edit_and_watch_it():
     setup = """
-        prints print_api_server_manifest_path manifest; given get_api_server_pid
+        prints print_api_server_manifest_path manifest; given get_api_server_pid; sed() { :; }
         prints print_api_server_address "${CONF[ADDRESS]}"; given list_link_flags
         prints read_api_server_flag ''; given print_linked_manifest; CURRENT_CHECK=api-server
     """
