@@ -1,7 +1,8 @@
-"""Fixtures that provide a cluster with three built changes, and a headless browser."""
+"""Fixtures that provide a cluster with three built changes, a headless browser, and promtool."""
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,8 +11,10 @@ from typing import Any
 import pytest
 
 from bundlegen.pki import key_encryption
+from tests.e2e.rig import cache, images
 from tests.support import browser as browsers
 from tests.support.builds import build_cluster_in_process, call_main
+from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extra_san, read_stable_files
 
 
@@ -68,3 +71,17 @@ def run_refused(cwd: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., 
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     with browsers.start_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver
+
+
+@pytest.fixture
+def promtool() -> Path:
+    """Return promtool. Debian 12 has it only in the server's package, whose installation would start a service."""
+
+    def extract(target: Path) -> None:
+        with images.extracted(target, "bookworm", "prometheus") as root:
+            shutil.copy2(root / "usr/bin/promtool", target)
+
+    require_command("mmdebstrap")
+    if os.geteuid() != 0:
+        skip_or_fail_in_ci("extracting promtool needs root")
+    return cache.made_once("promtool", ["bookworm"], extract) / "promtool"

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
 import yaml
 
 from bundlegen.bundle import install_script
-from tests.e2e.rig import cache, images
 from tests.support.builds import ROOT
 from tests.support.manual import read_code_blocks
-from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 
 RULES = (ROOT / "examples/alert-rules.yml").read_text(encoding="utf-8")
 HEALTHY_VALUES = {
@@ -45,20 +40,6 @@ def format_series(name: str) -> str:
 def test_rules_use_only_metrics_that_health_writes() -> None:
     written = re.findall(r"^  (\w+) '", install_script.load_script_parts()["health/member_metrics.sh"], re.MULTILINE)
     assert set(HEALTHY_VALUES) <= set(re.findall(r"bundlegen_health_(\w+)", RULES)) <= set(written)
-
-
-@pytest.fixture
-def promtool() -> Path:
-    """Return promtool. Debian 12 has it only in the server's package, whose installation would start a service."""
-
-    def extract(target: Path) -> None:
-        with images.extracted(target, "bookworm", "prometheus") as root:
-            shutil.copy2(root / "usr/bin/promtool", target)
-
-    require_command("mmdebstrap")
-    if os.geteuid() != 0:
-        skip_or_fail_in_ci("extracting promtool needs root")
-    return cache.made_once("promtool", ["bookworm"], extract) / "promtool"
 
 
 def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(promtool: Path, tmp_path: Path) -> None:

@@ -227,7 +227,7 @@ def test_status_reads_stores_without_history_or_with_external_ca(
 
 
 def test_metrics_file_is_world_readable_and_passes_promtool(
-    two_clusters: Path, run_status: Callable[..., tuple[str, str]]
+    request: pytest.FixtureRequest, two_clusters: Path, run_status: Callable[..., tuple[str, str]]
 ) -> None:
     Path("x.prom").write_text("before")
     Path("x.prom").chmod(0o600)
@@ -239,9 +239,8 @@ def test_metrics_file_is_world_readable_and_passes_promtool(
     assert line in text
     assert list(Path.cwd().glob(".x.prom*")) == []
     assert "nowhere/x.prom" in run_status(7, "--metrics", "nowhere/x.prom")[1]
-    if shutil.which("promtool") is None:
-        pytest.skip("promtool is not installed (Debian package: prometheus)")
-    result = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True, check=False)
+    promtool = request.getfixturevalue("promtool")
+    result = subprocess.run([promtool, "check", "metrics"], input=text, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stdout + result.stderr) == (0, "")
 
 

@@ -1,8 +1,10 @@
 """The verbs that report.run carries to hosts of earlier releases, and to machines without an installation."""
 
 import json
+import shutil
 
 import pytest
+import yaml
 
 from tests.older import OldRelease
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
@@ -83,3 +85,26 @@ def test_blank_machine_is_left_alone_and_only_local_verbs_are_accepted(host, tmp
     ):
         run_report_script(host, arguments, expect=status)
     assert (host.tree(), host.kubelet_state()) == before
+
+
+@pytest.mark.long("test_link.py covers the verb every day")
+def test_link_finishes_a_change_on_a_control_plane_of_release_0_6(host, tmp_path):
+    spec = SPEC | {"hosts": [{"name": "etcd0", "address": "10.0.0.7"}]}
+    spec["controlPlane"] = {"hosts": [{"name": "infra0", "address": host.address}]}
+    site = tmp_path / "site"
+    site.mkdir()
+    write_spec(site, spec)
+    OldRelease(tmp_path / "release", "0.6.0").run(["build", "cluster.yaml"], site)
+    host.path("/var/run").symlink_to("/run")
+    shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
+    result = host.execute("/bin/sh", "/media/infra0.run", "--", "--ignore", "etcd", "--ignore", "forwarding")
+    assert result.returncode == 0, result.stderr
+    files = {"cafile": "etcd/ca.crt", "certfile": "apiserver-etcd-client.crt", "keyfile": "apiserver-etcd-client.key"}
+    flags = [f"--etcd-{name}=/etc/kubernetes/pki/{file}" for name, file in files.items()]
+    command = ["kube-apiserver", "--etcd-servers=https://10.0.0.9:2379", "--profiling=false", *flags]
+    manifest = yaml.safe_dump({"spec": {"containers": [{"command": command}]}})
+    parked = host.write("/etc/kubernetes/kube-apiserver.yaml", manifest)
+    # The installed bundle decides, not the specification from which report.run was built.
+    put_report_script(host, tmp_path / "edited", spec | {"hosts": [{"name": "etcd0", "address": "10.0.0.8"}]})
+    run_report_script(host, "link")
+    assert parked.read_text() == manifest.replace("10.0.0.9", "10.0.0.7")
