@@ -14,7 +14,7 @@ from tests.support.builds import ROOT, TIMEOUT, make_environment
 from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 
 RELEASE_COMMITS: Final = {fact.version: fact.checksum for fact in load_release_facts("commit")}
-PARTS = ("bundlegen", "templates", "setup.cfg")  # A release finds its templates next to setup.cfg.
+PARTS = ("bundlegen", "docs", "examples", "templates", "setup.cfg")  # A release finds its data next to setup.cfg.
 _BATCH_RUNNER: Final = """
 import contextlib, functools, importlib, io, json, os, sys
 from bundlegen.cli import main

@@ -193,6 +193,8 @@ def test_edit_of_the_settings_succeeds_with_the_lines_that_its_refusal_prints(si
     wanted["extraArgs"].append({"name": "profiling", "value": "false"})
     configure(wanted)
     site.follow("build")
-    assert set(site.read_manifests().split()) ^ set(manifests.split()) == {"--profiling=false"}
+    # kubeadm has its own order and quotes.
+    before, after = (set(text.replace("'", '"').split()) for text in (manifests, site.read_manifests()))
+    assert before ^ after == {"--profiling=false"}
     assert site.move.kubectl("--tls-server-name api.example.test get --raw /readyz") == "ok"
     site.assert_secret_is_readable()
