@@ -90,7 +90,8 @@ def run(arguments: Arguments, console: Console) -> int:
 
 def _load_records(arguments: Arguments) -> list[ChangeRecord]:
     """Return the change records. Given a specification, there may be none, because the store knows the changes too."""
-    if arguments.cluster_specs and not list_changes_since(arguments.change_dir, FIRST_CHANGE_NUMBER):
+    has_store = bool(arguments.cluster_specs) and (arguments.pki / arguments.change_dir.name).is_dir()
+    if has_store and not list_changes_since(arguments.change_dir, FIRST_CHANGE_NUMBER):
         return []
     with use_cluster_spec(arguments.change_dir.parent.name):
         return files.load_change_records(arguments.change_dir)
