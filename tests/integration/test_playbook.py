@@ -60,8 +60,8 @@ def check_change(directory: Path, fields: dict[str, Any], *arguments: str) -> su
         pytest.param({"operation": "remove"}, "The operation remove needs steps", marks=RARE),
         pytest.param({"sealed": True}, "unlock code", marks=RARE),
         pytest.param({"operation": "upgrade", "differences": NEW_KUBERNETES}, "packages", marks=RARE),
-        pytest.param({"operation": "configure", "hosts": [CONTROL_PLANE]}, "kubeadm commands", marks=RARE),
-        pytest.param({"operation": "renew", "hosts": [CONTROL_PLANE | {"after": None}]}, "kubeadm", marks=RARE),
+        pytest.param({"operation": "configure", "hosts": [CONTROL_PLANE]}, "further commands", marks=RARE),
+        pytest.param({"operation": "renew", "hosts": [CONTROL_PLANE | {"after": None}]}, "further", marks=RARE),
     ],
 )
 def test_change_that_needs_other_steps_is_refused(tmp_path: Path, fields: dict[str, Any], reason: str) -> None:
