@@ -106,7 +106,8 @@ class Site:
         pod = yaml.safe_load(self.control_plane.read(MANIFEST))
         (container,) = pod["spec"]["containers"]
         container["command"] += flags
-        container["env"] = [*container.get("env", []), *env]
+        if env:
+            container["env"] = env
         if directory:
             name = directory.rpartition("/")[2]
             container["volumeMounts"].append({"name": name, "mountPath": directory})
