@@ -157,7 +157,7 @@ def test_encrypted_key_prompts_for_its_passphrase_on_the_terminal(tmp_path: Path
     with suppress(OSError):  # Reading the terminal fails with EIO once the child has exited.
         while block := os.read(terminal, 65536):
             output += block
-            if output.endswith(b"key: ") or b"passphrase" in block:
+            if b"Enter passphrase" in block:
                 os.write(terminal, b"open sesame\n")
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0, output
     assert b"open sesame" not in output
