@@ -26,7 +26,7 @@ JOURNEYS: dict[str, tuple[str, ...]] = {
     "after the build": (
         "test_record_build.py::test_split_parts_are_private_and_concatenate_to_bundle",
         "test_reconcile.py::test_altered_receipt_is_reported_in_table_and_json",
-        "test_signed_changes.py::test_documented_commands_accept_only_an_intact_signed_change",
+        "test_signed_changes.py::test_printed_command_accepts_only_an_intact_signed_change",
         "test_signed_changes.py::test_encrypted_key_prompts_for_its_passphrase_on_the_terminal",
         "test_verify.py::test_audit_reports_a_key_that_is_in_two_bundles",
     ),
