@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import random
 import shutil
+import string
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -85,3 +87,9 @@ def promtool() -> Path:
     if os.geteuid() != 0:
         skip_or_fail_in_ci("extracting promtool needs root")
     return cache.made_once("promtool", ["bookworm"], extract) / "promtool"
+
+
+@pytest.fixture
+def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a directory whose name resembles no other test's, because bundlegen warns of a store at a similar path."""
+    return tmp_path_factory.mktemp("".join(random.Random(request.node.nodeid).choices(string.ascii_lowercase, k=30)))
