@@ -27,6 +27,7 @@ _VERDICT_COMMENT: Final = re.compile(
 _DEVELOPER_LABEL: Final = re.compile(r"\b(?:Arguments|Globals|Outputs|Returns|Source):")
 _DEVELOPER_SENTENCE: Final = re.compile(r"\b[a-z]+_[a-z_]+\b(?!`)|\b[A-Z]+_[A-Z_]+\b|^Call ")
 _CITATION: Final = re.compile(r" \([^()]*(?:\.go|CHANGELOG)[^()]*\)")
+_SEE_PREFLIGHT: Final = "See the preflight check."
 
 _PAGE: Final = """\
 # Checks
@@ -88,12 +89,13 @@ def render_checks_page() -> str:
     control_plane_script = install_script.build_control_plane_script().decode()
     control_plane_functions = _describe_functions(control_plane_script, "check")
     image_script = install_script.build_image_script().decode()
+    preflight_descriptions = {name: functions[name] for name in preflight if name in functions}
     return _PAGE.format(
         preflight=_render_checks(preflight, functions, mandatory),
-        health=_render_checks(health, health),
+        health=_render_checks(health, _replace_repetitions(health, preflight_descriptions)),
         control_plane=_render_checks(
             _read_words(control_plane_script, "CHECKS"),
-            control_plane_functions,
+            _replace_repetitions(control_plane_functions, preflight_descriptions),
             _read_words(control_plane_script, "MANDATORY_CHECKS"),
         ),
         control_plane_health=_render_checks(["kubeadm-config"], control_plane_functions),
@@ -101,6 +103,11 @@ def render_checks_page() -> str:
             _read_words(image_script, "HYGIENE_CHECKS"), _describe_functions(image_script, "hygiene")
         ),
     )
+
+
+def _replace_repetitions(descriptions: Mapping[str, str], preflight: Mapping[str, str]) -> dict[str, str]:
+    """Replace each description that the table of preflight checks already has with a reference to that table."""
+    return {name: _SEE_PREFLIGHT if text == preflight.get(name) else text for name, text in descriptions.items()}
 
 
 def _render_checks(names: Iterable[str], descriptions: Mapping[str, str], mandatory: Collection[str] = ()) -> str:
