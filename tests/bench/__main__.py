@@ -27,6 +27,7 @@ from tests.bench import (
     move_in,
     one_file,
     playbook,
+    reports,
     sites,
     snapshots,
     stores,
@@ -57,6 +58,7 @@ def main() -> int:
         bare_host.main(work)
         snapshots.main(work)
         leader_stops.main(work)
+        reports.main(work)
         move_in.main(work)
         playbook.main(work)
     return 0

@@ -12,9 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.bench import real_host
-from tests.e2e.rig import images
-from tests.e2e.rig.host import Host, HostSpec
-from tests.e2e.rig.rootfs import rootfs
+from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Report, Writer, keys_of
 from tests.support.e2e.clusters import BuiltCluster
@@ -35,10 +33,8 @@ def main(work: Path, runs: int = RUNS) -> None:
     directory = work / "leader-stops"
     directory.mkdir()
     cluster = BuiltCluster.make(directory, "bench", programs.version, pki={"encryptionAlgorithm": "ECDSA-P256"})
-    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
-    specs = [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts]
     with Session() as session:
-        hosts = {host.name: host for host in session.boot(specs, (programs.layer(), rootfs()), archives)}
+        hosts = real_host.boot_prepared_hosts(session, programs, cluster)
         for host in hosts.values():
             stop_network_at_shutdown(host)
         install_all(cluster, hosts)

@@ -35,8 +35,8 @@ def build_single_member(directory: Path, programs: Binaries, **fields: Any) -> B
     return BuiltCluster.make(directory, "bench", programs.version, [ADDRESS], pki=pki, **fields)
 
 
-def boot_prepared_host(session: Session, programs: Binaries) -> Host:
-    """Boot the member's host, with kubelet, containerd and the images already installed."""
+def boot_prepared_hosts(session: Session, programs: Binaries, cluster: BuiltCluster) -> dict[str, Host]:
+    """Boot the members' hosts, with kubelet, containerd and the images already installed."""
     archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
-    (host,) = session.boot([HostSpec("infra0", (f"{ADDRESS}/24",))], (programs.layer(), rootfs()), archives)
-    return host
+    specs = [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts]
+    return {host.name: host for host in session.boot(specs, (programs.layer(), rootfs()), archives)}
