@@ -13,13 +13,22 @@ print_file_bytes() {
   dd if="${file}" iflag=skip_bytes,count_bytes skip="${offset}" count="${size}" status=none 2> /dev/null
 }
 
-# Reads an unsigned integer from a file.
-# Arguments: result variable, file, offset, size in bytes.
-# Returns: 1 if the file ends before it, or if it is implausibly large.
-read_file_integer() {
-  local _result=$1 _file=$2 _offset=$3 _size=$4 _text
-  _text=$(print_file_bytes "${_file}" "${_offset}" "${_size}" | od -An -v "-tu${_size}") || return 1
-  parse_number "${_result}" "${_text//[[:space:]]/}"
+# Reads consecutive unsigned integers from a file, with a single run of dd and od.
+# Arguments: file, offset, the size of each integer in bytes, then one result variable for each. `-` skips an integer.
+# Returns: 1 if the file ends before them, or if one is implausibly large.
+read_file_integers() {
+  local _file=$1 _offset=$2 _size _result _index=0
+  local -a _values
+  parse_number _size "$3" || return 1
+  shift 3
+  read -r -d '' -a _values < <(print_file_bytes "${_file}" "${_offset}" "$((_size * $#))" | od -An -v "-tu${_size}") \
+    || true
+  for _result in "$@"; do
+    if [[ ${_result} != - ]]; then
+      parse_number "${_result}" "${_values[_index]-}" || return 1
+    fi
+    _index=$((_index + 1))
+  done
 }
 
 # Prints a part of a file, at most 4 KiB, without NUL bytes.
@@ -33,7 +42,7 @@ print_file_part() {
 # Tests whether a file starts like an etcd database.
 is_database_file() {
   local file=$1 magic
-  read_file_integer magic "${file}" 16 4 && [[ ${magic} == "${DATABASE_MAGIC}" ]]
+  read_file_integers "${file}" 16 4 magic && [[ ${magic} == "${DATABASE_MAGIC}" ]]
 }
 
 # Prints a value that changes with every transaction in a database file. What was read between two equal values is
@@ -50,34 +59,55 @@ print_database_commit_mark() {
 # Outputs: the offset and the size of the key's value.
 # Returns: 1 if there is no such key, or the tree is damaged.
 find_database_key() {
-  local file=$1 key=$4 page_size page depth flags count index element distance key_size value_size child
+  local file=$1 key=$4 page_size page depth flags count
   parse_number page_size "$2" && parse_number page "$3" || return 1
   for ((depth = 0; depth < 8; depth++)); do
-    read_file_integer flags "${file}" "$((page + 8))" 2 || return 1
-    read_file_integer count "${file}" "$((page + 10))" 2 || return 1
-    element=$((page + 16))
-    for ((index = 0; index < count && index < 256; index++, element += 16)); do
-      if ((flags == 1)); then
-        # In a branch page, the last element whose key is not greater leads to the page to search next.
-        read_file_integer distance "${file}" "${element}" 4 || return 1
-        read_file_integer key_size "${file}" "$((element + 4))" 4 || return 1
-        if [[ $(print_file_part "${file}" "$((element + distance))" "${key_size}") > ${key} ]]; then
-          break
-        fi
-        read_file_integer child "${file}" "$((element + 8))" 8 || return 1
-        page=$((child * page_size))
-      else
-        read_file_integer distance "${file}" "$((element + 4))" 4 || return 1
-        read_file_integer key_size "${file}" "$((element + 8))" 4 || return 1
-        if [[ $(print_file_part "${file}" "$((element + distance))" "${key_size}") == "${key}" ]]; then
-          read_file_integer value_size "${file}" "$((element + 12))" 4 || return 1
-          printf '%d %d' "$((element + distance + key_size))" "${value_size}"
-          return 0
-        fi
-      fi
-    done
-    ((flags == 1 && index > 0)) || return 1
+    read_file_integers "${file}" "$((page + 8))" 2 flags count || return 1
+    count=$((count > 256 ? 256 : count))
+    if ((flags != 1)); then
+      search_leaf_page "${file}" "${page}" "${count}" "${key}" || return 1
+      return 0
+    fi
+    parse_number page "$(search_branch_page "${file}" "${page}" "${count}" "${key}")" || return 1
+    page=$((page * page_size))
   done
+  return 1
+}
+
+# Prints the number of the page to search next, which the last element whose key is not greater names.
+# Arguments: file, the offset of the branch page, its number of elements, key.
+# Outputs: nothing if all keys are greater, or the page is damaged.
+search_branch_page() {
+  local file=$1 key=$4 page count element distance key_size child
+  parse_number page "$2" && parse_number count "$3" || return 0
+  for ((element = page + 16 * count; element > page; element -= 16)); do
+    read_file_integers "${file}" "${element}" 4 distance key_size || return 0
+    if [[ ! $(print_file_part "${file}" "$((element + distance))" "${key_size}") > ${key} ]]; then
+      read_file_integers "${file}" "$((element + 8))" 8 child || return 0
+      printf '%d' "${child}"
+      return 0
+    fi
+  done
+}
+
+# Prints the offset and the size of a key's value. Only the keys of the same length are read.
+# Arguments: file, the offset of the leaf page, its number of elements, key.
+# Returns: 1 if the page has no such key.
+search_leaf_page() {
+  local file=$1 key=$4 element count distance elements
+  local -a fields
+  parse_number element "$2" && parse_number count "$3" || return 1
+  # Each line has the flags of one element, the distance to its key, and the sizes of its key and its value.
+  elements=$(print_file_bytes "${file}" "$((element + 16))" "$((count * 16))" | od -An -v -tu4 -w16) || return 1
+  while read -r -a fields && ((${#fields[@]} == 4)); do
+    element=$((element + 16))
+    [[ ${fields[2]} == "${#key}" ]] || continue
+    parse_number distance "${fields[1]}" || return 1
+    if [[ $(print_file_part "${file}" "$((element + distance))" "${#key}") == "${key}" ]]; then
+      printf '%d %s' "$((element + distance + ${#key}))" "${fields[3]}"
+      return 0
+    fi
+  done <<< "${elements}"
   return 1
 }
 
@@ -86,20 +116,18 @@ find_database_key() {
 # Outputs: the page size, and the offset of the bucket's root page.
 # Returns: 1 if the file is not a database or has no such bucket.
 find_database_bucket() {
-  local file=$1 bucket=$2 page_size first_transaction second_transaction meta=0 root location page
-  is_database_file "${file}" || return 1
-  read_file_integer page_size "${file}" 24 4 || return 1
+  local file=$1 bucket=$2 magic page_size root transaction second_root second_transaction location page
+  read_file_integers "${file}" 16 4 magic - page_size && ((magic == DATABASE_MAGIC)) || return 1
   # The first two pages each name a root page. The one with the later transaction is current.
-  read_file_integer first_transaction "${file}" 64 8 || return 1
-  read_file_integer second_transaction "${file}" "$((page_size + 64))" 8 || return 1
-  if ((second_transaction > first_transaction)); then
-    meta=$((page_size))
+  read_file_integers "${file}" 32 8 root - - - transaction || return 1
+  read_file_integers "${file}" "$((page_size + 32))" 8 second_root - - - second_transaction || return 1
+  if ((second_transaction > transaction)); then
+    root=$((second_root))
   fi
-  read_file_integer root "${file}" "$((meta + 32))" 8 || return 1
   location=$(find_database_key "${file}" "${page_size}" "$((root * page_size))" "${bucket}") || return 1
   # A bucket's header names its root page, or is followed by its only page.
   parse_number page "${location% *}" || return 1
-  read_file_integer root "${file}" "${page}" 8 || return 1
+  read_file_integers "${file}" "${page}" 8 root || return 1
   printf '%d %d' "${page_size}" "$((root == 0 ? page + 16 : root * page_size))"
 }
 
@@ -130,16 +158,15 @@ find_last_database_key() {
   tree=$(find_database_bucket "${file}" "${bucket}") || return 1
   parse_number page_size "${tree% *}" && parse_number page "${tree#* }" || return 1
   for ((depth = 0; depth < 8; depth++)); do
-    read_file_integer flags "${file}" "$((page + 8))" 2 || return 1
-    read_file_integer count "${file}" "$((page + 10))" 2 || return 1
+    read_file_integers "${file}" "$((page + 8))" 2 flags count || return 1
     ((count > 0 && (flags == 1 || flags == 2))) || return 1
     element=$((page + 16 * count))
     if ((flags == 2)); then
-      read_file_integer distance "${file}" "$((element + 4))" 4 || return 1
+      read_file_integers "${file}" "$((element + 4))" 4 distance || return 1
       printf '%d' "$((element + distance))"
       return 0
     fi
-    read_file_integer child "${file}" "$((element + 8))" 8 || return 1
+    read_file_integers "${file}" "$((element + 8))" 8 child || return 1
     page=$((child * page_size))
   done
   return 1
@@ -190,8 +217,8 @@ print_database_version() {
 # Arguments: file.
 print_database_size() {
   local file=$1 page_size first_count second_count
-  read_file_integer page_size "${file}" 24 4 || return 1
-  read_file_integer first_count "${file}" 56 8 || return 1
-  read_file_integer second_count "${file}" "$((page_size + 56))" 8 || return 1
+  read_file_integers "${file}" 24 4 page_size || return 1
+  read_file_integers "${file}" 56 8 first_count || return 1
+  read_file_integers "${file}" "$((page_size + 56))" 8 second_count || return 1
   printf '%d' "$((page_size * (first_count > second_count ? first_count : second_count)))"
 }
