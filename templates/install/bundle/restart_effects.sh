@@ -49,7 +49,8 @@ has_restart_effect() {
 list_kubeadm_inputs() {
   local path
   for path in "${ENTRY_PATH[@]}"; do
-    if has_restart_effect pod "${path}" && ! is_binary_path "${path}"; then
+    # kubeadm's inputs are all in this directory (see run_kubeadm), which spares most of the lookups.
+    if [[ ${path} == /etc/kubernetes/* && ${path} != "${CONF[PKI_DIR]}"/* ]] && has_restart_effect pod "${path}"; then
       printf '%s\n' "${path}"
     fi
   done

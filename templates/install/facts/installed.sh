@@ -63,11 +63,12 @@ is_managed_file() {
   if [[ -f ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
     read_text "${HOST_STATE_DIR}/bundle/MANIFEST" installed_manifest
   fi
-  # MANIFEST does not list the keys that were generated on this host.
-  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]] || is_saved_host_key "${ROOT}${path}"; then
+  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]] \
+    || [[ -n ${ENTRY_INDEX[${path}]+x} && ${ENTRY_SHA[${ENTRY_INDEX[${path}]}]} == "${checksum}" ]]; then
     return 0
   fi
-  [[ -n ${ENTRY_INDEX[${path}]+x} && ${ENTRY_SHA[${ENTRY_INDEX[${path}]}]} == "${checksum}" ]]
+  # MANIFEST does not list the keys that were generated on this host.
+  is_saved_host_key "${ROOT}${path}"
 }
 
 # Tests whether a file is a certificate signed by the cluster's CA, or the private key of such a certificate. This

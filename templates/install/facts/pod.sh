@@ -25,8 +25,9 @@ build_manifest_record() {
 manifest_is_current() {
   local record
   [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] || return 0
+  [[ -f ${POD_MANIFEST} ]] || return 1
   build_manifest_record "${POD_MANIFEST}" record
-  [[ -f ${POD_MANIFEST} ]] && has_manifest_record "${record}"
+  has_manifest_record "${record}"
 }
 
 # Prints the image name in a static Pod manifest.

@@ -10,9 +10,10 @@ remove_container() {
     timeout 30 podman rm --force "${name}" > /dev/null 2>&1 || true
   else
     kube_ctr tasks delete --force "${name}" > /dev/null 2>&1 || true
-    kube_ctr containers delete "${name}" > /dev/null 2>&1 || true
-    # A run that was killed before the container was created leaves only its file system snapshot.
-    kube_ctr snapshots remove "${name}" > /dev/null 2>&1 || true
+    if ! kube_ctr containers delete "${name}" > /dev/null 2>&1; then
+      # A run that was killed before the container was created leaves only its file system snapshot.
+      kube_ctr snapshots remove "${name}" > /dev/null 2>&1 || true
+    fi
   fi
 }
 
