@@ -30,6 +30,7 @@ do_health() {
     if has_managed_binaries; then
       report_containers
     fi
+    find_unreachable_ports "${CONF[CLIENT_PORT]}"
     report_etcd_connectivity
     report_api_server_readiness
     report_runtime_failure

@@ -59,6 +59,10 @@ connect_with_credentials() {
   local address=$1 port=$2 ca_file=$3 cert_file=$4 key_file=$5 host_port cert_pem=''
   # -partial_chain accepts an intermediate CA as the trust anchor, as etcd does.
   local -a options=(-partial_chain)
+  if [[ -n ${UNREACHABLE_PORTS["${address} ${port}"]-} ]]; then
+    printf '%s\n' "${UNREACHABLE_PORTS["${address} ${port}"]}" >&2
+    exit "${TIMEOUT_STATUS}"
+  fi
   format_host_port "${address}" "${port}" host_port
   if [[ -n ${ca_file} ]]; then
     options+=(-CAfile "${ca_file}")

@@ -46,18 +46,61 @@ find_listeners() {
   done
 }
 
+# Maps "ADDRESS PORT" to `timeout` or `No route to host`. Connections to these fail at once. Only the health check and
+# the report fill it, because they ask many questions and change nothing.
+declare -A UNREACHABLE_PORTS=()
+
+# Opens a TCP connection and closes it again. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, the time limit in seconds.
+# Outputs: the error, if it fails in time.
+try_connection() {
+  local address=$1 port=$2 seconds=$3
+  # shellcheck disable=SC2016 # The inner shell expands its own arguments.
+  exec timeout "${seconds}" /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1
+}
+
 # Tests whether a TCP connection to a port succeeds within three seconds.
 # Arguments: address, port.
 # Returns: 0 if it does, 1 if the connection is refused, 2 on a timeout or any other error.
 is_port_open() {
   local address=$1 port=$2 error
-  # shellcheck disable=SC2016 # The inner shell expands its own arguments.
-  if error=$(exec timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
+  [[ -z ${UNREACHABLE_PORTS["${address} ${port}"]-} ]] || return 2
+  if error=$(try_connection "${address}" "${port}" 3); then
     return 0
   elif [[ ${error} == *refused* ]]; then
     return 1
   fi
   return 2
+}
+
+# Connects to ports of all members in parallel, so that an unreachable member costs one wait instead of one per request.
+# Arguments: the ports.
+# Globals: replaces the contents of UNREACHABLE_PORTS.
+find_unreachable_ports() {
+  local member address port reason
+  UNREACHABLE_PORTS=()
+  while read -r address port reason; do
+    UNREACHABLE_PORTS["${address} ${port}"]=${reason}
+  done < <(
+    for member in "${MEMBERS[@]}"; do
+      for port in "$@"; do
+        describe_unreachable_port "${MEMBER_ADDRESS[${member}]}" "${port}" &
+      done
+    done
+    wait
+  )
+}
+
+# Prints the address, the port and the reason in one line, if a connection fails in a way that takes seconds.
+# Arguments: address, port.
+describe_unreachable_port() {
+  local address=$1 port=$2 error status=0
+  error=$(try_connection "${address}" "${port}" "${REQUEST_TIMEOUT_SECONDS}") || status=$?
+  if ((status == TIMEOUT_STATUS)); then
+    printf '%s %s timeout\n' "${address}" "${port}"
+  elif [[ ${error} == *'No route to host'* ]]; then
+    printf '%s %s No route to host\n' "${address}" "${port}"
+  fi
 }
 
 # Prints the first line of a file, or nothing if the file cannot be read.

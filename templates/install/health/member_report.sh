@@ -14,6 +14,9 @@ print_role_facts() {
     fi
   done
   load_members "${CONF[MEMBERS]}"
+  if [[ ${VERB} != health ]]; then
+    find_unreachable_ports "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"
+  fi
   has_missing_mount "${CONF[DATA_DIR]}" || has_missing_mount "${LOCAL_WAL_DIR}" || true
   json_printf '"missingMount": %s,\n' "${MISSING_MOUNT}"
   json_printf '"dataMount": %s,\n' "$(findmnt --noheadings --output TARGET --target "${CONF[DATA_DIR]}" | tail -n 1)"

@@ -4,8 +4,16 @@
 # These functions must work on a blank machine and on a host that any release has installed.
 
 # Prints the facts as a JSON object.
-# Arguments: the host that the machine is taken for, or an empty string.
+# Arguments: the output of print_machine_facts.
 print_report_facts() {
+  local machine_facts=$1
+  printf '{\n%s\n"checks": [\n%s\n]\n}\n' "${machine_facts}" "$(list_check_facts | join_json_items)"
+}
+
+# Prints the fields that do not depend on the health check, each followed by a comma. Call it in a subshell, and in a
+# condition, so that a command that fails does not end it.
+# Arguments: the host that the machine is taken for, or an empty string.
+print_machine_facts() {
   local host=$1 now interrupted=''
   local -a addresses missing_mounts
   get_epoch_seconds now
@@ -15,7 +23,7 @@ print_report_facts() {
     # Release 0.1 had only one change and did not record its name.
     interrupted=${interrupted:-create}
   fi
-  json_printf '{\n"format": 1,\n"bundlegenVersion": %s,\n"cluster": %s,\n"host": %s,\n"createdAt": %s,\n' \
+  json_printf '"format": 1,\n"bundlegenVersion": %s,\n"cluster": %s,\n"host": %s,\n"createdAt": %s,\n' \
     "${CONF[BUNDLEGEN_VERSION]}" "${CONF[CLUSTER]}" "${host}" "$(iso_time "${now}")"
   printf '"requestedAt": %s,\n' "$(print_request_time || printf null)"
   json_printf '"machine": {"id": %s, "hostname": %s, "addresses": ' "$(machine_id | tr -dc 0-9a-f)" "$(host_name)"
@@ -30,7 +38,6 @@ print_report_facts() {
   printf '"missingMounts": %s,\n' "$(json_list "${missing_mounts[@]}")"
   printf '"failedRuns": [\n%s\n],\n' "$(list_failed_run_facts | join_json_items)"
   print_role_facts
-  printf '"checks": [\n%s\n]\n}\n' "$(list_check_facts | join_json_items)"
 }
 
 # Prints when the workstation built report.run, as a JSON string.

@@ -29,12 +29,13 @@ do_health() {
 }
 
 # Runs all health checks once, replacing any earlier verdicts, and updates the member record.
-# Globals: METRIC_VALUES, NEXT_STEP_HINT, and those of probe_cluster_health
+# Globals: METRIC_VALUES, NEXT_STEP_HINT, UNREACHABLE_PORTS, and those of probe_cluster_health
 # Returns: 0 if no check failed and, with --cluster, all members are healthy.
 run_health_checks() {
   clear_verdicts
   METRIC_VALUES=()
   NEXT_STEP_HINT=''
+  find_unreachable_ports "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"
   run_host_health_checks
   probe_cluster_health
   if ! detect_outage && [[ ${HEALTH_LEVEL} != cluster ]]; then

@@ -6,7 +6,7 @@ REPORT_FILE='' # health --report: the report to write
 # Implements `report`. If the hosts generate their keys, it also enrolls the machine, which saves a second visit.
 # Globals: sets REPORT_FILE.
 do_report() {
-  local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health
+  local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health facts_fd
   # report.run sets this to `named` for --host, and to `unknown` if it cannot tell which host the machine is.
   if [[ ${BUNDLEGEN_HOST_CHOICE-} == unknown ]]; then
     host='' name=unknown
@@ -24,12 +24,15 @@ do_report() {
       (do_enroll) || warn "this machine was not enrolled" "The report is written anyway."
     fi
   fi
+  # The facts are collected during the health check, so that both wait for unreachable members at the same time.
+  exec {facts_fd}< <(print_machine_facts "${host}" 2> /dev/null 9>&- || true)
   health="No bundle of ${CONF[CLUSTER]} is installed."
   if [[ -f ${installer} ]]; then
     log_info "Checking the health of this host ..."
     health=$(run_installed_health_check "${installer}") || true
   fi
-  save_support_report "${host}" "${health}"
+  save_support_report "${host}" "${health}" "$(cat <&"${facts_fd}")"
+  exec {facts_fd}<&-
   log_info "Take it to the workstation, and add its path there to: bundlegen diagnose cluster.yaml"
 }
 
@@ -44,10 +47,12 @@ require_usable_report_file() {
 }
 
 # Writes the report to REPORT_FILE. Exits with EXIT_FAILED if it cannot be written.
-# Arguments: the host that the machine is taken for, or an empty string; the output of the health check.
+# Arguments: the host that the machine is taken for, or an empty string; the output of the health check; optionally
+#   the output of print_machine_facts.
 save_support_report() {
-  local host=$1 health=$2
-  if ! print_support_report "${host}" "${health}" | write_support_report "${REPORT_FILE}"; then
+  local host=$1 health=$2 facts
+  facts=${3:-$(print_machine_facts "${host}" 2> /dev/null || true)}
+  if ! print_support_report "${host}" "${health}" "${facts}" | write_support_report "${REPORT_FILE}"; then
     fail "cannot write ${REPORT_FILE}" \
       "Choose a file system that is writable and has free space, such as /run."
   fi
