@@ -21,25 +21,32 @@ wait_for_cluster_id_at() {
 
 # Prints the members that are running but do not belong to the restored cluster, each as " NAME (ADDRESS)".
 list_running_old_members() {
-  local member address cluster_id restored_cluster_id probed_addresses=' '
+  local member address cluster_id restored_cluster_id fd probed_addresses=' '
+  local -a member_by_fd=()
   restored_cluster_id=$(initial_cluster_id)
   # When data is moved in, the ports and data-dir checks report another etcd on this host.
-  if [[ -n $(list_etcd_pids) ]] && ! has_restored_data && ! is_moving_in; then
+  if ! is_moving_in && [[ -n $(list_etcd_pids) ]] && ! has_restored_data; then
     printf ' %s (this host)' "${CONF[HOST]}"
   fi
+  # A host that is switched off delays its probe until the timeout, so probe in parallel.
   for member in "${PREVIOUS_MEMBERS[@]}" "${MEMBERS[@]}"; do
     address=${MEMBER_ADDRESS[${member}]}
-    if [[ ${probed_addresses} == *" ${address} "* ]]; then
-      continue
+    if [[ ${probed_addresses} != *" ${address} "* ]]; then
+      probed_addresses+="${address} "
+      exec {fd}< <(wait_for_cluster_id_at "${address}" && printf '\n')
+      member_by_fd[fd]=${member}
     fi
-    probed_addresses+="${address} "
-    cluster_id=$(wait_for_cluster_id_at "${address}")
+  done
+  for fd in "${!member_by_fd[@]}"; do
+    member=${member_by_fd[fd]}
+    read -r -u "${fd}" cluster_id || cluster_id=unknown
+    exec {fd}<&-
     if [[ ${cluster_id} == unknown ]] && has_restored_data && is_change_complete; then
       # The restore is complete on this host. A peer that cannot report its ID must not block a later repair.
       continue
     fi
     if [[ -n ${cluster_id} && ${cluster_id} != "${restored_cluster_id}" ]]; then
-      printf ' %s (%s)' "${MEMBER_NAME[${member}]}" "${address}"
+      printf ' %s (%s)' "${MEMBER_NAME[${member}]}" "${MEMBER_ADDRESS[${member}]}"
     fi
   done
 }

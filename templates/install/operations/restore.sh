@@ -4,7 +4,6 @@
 
 # The revision rises by at least this much, so that watchers notice the restore (etcd.io, Disaster recovery).
 readonly MIN_REVISION_BUMP=1000000000
-readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, for each member that precedes it.
 
 # Prints by how much to raise the revision of a snapshot. The result is the same on all members.
 # Arguments: the snapshot file.
@@ -103,29 +102,6 @@ restore_data() {
   create_data_dir
   place_restored_data "${work_dir}"
   log_info "  ${CONF[HOST]} was restored from the snapshot"
-}
-
-# Waits briefly until the preceding member has started, so that members which restore at the same time start in turn.
-# etcd serves peer requests only after its initial corruption check, which queries all peers. If members start at the
-# same time, those queries time out after 7 seconds (etcd server/etcdserver/corrupt.go).
-wait_for_turn_to_start() {
-  local index HEALTH_REASON
-  if [[ -n $(list_etcd_pids) ]]; then
-    return 0
-  fi
-  for index in "${!MEMBERS[@]}"; do
-    if ((index > 0)) && [[ ${MEMBERS[index]} == "${CONF[HOST]}" ]]; then
-      HEALTH_REASON="waiting for ${MEMBERS[index - 1]} to start first"
-      retry "$((index * START_TURN_SECONDS))" 0.2 is_peer_answering "${MEMBERS[index - 1]}" || true
-    fi
-  done
-}
-
-# Tests whether a member answers on its peer port.
-# Arguments: the member.
-is_peer_answering() {
-  local member=$1
-  [[ $(get_cluster_id_at "${MEMBER_ADDRESS[${member}]}") != @(|unknown) ]]
 }
 
 # Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.

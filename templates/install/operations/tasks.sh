@@ -70,8 +70,7 @@ declare -rA TASK_STEPS=(
   [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units apply_profile
     remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter"
   [move]="${FILE_STEPS} reload_units update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data reload_units wait_for_turn_to_start
-    require_safe_restart ${RESTART_STEPS}"
+  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data reload_units require_safe_restart ${RESTART_STEPS}"
   [adopt]='place_files reload_units apply_profile adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
