@@ -124,9 +124,9 @@ check_restorer() {
 
 # Checks that the snapshot to restore is on this host. Must run after check_data_dir.
 # Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
-# Globals: sets SNAPSHOT_FILE.
+# Globals: sets SNAPSHOT_FILE and EMBEDDED_CHECKSUM.
 check_snapshot() {
-  local candidate mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
+  local candidate checksum mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
   local -a candidates=()
   if has_data_from_other_snapshot; then
     report_data_from_other_snapshot
@@ -158,7 +158,7 @@ check_snapshot() {
     sanitize_line "${candidate}"
     # Without a checksum in the bundle, SNAPSHOT_CHECKSUM was computed from this very file.
     if [[ -z ${CONF[SNAPSHOT_SHA256]} && -n ${SNAPSHOT_OPTION} ]] \
-      || [[ $(print_stream_checksum 2> /dev/null < "${candidate}") == "${SNAPSHOT_CHECKSUM}" ]]; then
+      || { hash_snapshot "${candidate}" checksum && [[ ${checksum} == "${SNAPSHOT_CHECKSUM}" ]]; }; then
       SNAPSHOT_FILE=${candidate}
       report_unusable_snapshot "${candidate}" "${SANITIZED_LINE}"
       return 0

@@ -9,6 +9,7 @@ readonly TOKEN_MARKER=bundlegen-token # The file in a member's data that holds a
 
 SNAPSHOT_OPTION=''   # The value of --snapshot.
 SNAPSHOT_CHECKSUM='' # The checksum of the snapshot that this run restores. Empty if it is unknown.
+EMBEDDED_CHECKSUM='' # The checksum at the end of the file that hash_snapshot read last.
 
 # Succeeds if this bundle starts a new cluster from a snapshot.
 is_moving_in() {
@@ -16,13 +17,26 @@ is_moving_in() {
 }
 
 # Determines which snapshot this run restores: the one that the bundle was built for, or else the one given to it.
-# Globals: sets SNAPSHOT_CHECKSUM.
+# Globals: sets SNAPSHOT_CHECKSUM and EMBEDDED_CHECKSUM.
 load_snapshot_checksum() {
   SNAPSHOT_CHECKSUM=${CONF[SNAPSHOT_SHA256]}
   if is_moving_in && [[ -z ${SNAPSHOT_CHECKSUM} && -n ${SNAPSHOT_OPTION} ]]; then
-    SNAPSHOT_CHECKSUM=$(print_stream_checksum 2> /dev/null < "${SNAPSHOT_OPTION}") \
-      || die_usage "--snapshot: cannot read the file"
+    hash_snapshot "${SNAPSHOT_OPTION}" SNAPSHOT_CHECKSUM || die_usage "--snapshot: cannot read the file"
   fi
+}
+
+# Computes the checksum of a snapshot file, and keeps the checksum that etcd embedded at its end. The end is read only
+# once, so the two belong together even if the file changes. etcd's restore tool verifies the embedded checksum, so a
+# copy with the same end need not be hashed again.
+# Arguments: the file; result variable.
+# Globals: sets EMBEDDED_CHECKSUM.
+# Returns: 1 if the file cannot be read.
+hash_snapshot() {
+  local _file=$1 _result=$2 _ending _checksum
+  EMBEDDED_CHECKSUM=$(print_embedded_checksum "${_file}" 2> /dev/null) || return 1
+  _ending=$(sed -E 's/../\\x&/g' <<< "${EMBEDDED_CHECKSUM}")
+  _checksum=$({ print_snapshot_pages "${_file}" && printf '%b' "${_ending}"; } | print_stream_checksum) || return 1
+  printf -v "${_result}" '%s' "${_checksum}"
 }
 
 # Prints the checksum of the snapshot that this member's data was moved in from. That data may have been set aside.

@@ -22,12 +22,24 @@ decode_snapshot_response() {
 # Tests whether the given snapshot file is complete: whole database pages, followed by their SHA-256
 # (etcd, etcdutl/snapshot/v3_snapshot.go).
 is_snapshot_intact() {
-  local file=$1 size actual_checksum stored_checksum
+  local file=$1 size checksum
   parse_number size "$(stat -L -c %s -- "${file}")" || return 1
   ((size > 32 && size % 512 == 32)) || return 1
+  checksum=$(print_snapshot_pages "${file}" | openssl dgst -sha256 -r)
+  [[ -n ${checksum} && ${checksum:0:64} == "$(print_embedded_checksum "${file}")" ]]
+}
+
+# Prints the given snapshot file without its last 32 bytes.
+print_snapshot_pages() {
+  local file=$1 size
+  parse_number size "$(stat -L -c %s -- "${file}")" || return 1
   # dd copies in larger blocks than head, which saves a fifth of the time.
-  actual_checksum=$(dd if="${file}" bs=128K iflag=count_bytes,fullblock count="$((size - 32))" status=none \
-    | openssl dgst -sha256 -r)
-  stored_checksum=$(tail -c 32 -- "${file}" | od -An -v -tx1)
-  [[ ${actual_checksum:0:64} == "${stored_checksum//[[:space:]]/}" ]]
+  dd if="${file}" bs=128K iflag=count_bytes,fullblock count="$((size > 32 ? size - 32 : 0))" status=none
+}
+
+# Prints the last 32 bytes of the given snapshot file in hexadecimal.
+print_embedded_checksum() {
+  local file=$1 bytes
+  bytes=$(tail -c 32 -- "${file}" | od -An -v -tx1) || return 1
+  printf '%s' "${bytes//[[:space:]]/}"
 }

@@ -87,7 +87,8 @@ restore_data() {
     journal_append work "${work_dir}"
   fi
   create_restore_work_dir "${work_dir}" "${SNAPSHOT_FILE}"
-  if [[ $(print_stream_checksum < "${work_dir}/snapshot.db") != "${SNAPSHOT_CHECKSUM}" ]]; then
+  # The restore tool compares the rest of the copy with this checksum (etcd etcdutl/snapshot/v3_snapshot.go).
+  if [[ $(print_embedded_checksum "${work_dir}/snapshot.db") != "${EMBEDDED_CHECKSUM}" ]]; then
     fail "the snapshot's checksum has changed since the preflight check" "Copy the snapshot to this host again."
   fi
   log_info "Restoring the data of ${CONF[HOST]} from the snapshot ..."

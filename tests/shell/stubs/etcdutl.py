@@ -8,6 +8,7 @@ Control files in /var/stub:
     etcdctl-snapshot: The file that `snapshot save` writes. Without it, the command fails.
 """
 
+import hashlib
 import pathlib
 import sys
 
@@ -42,6 +43,8 @@ if text := read_setting("restore-fails"):
 flags = dict(zip(arguments[3::2], arguments[4::2], strict=False))
 data_dir = pathlib.Path(flags["--data-dir"])
 snapshot = pathlib.Path(arguments[2]).read_bytes()
+if hashlib.sha256(snapshot[:-32]).digest() != snapshot[-32:]:
+    sys.exit("Error: expected sha256 [...], got [...]")
 members, cluster = wal.compute_ids(flags["--initial-cluster"], flags["--initial-cluster-token"])
 for name in ("snap", "wal"):
     (data_dir / "member" / name).mkdir(parents=True)
