@@ -4,27 +4,28 @@
 # Maps a path to "MODE OWNER SHA256". Symbolic links, missing files and unreadable files have no entry.
 declare -A FILE_ATTRIBUTES=()
 
-declare -A BINARY_CHECKSUMS=() # maps a file's device, inode, size and modification time to its checksum
+readonly BINARY_IDENTITY_FORMAT='%d %i %s %y' # for stat: device, inode, size and modification time
+declare -A BINARY_CHECKSUMS=() # maps a file's identity to its checksum
 
 # Reads the mode, owner and checksum of many files with a single run of sha256sum and of stat.
 # Arguments: the files.
 # Globals: replaces the contents of FILE_ATTRIBUTES.
 cache_file_attributes() {
   local record path
-  local -a files=() small_files=() records=()
+  local -a files=() binaries=() small_files=() records=()
   local -A checksums=()
   FILE_ATTRIBUTES=()
   for path in "$@"; do
     [[ -f ${path} && ! -L ${path} ]] || continue
     files+=("${path}")
     if [[ ${path} == *"${BINARY_DIR}"/* ]]; then
-      get_binary_checksum "${path}" record
-      checksums[${path}]=${record}
+      binaries+=("${path}")
     else
       small_files+=("${path}")
     fi
   done
   ((${#files[@]} > 0)) || return 0
+  get_binary_checksums checksums "${binaries[@]}"
   # The records end with NUL because a file name may contain any other character.
   if ((${#small_files[@]} > 0)); then
     mapfile -d '' -t records < <(exec sha256sum --zero -- "${small_files[@]}" 2> /dev/null)
@@ -108,39 +109,41 @@ is_same_file() {
   [[ -L ${first} || $(sha256 "${first}") == "$(sha256 "${second}")" ]]
 }
 
-# Prints the key of a file in BINARY_CHECKSUMS.
-print_binary_identity() {
-  local file=$1
-  stat --format '%d %i %s %y' -- "${file}" 2> /dev/null || printf missing
-}
-
-# Computes the checksums of the given binaries in parallel.
+# Gets the SHA-256 checksums of binaries. They have hundreds of megabytes, so they are read in parallel, and each only
+# once per run.
+# Arguments: the associative array that receives each checksum by path; the files.
 # Globals: adds to BINARY_CHECKSUMS.
-cache_binary_checksums() {
-  local file identity fd checksum
-  local -A fd_by_identity=()
-  for file in "$@"; do
-    identity=$(print_binary_identity "${file}")
-    exec {fd}< <(print_stream_checksum 2> /dev/null < "${file}" || true)
-    fd_by_identity[${identity}]=${fd}
+get_binary_checksums() {
+  local -n _checksums=$1
+  local _record _identity _fd _checksum
+  local -a _records
+  local -A _fd_by_identity=()
+  shift
+  (($# > 0)) || return 0
+  mapfile -d '' -t _records < <(exec stat --printf "${BINARY_IDENTITY_FORMAT}|%n\\0" -- "$@" 2> /dev/null)
+  for _record in "${_records[@]}"; do
+    _identity=${_record%%|*}
+    if [[ -z ${BINARY_CHECKSUMS[${_identity}]-} && -z ${_fd_by_identity[${_identity}]-} ]]; then
+      exec {_fd}< <(print_stream_checksum 2> /dev/null < "${_record#*|}" || true)
+      _fd_by_identity[${_identity}]=${_fd}
+    fi
   done
-  for identity in "${!fd_by_identity[@]}"; do
-    fd=${fd_by_identity[${identity}]}
-    read -r checksum <&"${fd}" || true
-    exec {fd}<&-
-    BINARY_CHECKSUMS[${identity}]=${checksum}
+  for _identity in "${!_fd_by_identity[@]}"; do
+    _fd=${_fd_by_identity[${_identity}]}
+    read -r _checksum <&"${_fd}" || true
+    exec {_fd}<&-
+    BINARY_CHECKSUMS[${_identity}]=${_checksum}
+  done
+  for _record in "${_records[@]}"; do
+    _checksums["${_record#*|}"]=${BINARY_CHECKSUMS[${_record%%|*}]}
   done
 }
 
-# Gets the SHA-256 checksum of a binary, or an empty string if it cannot be read. The binaries have hundreds of
-# megabytes, so each is read only once per run.
+# Gets the SHA-256 checksum of one binary, or an empty string if it cannot be read.
 # Arguments: file, result variable.
-# Globals: adds to BINARY_CHECKSUMS.
 get_binary_checksum() {
-  local _file=$1 _result=$2 _identity
-  _identity=$(print_binary_identity "${_file}")
-  if [[ -z ${BINARY_CHECKSUMS[${_identity}]-} ]]; then
-    cache_binary_checksums "${_file}"
-  fi
-  printf -v "${_result}" '%s' "${BINARY_CHECKSUMS[${_identity}]-}"
+  local _file=$1 _result=$2
+  local -A _checksum_by_file=()
+  get_binary_checksums _checksum_by_file "${_file}"
+  printf -v "${_result}" '%s' "${_checksum_by_file[${_file}]-}"
 }

@@ -50,9 +50,10 @@ unpack_located_binaries() {
 # Returns: 1 if all of them match.
 find_damaged_binary() {
   local _result=$1 _path _actual
-  cache_binary_checksums "${UNPACKED_BINARIES_DIR}"/*
+  local -A _checksum_by_file=()
+  get_binary_checksums _checksum_by_file "${UNPACKED_BINARIES_DIR}"/*
   for _path in "${OUTDATED_BINARIES[@]}"; do
-    get_binary_checksum "${UNPACKED_BINARIES_DIR}/${_path##*/}" _actual
+    _actual=${_checksum_by_file["${UNPACKED_BINARIES_DIR}/${_path##*/}"]-}
     if [[ ${_actual} != "${ENTRY_SHA[${ENTRY_INDEX[${_path}]}]}" ]]; then
       printf -v "${_result}" '%s' "${_path}"
       return 0

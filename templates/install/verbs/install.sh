@@ -13,6 +13,10 @@ do_install() {
     remove_this_member
     return 0
   fi
+  # A second run of the bundle is a repair, which reads everything.
+  if [[ ${TASK} == restore ]] && ! is_change_complete; then
+    load_prepared_checksums
+  fi
   repair_member_image_store
   if is_already_installed; then
     reimport_missing_images
