@@ -5,6 +5,9 @@ readonly DEFAULT_API_SERVER_PORT=6443
 readonly ADMIN_KUBECONFIG=/etc/kubernetes/admin.conf
 readonly KUBELET_CLIENT_PEM=/var/lib/kubelet/pki/kubelet-client-current.pem
 
+CACHED_API_SERVER_MANIFEST='' # The text of the manifest at the start of this run.
+CACHED_API_SERVER_FLAGS=''    # The flags in that text.
+
 # Returns 0 if this host has a static Pod manifest for the API server, and so is already a control plane.
 has_api_server_manifest() {
   [[ -f ${API_SERVER_MANIFEST} ]]
@@ -71,8 +74,13 @@ list_api_server_arguments() {
 # Arguments:
 #   The manifest, which need not exist.
 list_api_server_flags() {
-  local manifest=$1
+  local manifest=$1 text
   [[ -f ${manifest} && -r ${manifest} ]] || return 0
+  read_text "${manifest}" text
+  if [[ -n ${CACHED_API_SERVER_FLAGS} && ${text} == "${CACHED_API_SERVER_MANIFEST}" ]]; then
+    printf '%s\n' "${CACHED_API_SERVER_FLAGS}"
+    return 0
+  fi
   list_api_server_arguments "${manifest}" | awk -F '\t' '
     $1 != "-" && $2 ~ /^--/ { print $2; next }
     {
@@ -84,12 +92,23 @@ list_api_server_flags() {
     }'
 }
 
+# Parses the API server's flags once, for the many subshells that ask for them while the manifest has the same text.
+# Globals:
+#   Sets CACHED_API_SERVER_MANIFEST and CACHED_API_SERVER_FLAGS.
+cache_api_server_flags() {
+  local manifest
+  manifest=$(print_api_server_manifest_path)
+  [[ -f ${manifest} && -r ${manifest} ]] || return 0
+  read_text "${manifest}" CACHED_API_SERVER_MANIFEST
+  CACHED_API_SERVER_FLAGS=$(list_api_server_flags "${manifest}")
+}
+
 # Prints the value of a flag in the API server's manifest, which may be parked, or nothing if the flag is absent.
 # Arguments:
 #   The flag's name, without the leading hyphens.
 read_api_server_flag() {
   local name=$1
-  list_api_server_flags "$(print_api_server_manifest_path)" | select_flag_value "${name}"
+  select_flag_value "${name}" <<< "$(list_api_server_flags "$(print_api_server_manifest_path)")"
 }
 
 # Prints the path on the host of the file that a flag of the API server names, or nothing if the flag is absent.

@@ -35,6 +35,7 @@ main() {
   fi
   arrange_write_back
   load_host_keys
+  cache_api_server_flags
   exclude_edited_kubeadm_file
   locate_kubelet_and_runtime
   if [[ ${VERB} == rollback ]] && has_only_stopped; then

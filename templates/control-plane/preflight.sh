@@ -10,7 +10,7 @@ readonly CHECKS=(root tools architecture systemd clock hostname member history a
 # These checks run only on a host whose API server this bundle switches from another etcd cluster.
 readonly SWITCH_CHECKS='settings old-etcd etcd-settings snapshot'
 # The switch does not repeat these slow checks during the downtime if `stop` has just run them.
-readonly CHECKS_BEFORE_STOP='kubernetes-certs settings etcd-settings'
+readonly CHECKS_BEFORE_STOP='kubernetes-certs kubeadm kubelet settings etcd-settings'
 # These checks only predict whether kubeadm can set up a control plane, so they are warnings on an existing one.
 readonly SETUP_CHECKS='kubeadm kubelet forwarding'
 # These checks protect the host from damage, so --ignore does not accept them.

@@ -3,7 +3,6 @@
 
 readonly API_SERVER_STOP_SECONDS=120
 readonly API_SERVER_START_SECONDS=420 # After repeated crashes, kubelet delays the start by up to 300 seconds.
-readonly API_SERVER_DRAIN_SECONDS=0.5 # How long requests may take to finish after the API server has closed its port.
 readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
 
 HEALTH_REASON='' # What a wait is waiting for. `retry` prints it.
@@ -41,11 +40,10 @@ stop_api_server() {
     move_api_server_manifest "${API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}"
   fi
   HEALTH_REASON='waiting for kubelet to stop the API server'
-  if retry "${API_SERVER_STOP_SECONDS}" 0.2 is_api_server_port_closed; then
+  if retry "${API_SERVER_STOP_SECONDS}" 0.1 is_api_server_port_closed; then
     # Open watches would keep the API server alive, and able to write, until kubelet kills it after 30 seconds.
-    sleep "${API_SERVER_DRAIN_SECONDS}"
     signal_host_processes KILL kube-apiserver
-    if retry "${API_SERVER_STOP_SECONDS}" 0.2 has_api_server_ended; then
+    if retry "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_ended; then
       return 0
     fi
   fi
