@@ -90,6 +90,7 @@ SHARED_PARTS: Final = (
     "effects/allowed_paths.sh",
     "effects/binaries.sh",
     "effects/carried_files.sh",
+    "effects/etcd_tools.sh",
     "effects/failed_runs.sh",
     "effects/files.sh",
     "effects/flush.sh",

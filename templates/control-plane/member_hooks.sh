@@ -41,6 +41,13 @@ list_pod_images() {
   sed -nE 's/^ *sandbox_[a-z]+ = "(.*)"$/\1/p' -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
 }
 
+# Gets an empty name, because a control plane has an etcd image only if the manifest of a stacked etcd names one.
+# Arguments: result variable.
+get_etcd_image() {
+  local _result=$1
+  printf -v "${_result}" ''
+}
+
 # Stops kubelet for repair_image_store, which then kills the Pods.
 # Arguments: the state of kubelet, for mark_store_reset.
 stop_pods_for_repair() {

@@ -4,8 +4,11 @@
 
 readonly ALL_KEYS='"key": "AA==", "range_end": "AA=="'
 readonly FULL_SCAN_SECONDS=120
+# Each option of etcdctl, and the API server's flag that names its file.
+readonly ETCDCTL_CREDENTIALS=(cacert=etcd-cafile cert=etcd-certfile key=etcd-keyfile)
 
-OLD_ETCD_URL='' # The endpoint that find_old_etcd has chosen.
+OLD_ETCD_URL=''      # The endpoint that find_old_etcd has chosen.
+OLD_DATABASE_BYTES=0 # The size that require_possible_snapshot has found.
 
 # Sends a request to OLD_ETCD_URL. Replaces the shell, so call it in a subshell.
 # Arguments:
@@ -133,9 +136,9 @@ do_snapshot() {
 
 # Exits unless the old etcd responds, and its snapshot can be written to SNAPSHOT_FILE.
 # Globals:
-#   Sets OLD_ETCD_URL.
+#   Sets OLD_ETCD_URL and OLD_DATABASE_BYTES.
 require_possible_snapshot() {
-  local database_bytes=0 shortage
+  local shortage
   if ! is_switch_needed; then
     refuse "a control plane saves only the etcd that it uses before a switch, and this bundle has none to make here" \
       "To save a snapshot of ${CONF[CLUSTER]}, run this on a member: ${INSTALLED_COMMAND} snapshot"
@@ -148,9 +151,9 @@ require_possible_snapshot() {
       "$(print_etcdctl_hint "${SNAPSHOT_FILE}")"
   fi
   if query_old_etcd /v3/maintenance/status '{}' && parse_json "${HTTP_BODY}"; then
-    parse_number database_bytes "${JSON_FIELDS[dbsize]-}" || true
+    parse_number OLD_DATABASE_BYTES "${JSON_FIELDS[dbsize]-}" || true
   fi
-  shortage=$(describe_space_shortage "${SNAPSHOT_FILE%/*}/" "$((database_bytes / 1024 + SNAPSHOT_RESERVE_KIB))")
+  shortage=$(describe_space_shortage "${SNAPSHOT_FILE%/*}/" "$((OLD_DATABASE_BYTES / 1024 + SNAPSHOT_RESERVE_KIB))")
   if [[ -n ${shortage} ]]; then
     refuse "the snapshot and a reserve need ${shortage}" "Choose a file on another disk."
   fi
@@ -164,7 +167,7 @@ save_old_etcd_snapshot() {
   fi
   log_info "Taking a snapshot of ${OLD_ETCD_URL} ..."
   # A member that has served a linearizable read has applied every write that was acknowledged before it.
-  if ! find_old_etcd false || ! write_snapshot "${SNAPSHOT_FILE}" stream_old_etcd_snapshot; then
+  if ! find_old_etcd false || ! write_old_etcd_snapshot; then
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${SNAPSHOT_FILE} was not written" \
       "$(print_etcdctl_hint "${SNAPSHOT_FILE}")"
   fi
@@ -175,6 +178,33 @@ save_old_etcd_snapshot() {
     warn "the API server on ${running_host} is still running, so this snapshot may lack its last writes" \
       "Stop it, and take another snapshot. On ${running_host}: ${RUN} ${running_host}.run -- stop --accept-downtime"
   fi
+}
+
+# Writes SNAPSHOT_FILE with the etcdctl of a stacked etcd's image, or else through the much slower HTTP gateway.
+# Returns:
+#   Nonzero if no complete snapshot was saved.
+write_old_etcd_snapshot() {
+  if [[ -f ${POD_MANIFEST} ]] && ((OLD_DATABASE_BYTES >= ETCDCTL_SNAPSHOT_MIN_BYTES)) \
+    && has_command "$(get_image_tool)" && write_snapshot_with_etcdctl "${SNAPSHOT_FILE}"; then
+    return 0
+  fi
+  write_snapshot "${SNAPSHOT_FILE}" stream_old_etcd_snapshot
+}
+
+# Runs etcdctl against OLD_ETCD_URL, with the API server's credentials.
+# Arguments:
+#   The same as for run_etcd_tool, without the name of the binary.
+run_etcdctl() {
+  local input=$1 writable_dir=$2 pair file
+  local -a options=("--endpoints=${OLD_ETCD_URL}") ETCDCTL_READ_ONLY_FILES=()
+  for pair in "${ETCDCTL_CREDENTIALS[@]}"; do
+    file=$(locate_api_server_file "${pair#*=}")
+    if [[ -n ${file} ]]; then
+      options+=("--${pair%=*}=${file}")
+      ETCDCTL_READ_ONLY_FILES+=("${file}")
+    fi
+  done
+  run_etcd_tool "${input}" "${writable_dir}" etcdctl "${options[@]}" "${@:3}"
 }
 
 # Writes a snapshot of the old etcd to standard output. Call find_old_etcd first.
@@ -198,8 +228,8 @@ print_etcdctl_hint() {
   printf 'Check that it is running and has quorum. If its gateway is disabled, run stop without --snapshot, '
   printf 'and save the snapshot with etcdctl:\n'
   printf 'ETCDCTL_API=3 etcdctl --endpoints %q' "${urls%%,*}"
-  for pair in cacert=cafile cert=certfile key=keyfile; do
-    value=$(locate_api_server_file "etcd-${pair#*=}")
+  for pair in "${ETCDCTL_CREDENTIALS[@]}"; do
+    value=$(locate_api_server_file "${pair#*=}")
     if [[ -n ${value} ]]; then
       printf ' --%s %q' "${pair%=*}" "${value}"
     fi

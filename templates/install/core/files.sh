@@ -5,7 +5,7 @@
 declare -A FILE_ATTRIBUTES=()
 
 readonly BINARY_IDENTITY_FORMAT='%d %i %s %y' # for stat: device, inode, size and modification time
-declare -A BINARY_CHECKSUMS=() # maps a file's identity to its checksum
+declare -A BINARY_CHECKSUMS=()                # maps a file's identity to its checksum
 
 # Reads the mode, owner and checksum of many files with a single run of sha256sum and of stat.
 # Arguments: the files.

@@ -1,33 +1,6 @@
 # shellcheck shell=bash
 # Creation and removal of a member's snapshots.
 
-# Saves a snapshot with etcdctl. The file gets its final name only after its checksum has been verified.
-# Arguments: the path of the new snapshot.
-# Globals: PARTIAL_SNAPSHOT
-# Returns: 1 if the snapshot was not saved. A warning then gives etcdctl's reason.
-write_snapshot_with_etcdctl() {
-  local file=$1 log_file status=0
-  name_partial_snapshot "${file}"
-  # The container can write only to this new directory, so it cannot damage other snapshots.
-  create_partial_snapshot_dir || return 1
-  log_file=${PARTIAL_SNAPSHOT}/log
-  if run_etcdctl none "${PARTIAL_SNAPSHOT}" "--command-timeout=${SNAPSHOT_TIMEOUT_SECONDS}s" \
-    snapshot save "${PARTIAL_SNAPSHOT}/snapshot" > "${log_file}" 2>&1; then
-    publish_snapshot "${PARTIAL_SNAPSHOT}/snapshot" "${file}" || status=1
-  else
-    warn "etcdctl could not save the snapshot: $(tail -n 1 -- "${log_file}" | head -c 300)" \
-      "Trying etcd's HTTP gateway instead, which is slower."
-    status=1
-  fi
-  remove_partial_snapshot
-  return "${status}"
-}
-
-# Creates a private directory under the temporary name that name_partial_snapshot has chosen.
-create_partial_snapshot_dir() {
-  mkdir -m 700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null
-}
-
 # Deletes the temporary snapshot files that killed runs left in the given directory.
 # Only this machine's files are deleted, because several hosts may share the directory.
 remove_stale_partial_snapshots() {

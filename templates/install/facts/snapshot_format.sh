@@ -5,6 +5,8 @@ readonly SNAPSHOT_TIMEOUT_SECONDS=3600
 readonly SNAPSHOT_RESERVE_KIB=262144 # Disk space that must remain free after a snapshot.
 readonly SNAPSHOT_MEMORY_KIB=65536   # The memory limit for parsing the stream. Each line holds a 32 KiB chunk.
 
+readonly ETCDCTL_SNAPSHOT_MIN_BYTES=8388608 # Below this size, starting a container takes longer than it saves.
+
 # Converts the gateway's response on standard input to a snapshot on standard output.
 # etcd sends one JSON object per line, each with a base64-encoded chunk in its "blob" field.
 decode_snapshot_response() {

@@ -1,8 +1,7 @@
 # shellcheck shell=bash
 # Snapshots of this member's database, in the format of `etcdctl snapshot save`. They do not need a quorum.
 
-readonly WAL_RESERVE_KIB=393216             # etcd keeps five WAL files of 64 MB and preallocates a sixth.
-readonly ETCDCTL_SNAPSHOT_MIN_BYTES=8388608 # Below this size, starting a container takes longer than it saves.
+readonly WAL_RESERVE_KIB=393216 # etcd keeps five WAL files of 64 MB and preallocates a sixth.
 
 SCHEDULED=no     # --scheduled
 WITHOUT_WAL=no   # --without-wal
