@@ -19,7 +19,7 @@ NUMBER_SETTERS = {
     "parse_number",
     "parse_openssl_time",
     "parse_padded_number",
-    "read_file_integer",
+    "read_file_integers",
     "read_minor_version",
     "require_snapshot_space",
 }

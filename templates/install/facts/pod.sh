@@ -30,17 +30,6 @@ manifest_is_current() {
   has_manifest_record "${record}"
 }
 
-# Prints the image name in a static Pod manifest.
-# Arguments: manifest file.
-manifest_image() {
-  local manifest=$1 line pattern="^ *-? *image: *[\"']?([A-Za-z0-9._:/@-]+)[\"']? *\$"
-  while IFS= read -r line || [[ -n ${line} ]]; do
-    if [[ ${line} == *image:* && ${line} =~ ${pattern} ]]; then
-      printf '%s\n' "${BASH_REMATCH[1]}"
-    fi
-  done < "${manifest}"
-}
-
 # Prints the etcd flags in a static Pod manifest, one per line. Flags that contain a space are skipped.
 # Arguments: manifest file, which need not exist.
 manifest_flags() {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A reader for YAML, and for the flags and volumes in a static Pod manifest.
+# A reader for YAML, and for the image, flags and volumes in a static Pod manifest.
 
 # Prints each scalar of the block-style YAML on standard input as its dotted path, a tab, and its value. In a path, a
 # list item is represented by its line number. Empty values are left out.
@@ -59,6 +59,17 @@ read_yaml_field() {
   if [[ -f ${file} && -r ${file} ]]; then
     flatten_yaml < "${file}" | awk -F '\t' -v field="${field}" '$1 == field { print $2 }'
   fi
+}
+
+# Prints the image name in a static Pod manifest.
+# Arguments: manifest file.
+manifest_image() {
+  local manifest=$1 line pattern="^ *-? *image: *[\"']?([A-Za-z0-9._:/@-]+)[\"']? *\$"
+  while IFS= read -r line || [[ -n ${line} ]]; do
+    if [[ ${line} == *image:* && ${line} =~ ${pattern} ]]; then
+      printf '%s\n' "${BASH_REMATCH[1]}"
+    fi
+  done < "${manifest}"
 }
 
 # Prints the flags in a Pod manifest, one per line.
