@@ -2,6 +2,7 @@
 
 from bundlegen.bundle.install_script import build_install_script
 from tests.shell.test_decisions import run_with_functions
+from tests.support.shell.decision_tables import assert_decisions
 
 # The peer reports the arguments as its cluster ID, one per request, and then none.
 LIST_OLD_MEMBERS = """
@@ -53,3 +54,9 @@ def test_member_waits_for_its_predecessor_to_answer_but_starts_without_it():
     assert list_requests("a") == []
     assert list_requests("c", "", "unknown", "a1") == ["10.0.0.7"] * 3
     assert list_requests("b") == ["10.0.0.6"] * 5
+
+
+def test_preparation_does_not_count_as_a_completed_restore():
+    setup = "CONF[CHANGE]=1-restore; given list_generations describe_data_loss; journal 'begin 1 digest 1-restore'"
+    table = {"without is_preparation_journal": "yes", "given is_preparation_journal": "no"}
+    assert_decisions("ask is_change_complete", setup, table)

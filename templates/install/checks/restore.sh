@@ -25,7 +25,7 @@ list_running_old_members() {
   local -a member_by_fd=()
   restored_cluster_id=$(initial_cluster_id)
   # When data is moved in, the ports and data-dir checks report another etcd on this host.
-  if ! is_moving_in && [[ -n $(list_etcd_pids) ]] && ! has_restored_data; then
+  if [[ -n $(list_etcd_pids) ]] && ! is_moving_in && ! has_restored_data; then
     printf ' %s (this host)' "${CONF[HOST]}"
   fi
   # A host that is switched off delays its probe until the timeout, so probe in parallel.

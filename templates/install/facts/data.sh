@@ -108,7 +108,7 @@ is_change_complete() {
   generations=$(list_generations)
   newest_generation=${generations%%$'\n'*}
   [[ $(read_journal_entry "${newest_generation}" begin || true) == *" ${CONF[CHANGE]}" ]] || return 1
-  if has_journal_entry "${HOST_STATE_DIR}/transaction" joins; then
+  if is_preparation_journal "${newest_generation}" || has_journal_entry "${HOST_STATE_DIR}/transaction" joins; then
     return 1
   fi
   [[ -z $(describe_data_loss || true) ]]
