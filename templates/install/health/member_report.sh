@@ -6,7 +6,7 @@ readonly REPORT_SNAPSHOT_COUNT=5
 # Prints the fields of the facts that describe etcd, each followed by a comma. Call it in a subshell.
 # Globals: changes CONF and the member tables to those of the installed bundle, which the running etcd was started with.
 print_role_facts() {
-  local key value
+  local key value data_fd
   local -a databases
   for key in HOST ADDRESS MEMBERS BACKUP_DIR; do
     if value=$(installed_conf_value "${key}"); then
@@ -32,7 +32,8 @@ print_role_facts() {
       "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}" "${MEMBER_RECORD[RAFT_INDEX]-0}"
   fi
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
-  printf '"data": %s,\n' "$(print_data_facts || printf null)"
+  # Verifying the end of the WAL takes as long as all the facts below.
+  exec {data_fd}< <(print_data_facts || printf null)
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
   printf '"loneWal": %s,\n' "$(print_lone_wal_facts || printf null)"
   printf '"misplacedWal": %s,\n' "$(print_misplaced_wal_facts || printf null)"
@@ -47,6 +48,7 @@ print_role_facts() {
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
   printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
   printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts "${databases[@]}" | join_json_items)"
+  printf '"data": %s,\n' "$(cat <&"${data_fd}")"
 }
 
 # Tests whether the container runtime has the etcd image that the member runs.
