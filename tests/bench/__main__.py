@@ -28,6 +28,7 @@ from tests.bench import (
     one_file,
     playbook,
     reports,
+    restores,
     sites,
     snapshots,
     stores,
@@ -60,6 +61,7 @@ def main() -> int:
         leader_stops.main(work)
         reports.main(work)
         move_in.main(work)
+        restores.main(work)
         playbook.main(work)
     return 0
 

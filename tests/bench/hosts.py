@@ -64,7 +64,7 @@ def main(work: Path) -> None:
     ours: dict[str, list[float]] = {"a first install": [], "member downtime during a flag change": []}
     theirs: dict[str, list[float]] = {label: [] for label in ours}
     with Session() as session:
-        (host,) = real_host.boot_prepared_hosts(session, programs, cluster).values()
+        host = real_host.boot_prepared_host(session, programs)
         for number in range(RUNS):
             count = str(20000 + number)
             change = cluster.edit_and_build(etcd={"extraArgs": {"snapshot-count": count}})

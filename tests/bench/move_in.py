@@ -27,7 +27,7 @@ from tests.support.e2e.old_cluster import OldCluster
 
 DATABASE_MIB = 200
 RUNS = 3
-GOAL = 1.5
+GOAL = 0.7
 STEPS = ("stop the API server, take and copy the snapshot", "restore and start the members", "start the API server")
 PKI = layout.PKI_DIR
 MANIFEST = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"
@@ -102,7 +102,9 @@ def print_results(database_mib: int, ours: list[list[float]], theirs: list[list[
     )
     for index, step in enumerate(STEPS):
         our_share, their_share = (statistics.median(run[index] for run in runs) for runs in (ours, theirs))
-        print(f"  {step}: {our_share:.1f} s; by hand {their_share:.1f} s", flush=True)
+        print(
+            f"  {step}: {our_share:.1f} s; by hand {their_share:.1f} s; ratio {our_share / their_share:.2f}", flush=True
+        )
 
 
 def measure_outage(move: Move, steps: Sequence[Callable[[], None]]) -> list[float]:

@@ -35,8 +35,17 @@ def build_single_member(directory: Path, programs: Binaries, **fields: Any) -> B
     return BuiltCluster.make(directory, "bench", programs.version, [ADDRESS], pki=pki, **fields)
 
 
+def boot_prepared_host(session: Session, programs: Binaries) -> Host:
+    """Boot a single member's host, with kubelet, containerd and the images already installed."""
+    return _boot(session, programs, [HostSpec("infra0", (f"{ADDRESS}/24",))])[0]
+
+
 def boot_prepared_hosts(session: Session, programs: Binaries, cluster: BuiltCluster) -> dict[str, Host]:
-    """Boot the members' hosts, with kubelet, containerd and the images already installed."""
-    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
+    """Boot such a host for each member of a cluster."""
     specs = [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts]
-    return {host.name: host for host in session.boot(specs, (programs.layer(), rootfs()), archives)}
+    return {host.name: host for host in _boot(session, programs, specs)}
+
+
+def _boot(session: Session, programs: Binaries, specs: list[HostSpec]) -> list[Host]:
+    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
+    return session.boot(specs, (programs.layer(), rootfs()), archives)

@@ -46,7 +46,7 @@ def main(work: Path) -> None:
     ours: list[float] = []
     theirs: list[float] = []
     with Session() as session:
-        (host,) = real_host.boot_prepared_hosts(session, programs, cluster).values()
+        host = real_host.boot_prepared_host(session, programs)
         run_bundle(host, cluster.bundle(0))
         pki = host.shared_path("/etc/kubernetes/pki/etcd")
         client = f"{images.etcd_programs()}/usr/bin/etcdctl --endpoints {cluster.endpoint(0)} --cacert {pki}/ca.crt"

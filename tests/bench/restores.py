@@ -1,0 +1,104 @@
+"""How the time and the memory of a restore grow with the database, on one prepared host.
+
+To run it alone: ``python -m tests.bench.restores``. Each size is measured once.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import tempfile
+from pathlib import Path
+
+from bundlegen import layout
+from tests.bench import real_host
+from tests.bench.hosts import SERVES
+from tests.bench.timing import timed
+from tests.e2e.rig import images
+from tests.e2e.rig.host import Host
+from tests.e2e.rig.session import Session
+from tests.support.builds import write_spec
+from tests.support.e2e.clusters import run_bundlegen
+
+SIZES_MIB = (200, 2048)
+QUOTA = 4 << 30
+PEER_URL = f"https://{real_host.ADDRESS}:2380"
+MAKE_SNAPSHOT = f"""cd /root
+./etcd --data-dir source --quota-backend-bytes {QUOTA} > /dev/null 2>&1 &
+until ./etcdctl endpoint health; do sleep 0.5; done
+head -c 1M /dev/urandom > value
+seq "$1" | xargs -P 2 -I NUMBER sh -c './etcdctl --command-timeout 1m put /filler/NUMBER < value'
+./etcdctl snapshot save final.db
+kill -KILL $!
+wait
+rm -r source
+"""
+RESTORE = f"""{SERVES}
+/root/etcdutl snapshot restore /root/final.db --data-dir /var/lib/etcd --name infra0 --mark-compacted \\
+  --initial-advertise-peer-urls {PEER_URL} --initial-cluster infra0={PEER_URL} --bump-revision 1000000000
+kubeadm init phase etcd local --config {layout.KUBEADM_CONFIG}
+until serves; do sleep 0.2; done
+"""
+CLEAR_MEMBER = f"""rm {layout.STATIC_POD_MANIFEST}
+while pgrep -x 'etcd|pause'; do sleep 0.5; done
+rm -r /var/lib/etcd
+"""
+# Until standard input is closed, samples the total anonymous memory of this shell's siblings and their children,
+# in KiB. Services and containers, such as that of etcdutl, are in other control groups. Then prints the maximum.
+MEMORY_PROBE = """own_group=$(< /proc/$$/cgroup) peak=0
+until read -r -t 0.2 || (($? <= 128)); do
+  total=0
+  for process in /proc/[0-9]*; do
+    [[ $(< "${process}/cgroup") == "${own_group}" && $(< "${process}/smaps_rollup") =~ Pss_Anon:\\ +([0-9]+) ]] \\
+      && ((total += BASH_REMATCH[1]))
+  done 2> /dev/null
+  ((total <= peak)) || peak=${total}
+done
+echo "${peak}"
+"""
+
+
+def main(work: Path) -> None:
+    """Print the times, their ratio, and the installer's memory for each size."""
+    programs = real_host.find_binaries("a large restore")
+    if programs is None:
+        return
+    directory = work / "restores"
+    directory.mkdir()
+    spec = {
+        "name": "bench",
+        "kubernetesVersion": programs.version,
+        "hosts": [{"name": "infra0", "address": real_host.ADDRESS}],
+        "pki": {"encryptionAlgorithm": "ECDSA-P256"},
+        "etcd": {"extraArgs": {"quota-backend-bytes": str(QUOTA)}},
+    }
+    write_spec(directory, spec)
+    change = directory / json.loads(run_bundlegen(["restore", "cluster.yaml", "--json"], directory).stdout)["folder"]
+    with Session() as session:
+        host = real_host.boot_prepared_host(session, programs)
+        for size_mib in SIZES_MIB:
+            compare(host, host.put(change / "infra0.run"), size_mib)
+            host.reset()
+
+
+def compare(host: Host, bundle: str, size_mib: int) -> None:
+    """Restore a snapshot by hand and then with the bundle, each until the member serves."""
+    for tool in ("etcd", "etcdctl", "etcdutl"):
+        host.put(images.etcd_programs() / "usr/bin" / tool)
+    host.exec(["bash", "-ec", MAKE_SNAPSHOT, "fill", str(size_mib)], timeout=1800)
+    host.exec(["sh", bundle, "--", "prepare"])
+    theirs = timed(lambda: host.exec(["bash", "-ec", RESTORE], timeout=900))
+    host.exec(["bash", "-ec", CLEAR_MEMBER])
+    probe = host.start(["bash", "-c", MEMORY_PROBE], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    ours = timed(lambda: host.exec(["sh", bundle, "--", "--snapshot", "/root/final.db"], timeout=900))
+    peak_mib = int(probe.communicate()[0]) / 1024
+    print(
+        f"the restore of one member with {size_mib} MiB: {ours:.1f} s; by hand {theirs:.1f} s; "
+        f"ratio {ours / theirs:.2f}; the installer's peak memory {peak_mib:.0f} MiB",
+        flush=True,
+    )
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
+        main(Path(name))
