@@ -128,6 +128,8 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
     : > snapshot.db
     stat() {{ printf 100; }}
     CONF[QUOTA_BYTES]=100 CONF[ETCD_IMAGE]=etcd:3.5.21-0
+    sed() {{ :; }}
+    given print_snapshot_pages print_embedded_checksum
     given is_snapshot_intact; prints print_database_version 3.5.0
     stub get_etcd_image 'printf -v "$1" %s "${{CONF[ETCD_IMAGE]}}"'
     """
@@ -154,6 +156,7 @@ def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
     command -p mkdir .bundlegen-restore; : > .bundlegen-restore/snapshot.db
     given remove_restore_work_dir create_restore_work_dir create_data_dir journal_append
     given require_restore_space restore_snapshot
+    EMBEDDED_CHECKSUM=end; prints print_embedded_checksum end
     spy move_data_aside move_data_back
     stub has_restored_data '(($# > 0))'
     """
@@ -161,7 +164,7 @@ def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
         "": "move_data_aside place_restored_data",
         "given has_restored_data": "ok",
         "SET_ASIDE_DIRS=(restored)": "move_data_aside move_data_back",
-        "prints print_stream_checksum other": "failed",
+        "prints print_embedded_checksum other": "failed",
         "without has_restored_data": "failed",
         "stub require_restore_space 'fail full'": "failed",
     }
