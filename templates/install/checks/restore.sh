@@ -193,7 +193,7 @@ report_unusable_snapshot() {
   rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
   get_etcd_image image
   parse_number size "$(stat -L -c %s -- "${file}")" || true
-  if is_moving_in && ! is_snapshot_intact "${file}"; then
+  if is_moving_in && [[ ${file} != "${INTACT_SNAPSHOT}" ]] && ! is_snapshot_intact "${file}"; then
     fail_check "${name} is not an intact snapshot: the checksum at its end is missing or incorrect" \
       "Copy it again, and decompress it if necessary. A copy of etcd's database file (member/snap/db) is no snapshot."
   elif is_moving_in && ((size > CONF[QUOTA_BYTES])); then

@@ -10,6 +10,7 @@ readonly TOKEN_MARKER=bundlegen-token # The file in a member's data that holds a
 SNAPSHOT_OPTION=''   # The value of --snapshot.
 SNAPSHOT_CHECKSUM='' # The checksum of the snapshot that this run restores. Empty if it is unknown.
 EMBEDDED_CHECKSUM='' # The checksum at the end of the file that hash_snapshot read last.
+INTACT_SNAPSHOT=''   # The file whose embedded checksum load_snapshot_checksum has verified, if any.
 
 # Succeeds if this bundle starts a new cluster from a snapshot.
 is_moving_in() {
@@ -17,11 +18,18 @@ is_moving_in() {
 }
 
 # Determines which snapshot this run restores: the one that the bundle was built for, or else the one given to it.
-# Globals: sets SNAPSHOT_CHECKSUM and EMBEDDED_CHECKSUM.
+# Globals: sets SNAPSHOT_CHECKSUM, EMBEDDED_CHECKSUM and INTACT_SNAPSHOT.
 load_snapshot_checksum() {
+  local result_fd
   SNAPSHOT_CHECKSUM=${CONF[SNAPSHOT_SHA256]}
   if is_moving_in && [[ -z ${SNAPSHOT_CHECKSUM} && -n ${SNAPSHOT_OPTION} ]]; then
+    # The preflight also needs the embedded checksum verified, so both are computed at the same time.
+    exec {result_fd}< <(is_snapshot_intact "${SNAPSHOT_OPTION}" 2> /dev/null 9>&- && printf 'intact\n')
     hash_snapshot "${SNAPSHOT_OPTION}" SNAPSHOT_CHECKSUM || die_usage "--snapshot: cannot read the file"
+    if read -r -u "${result_fd}" _; then
+      INTACT_SNAPSHOT=${SNAPSHOT_OPTION}
+    fi
+    exec {result_fd}<&-
   fi
 }
 
