@@ -129,9 +129,9 @@ is_existing_member() {
 # Arguments: the directory; a comma-separated list of findmnt columns.
 # Outputs: one line, or nothing if findmnt fails.
 get_mount_info() {
-  local directory=$1 columns=$2 existing_dir mounts
+  local directory=$1 column_list=$2 existing_dir mounts
   find_nearest_existing_dir "${directory}" existing_dir
-  mounts=$(exec findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
+  mounts=$(exec findmnt --noheadings --output "${column_list}" --target "${existing_dir}" 2> /dev/null) || return 0
   # If several file systems are mounted at the same place, the last one is visible.
   printf '%s\n' "${mounts##*$'\n'}"
 }

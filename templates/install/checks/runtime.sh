@@ -80,11 +80,11 @@ check_kubelet_flags() {
 # Returns: 1 if there is none.
 find_rejected_setting() {
   local drop_in_text=$1 config
-  local -a command_line
+  local -a command_words
   get_payload_path "${CONF[KUBELET_CONFIG]}" config
   [[ -r ${config} ]] || return 1
-  read -r -a command_line <<< "${drop_in_text##*ExecStart=}"
-  find_kubelet_settings_error "${CONF[KUBELET_BINARY]}" "${command_line[@]:1}" "--config=${config}"
+  read -r -a command_words <<< "${drop_in_text##*ExecStart=}"
+  find_kubelet_settings_error "${CONF[KUBELET_BINARY]}" "${command_words[@]:1}" "--config=${config}"
 }
 
 # Tests whether kubelet has no cgroup driver of its own, because it or the bundle is of version 1.38 or later
@@ -318,7 +318,7 @@ can_kubelet_detect_cgroup_driver() {
   get_kubelet_minor_version kubelet_minor || return 1
   ((kubelet_minor >= 31)) || return 1
   if is_runtime crio; then
-    ! is_runtime_too_old_to_report_driver
+    ! is_runtime_too_old_to_report_driver || return 1
   else
     get_containerd_version containerd_version && ((containerd_version >= 2000))
   fi

@@ -94,7 +94,7 @@ report_stalled_start() {
   if [[ ${message} != *'db file is flocked'* ]]; then
     hint+=$'\n'$(print_diagnose_hint)
   elif has_etcd_locked_database; then
-    code=slow-start
+    code='slow-start'
     hint="etcd itself holds the lock, and is still opening its database."$'\n'${hint}
   else
     code=diagnosis

@@ -15,7 +15,7 @@ print_report_heading() {
 # Arguments: the host that the machine is taken for, or an empty string; the output of the health check, which is JSON
 #   unless this process has recorded the verdicts itself; the output of print_machine_facts.
 print_support_report() {
-  local host=$1 health=$2 facts=$3 JSON_OUTPUT=no now document
+  local host=$1 health=$2 machine_facts=$3 JSON_OUTPUT=no now document
   if document=$(grep -a -m 1 '^{"format": ' <<< "${health}") && load_verdicts "${document}"; then
     health=${health/"${document}"/}$(print_verdicts)
     health+=$'\n'"The health check exited with status ${JSON_FIELDS[exitcode]-}."
@@ -25,7 +25,7 @@ print_support_report() {
   printf 'Host %s of the cluster %s, at %s\n' "${host:-unknown}" "${CONF[CLUSTER]}" "$(iso_time "${now}")"
   # Cutting off a line would damage the JSON, so the facts redact each text that they quote instead.
   print_report_heading Facts
-  print_report_facts "${facts}" 2> /dev/null
+  print_report_facts "${machine_facts}" 2> /dev/null
   {
     print_report_heading Health
     printf '%s\n' "${health}"
