@@ -204,7 +204,9 @@ def _plan_requested_operation(
     hosts = select_requested_hosts(operation, transition, facts, now)
 
     recent = find_repeated_change(history, request, now)
-    if recent is not None and recent.hosts.keys() >= set(hosts):
+    # Up to 0.6, a restore could lack bundles for the control planes.
+    needed_hosts = transition.member_names if operation.restores_cluster else hosts
+    if recent is not None and recent.hosts.keys() >= set(needed_hosts):
         repeated = decide_rebuild(history, recent, spec)
         if operation.is_repeat(repeated.transition, hosts, facts):
             if request.replace:
