@@ -4,10 +4,13 @@
 # The cluster has the members m1, m2 and m3, and this host is m1. Member mN has the ID N and the address 10.0.0.N.
 # shellcheck disable=SC2004,SC2016,SC2034,SC2123,SC2154,SC2317,SC2329
 
+declare -A IS_STUBBED=()
+
 # Replaces the body of a function. A misspelled or renamed function fails the test.
 stub() {
   declare -F "$1" > /dev/null || echo "$1 is not a function of the installer" >&2
   eval "$1() { $2; }"
+  IS_STUBBED[$1]=yes
 }
 
 # Makes functions succeed.
@@ -31,9 +34,83 @@ spy() {
   for name in "$@"; do stub "${name}" "printf '${name} ' >&3"; done
 }
 
-# Runs a preflight check, and adds its verdict to the outcome unless it passes.
+# Makes a function add its arguments to the outcome, with paths relative to the table's directory.
+spy_arguments() { stub "$1" 'show "$@"'; }
+
+# Adds words to the outcome.
+show() { printf '%s ' "${@#"${PWD}/"}" >&3; }
+
+# Makes a guard refuse.
+refusing() { stub "$1" 'refuse stub'; }
+
+# Makes a function return one status after another, and then the last one. Arguments: the function, the statuses.
+returns() {
+  stub "$1" "local statuses=(${*:2}); return \${statuses[calls_of_$1++]-${*: -1}}"
+  printf -v "calls_of_$1" 0
+}
+
+# Stubs what these functions call, except each other, core/, die_* and existing stubs. Predicates answer no, and all
+# other functions succeed. No effect is added to the outcome until `spy` names it.
+isolate() {
+  local name IFS=$' \n;()"'
+  given "${SPIED_EFFECTS[@]}"
+  set -f
+  for name in $(declare -f "$@"); do
+    if [[ ${name} != *_* || ${name} == *[!a-z0-9_]* ]] || ! declare -F "${name}" > /dev/null; then continue; fi
+    if [[ -v IS_STUBBED[${name}] || ${name} == die_* || " $* ${CORE_FUNCTIONS} " == *" ${name} "* ]]; then continue; fi
+    if [[ ${name} == @(is|has|can|needs|uses|was)_* ]]; then without "${name}"; else given "${name}"; fi
+  done
+  set +f
+}
+
+# Defines programs that only add their names to the outcome.
+spy_programs() {
+  local name
+  for name in "$@"; do eval "${name}() { show ${name}; }"; done
+}
+
+# Defines programs that succeed without doing anything.
+given_programs() {
+  local name
+  for name in "$@"; do eval "${name}() { :; }"; done
+}
+
+# Makes real programs available. Name only those that change nothing, because mutants run them too.
+real_programs() {
+  local name
+  for name in "$@"; do eval "${name}() { command -p ${name} \"\$@\"; }"; done
+}
+
+# Creates files that contain their own paths, and directories for paths that end in a slash. All rows share them.
+files() {
+  local path paths=("${@/#/./}")
+  command -p mkdir -p -- "${paths[@]%/*}"
+  for path in "$@"; do [[ ${path} == */ ]] || echo "${path}" > "./${path}"; done
+}
+
+# Sets the free space of every file system, in KiB.
+free_kib() {
+  eval "df() { printf 'Avail\n%d\n' $(($1)); }"
+  real_programs tail tr
+}
+
+# Connects standard input to a terminal, at which the user declines every confirmation.
+declining() {
+  exec < /dev/ptmx
+  stub ask_for_confirmation 'show declined; exit 0'
+}
+
+# Answers every prompt that a function shows on /dev/tty. Arguments: the function, the answer.
+typing() {
+  local definition
+  definition=$(declare -f "$1")
+  definition=${definition//'< /dev/tty'/<<< ${2@Q}}
+  eval "${definition//'> /dev/tty'/}"
+}
+
+# Runs preflight checks, and adds their worst verdict to the outcome unless they pass.
 check() {
-  run_checks "$1"
+  run_checks "$@"
   if [[ ${CHECK_VERDICT[*]} == *failed* ]]; then
     printf 'refused ' >&3
   elif [[ ${CHECK_VERDICT[*]} == *warning* ]]; then
@@ -110,16 +187,18 @@ read_stub_journal() {
   return 1
 }
 
-# Runs each scenario in a subshell, and prints one outcome for each. No program can be started.
-# Arguments: the setup that all scenarios share, the call, then the scenarios.
+# Runs each scenario in a subshell, and prints one outcome for each. No program can be started, and no signal sent.
+# Arguments: the setup that all scenarios share, the call. The scenarios are on standard input, each ending in a NUL.
 run_table() {
-  local key scenario
+  local key scenario table_call=$2 row_output row_status
   PATH=/nonexistent
   for key in "${!CONF_SHAPES[@]}"; do CONF[${key}]=''; done
   CONF+=([HOST]=m1 [ADDRESS]=10.0.0.1 [CLIENT_PORT]=2379 [PEER_PORT]=2380 [OPERATION]=configure)
   CONF+=([DATA_DIR]=${PWD}/data [STATE_DIR]=${PWD}/state)
   HOST_STATE_DIR=${PWD}/state LOCAL_WAL_DIR=${PWD}/data/member/wal POD_MANIFEST=${PWD}/etcd.yaml
   JOURNAL_ENTRIES=()
+  spy_programs kill
+  given_programs sleep
   given log_info log_error
   stub retry '"${@:3}"'
   stub warn "printf 'warning ' >&3"
@@ -128,18 +207,26 @@ run_table() {
   eval "$1"
   [[ -z ${MEMBER_LIST-} ]] || load_stub_member_list
   set +e
-  for scenario in "${@:3}"; do
-    (
+  while IFS= read -r -d '' scenario; do
+    row_output=$(
+      exec 3>&1 2>&1 > /dev/null < /dev/null
+      ulimit -t 2 # A planted bug can cause an endless loop.
       set -e
       eval "${scenario}"
-      eval "$2"
-    ) 3>&1 > /dev/null
-    case $? in
+      eval "${table_call}"
+    )
+    row_status=$?
+    printf %s "${row_output//$'\n'/ }"
+    case ${row_status} in
       0) echo ;;
       "${EXIT_PREFLIGHT}") echo refused ;;
       "${EXIT_WRONG_HOST}") echo wrong-host ;;
       "${EXIT_FAILED}") echo failed ;;
-      *) echo "status $?" ;;
+      "${EXIT_USAGE}") echo usage ;;
+      "${EXIT_DAMAGED}") echo damaged ;;
+      "${EXIT_UNHEALTHY}") echo unhealthy ;;
+      "${EXIT_LOCKED}") echo locked ;;
+      *) echo "status ${row_status}" ;;
     esac
   done
 }

@@ -6,13 +6,21 @@ tests show that the facts are gathered correctly. ``tests/shell/decision_tables.
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
-from bundlegen.bundle.install_script import CALL, build_control_plane_script, build_install_script, load_script_parts
+import pytest
+
+from bundlegen.bundle import install_script
+
+NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="the installer decides differently for other users")
 
 _VOCABULARY = (Path(__file__).parents[2] / "shell/decision_tables.bash").read_text()
 _FUNCTION = re.compile(r"^(\w+)\(\) \{", re.MULTILINE)
@@ -28,37 +36,92 @@ wal_of 77 1
 """
 
 
-def assert_decisions(call: str, setup: str, table: Mapping[str, str], *, control_plane: bool = False) -> None:
+@dataclass(frozen=True)
+class Table:
+    """The arguments of :func:`assert_decisions`."""
+
+    call: str
+    setup: str
+    rows: Mapping[str, str]
+    control_plane: bool
+    real_effects: bool
+
+
+def assert_decisions(
+    call: str, setup: str, table: Mapping[str, str], *, control_plane: bool = False, real_effects: bool = False
+) -> None:
     """Assert the outcome of a call in each scenario of a table.
 
     Args:
-        call: The shell code that makes the decision.
+        call: The shell code that makes the decision. It is empty if each scenario has its own call.
         setup: Shell code that all scenarios share. A member starts out as part of a healthy cluster.
         table: The expected outcome, by the shell code that describes a scenario. An outcome lists the functions of
-            ``effects/`` that were called, the warnings, and ``refused``, ``wrong-host`` or ``failed``. It is ``ok`` if
-            there is nothing to list.
+            ``effects/`` that were called, the warnings, and a word for the exit status, such as ``refused`` or
+            ``failed``. It is ``ok`` if there is nothing to list.
         control_plane: Whether to use the installer for control planes.
+        real_effects: Whether the functions of ``effects/`` run. They still cannot start programs.
     """
-    installer = (build_control_plane_script() if control_plane else build_install_script()).decode()
-    functions = _FUNCTION.findall(installer)
-    effect_source = "".join(text for name, text in load_script_parts().items() if name.startswith("effects/"))
-    effects = sorted(set(_FUNCTION.findall(effect_source)).intersection(functions))
-    defaults = f"spy {' '.join(effects)}; given {' '.join(filter(_HINT_FUNCTION.fullmatch, functions))}\n"
-    if not control_plane:
-        defaults += _HEALTHY_CLUSTER
+    check_table(Table(call, setup, table, control_plane, real_effects))
+
+
+def each_refuses(guards: str, outcome: str = "refused") -> dict[str, str]:
+    """Return a row for each of the space-separated guards, in which only that guard refuses."""
+    return {f"refusing {guard}": outcome for guard in guards.split()}
+
+
+def check_table(table: Table) -> None:
+    with start_table(table, load_installer(table.control_plane)) as decide:
+        wrong = [
+            f"{scenario!r}: {outcome} instead of {expected}"
+            for scenario, expected in table.rows.items()
+            if (outcome := decide(scenario)) != expected
+        ]
+    assert not wrong, "\n".join(wrong)
+
+
+@cache
+def load_installer(control_plane: bool) -> str:
+    """Return the definitions of an installer, without the call of main."""
+    if control_plane:
+        script = install_script.build_control_plane_script()
+    else:
+        script = install_script.build_install_script() + install_script.build_image_script()
+    return script.decode().replace(f"\n{install_script.CALL}", "\n")
+
+
+@contextmanager
+def start_table(table: Table, installer: str) -> Iterator[Callable[[str], str]]:
+    """Run a table's setup, and yield a function that returns a scenario's outcome, including any error output."""
+    setup = _render_defaults(table.control_plane, table.real_effects) + table.setup
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "state/bundle").mkdir(parents=True)
         Path(directory, "state/bundle/bundle.conf").touch()
-        Path(directory, "table.sh").write_text(f'{installer.removesuffix(CALL)}{_VOCABULARY}run_table "$@"\n')
-        result = subprocess.run(
-            ["bash", "table.sh", defaults + setup, call, *table],
-            cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False,
-        )  # fmt: skip
-    assert result.stderr == ""
-    outcomes = [line.strip() or "ok" for line in result.stdout.splitlines()]
-    wrong = [
-        f"{scenario!r}: {outcome} instead of {expected}"
-        for (scenario, expected), outcome in zip(table.items(), outcomes, strict=True)
-        if outcome != expected
-    ]
-    assert not wrong, "\n".join(wrong)
+        Path(directory, "table.sh").write_text(f'{installer}{_VOCABULARY}run_table "$@"\n')
+        with subprocess.Popen(
+            ["bash", "./table.sh", setup, table.call],
+            cwd=directory, env=os.environ | {"LC_ALL": "C"}, start_new_session=True, text=True,
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        ) as bash:  # fmt: skip
+
+            def decide(scenario: str) -> str:
+                print(scenario, end="\0", file=bash.stdin, flush=True)
+                line = bash.stdout.readline()
+                assert line, f"the setup for {table.call} failed"
+                return line.strip() or "ok"
+
+            yield decide
+
+
+@cache
+def _render_defaults(control_plane: bool, real_effects: bool) -> str:
+    functions = set(_FUNCTION.findall(load_installer(control_plane)))
+
+    def list_layer(layer: str) -> str:
+        source = "".join(text for name, text in install_script.load_script_parts().items() if name.startswith(layer))
+        return " ".join(sorted(functions.intersection(_FUNCTION.findall(source))))
+
+    return f"""
+    CORE_FUNCTIONS='{list_layer("core/")}' SPIED_EFFECTS=({"" if real_effects else list_layer("effects/")})
+    spy "${{SPIED_EFFECTS[@]}}"; given {" ".join(filter(_HINT_FUNCTION.fullmatch, functions))}
+    {"" if control_plane else _HEALTHY_CLUSTER}
+    """
