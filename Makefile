@@ -81,7 +81,7 @@ mutate: ## list the bugs in the Python code that no test notices (takes hours): 
 	@.ci/setup test
 	set -f; .ci/mutate $(MODULES) -- $(TESTS)
 
-mutate-installer: ## do the same for the installer's guards (needs root): make mutate-installer [FILES=...] [TESTS=...]
+mutate-installer: ## do the same for the installers (takes minutes): make mutate-installer [FILES=...] [TESTS=...]
 	@.ci/setup test
 	.venv/bin/python -m tests.mutation.installer $(FILES) -- $(TESTS)
 

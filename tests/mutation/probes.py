@@ -1,4 +1,4 @@
-"""A pytest plugin that records which probes of ``tests.mutation.installer`` each passing test reaches."""
+"""A pytest plugin that records which probes of ``tests.mutation.rerun`` each passing test reaches."""
 
 from __future__ import annotations
 
