@@ -1,0 +1,207 @@
+"""Decision tables for the guards of a control plane's install, link, settings and rollback."""
+
+from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions, each_refuses
+
+
+@NEEDS_ROOT
+def test_verb_runs_only_with_an_intact_bundle_on_the_right_host():
+    setup = "isolate main; given begin_run; spy do_install do_stop do_snapshot do_rollback cancel_stop"
+    table = {
+        "": "do_install",
+        **each_refuses("require_basic_tools verify_payload require_secure_state_dir require_target_host"),
+        **{f"VERB={verb}; refusing require_target_host": "refused" for verb in ("stop", "snapshot", "enroll")},
+        "given is_installed_copy": "usage",
+        "given has_only_stopped": "do_install",
+        "VERB=rollback": "do_rollback",
+        "VERB=rollback; given has_only_stopped": "cancel_stop",
+    }
+    assert_decisions("main", setup, table, control_plane=True)
+
+
+def test_mandatory_checks_cannot_be_ignored():
+    names = ("member", "api-server", "static-pods", "binaries", "host-keys", "unknown")
+    table = {f"set -- --ignore {name}": "usage" for name in names}
+    table |= {"set -- --ignore swap": "ok", "set -- install --discard-writes": "usage"}
+    assert_decisions('parse_arguments "$@"', "", table, control_plane=True)
+
+
+def test_failed_check_stops_the_run():
+    setup = """
+    given gather_payload is_control_plane is_switch_needed $(compgen -A function check_); without was_checked_by_stop
+    failing() { stub "check_$1" 'fail_check problem'; }
+    """
+    checks = "clock member history api_server static_pods kubernetes_certs trust host_keys etcd edits"
+    table = {
+        "": "ok",
+        **{f"failing {check}": "refused" for check in f"{checks} settings old_etcd etcd_settings snapshot".split()},
+        "failing snapshot; given was_checked_by_stop": "refused",
+        "failing settings; given was_checked_by_stop": "ok",
+        "failing settings; given was_checked_by_stop; VERB=stop": "refused",
+        "failing snapshot; without is_switch_needed": "ok",
+        "failing etcd; without is_switch_needed": "refused",
+    }
+    assert_decisions("require_preflight_pass", setup, table, control_plane=True)
+
+
+def test_install_changes_files_only_after_the_lock_and_the_preflight():
+    setup = """
+    isolate do_install recover_interrupted_run; given has_missing_files; without find_pending_rollback
+    spy install_images_and_files switch_api_server finish_switch finish_first_install
+    """
+    interrupted = "given has_interrupted_transaction; without roll_back_and_discard_journals"
+    table = {
+        "": "install_images_and_files",
+        **each_refuses("take_lock require_preflight_pass"),
+        "given is_switch_needed": "switch_api_server",
+        "given is_moving_in is_switch_unfinished is_move_in_installed": "finish_switch",
+        "given is_moving_in is_switch_unfinished": "install_images_and_files",
+        "given is_moving_in is_move_in_installed": "install_images_and_files",
+        interrupted: "failed",
+        f"{interrupted}; given is_runtime_removed_by_rollback has_api_server_manifest": (
+            "finish_first_install install_images_and_files"
+        ),
+        "given has_interrupted_transaction has_api_server_manifest": "install_images_and_files",
+        "given has_interrupted_transaction is_runtime_removed_by_rollback": "install_images_and_files",
+    }
+    assert_decisions("do_install", setup, table, control_plane=True)
+
+
+def test_keys_of_a_member_another_cluster_or_a_newer_change_are_not_replaced():
+    setup = """
+    isolate check_member check_history check_api_server report_forked_change; given has_api_server_manifest
+    prints installed_conf_value 2; CONF[CHANGE_NUMBER]=2; files member
+    """
+    table = {
+        "": "ok",
+        "CONF[STATIC_POD_MANIFEST]=member": "refused",
+        "CONF[KUBELET_DROPIN]=member": "refused",
+        "CONF[CHANGE_NUMBER]=1": "refused",
+        "HOST_STATE_DIR=${PWD}/other": "refused",
+        "given has_forked_change": "refused",
+        "given is_switch_unfinished": "refused",
+        "given uses_other_etcd": "refused",
+        "given uses_other_etcd is_moving_in; CONF[STATIC_POD_MANIFEST]=member": "ok",
+        "given uses_other_etcd is_moving_in; CONF[KUBELET_DROPIN]=member": "refused",
+        "given uses_other_etcd is_moving_in; refusing report_unswitchable_api_server": "refused",
+        "without has_api_server_manifest; HOST_STATE_DIR=new/state": "refused",
+        "without has_api_server_manifest; HOST_STATE_DIR=new/state; given has_api_server_ended": "ok",
+    }
+    assert_decisions("check member history api-server", setup, table, control_plane=True)
+
+
+def test_client_certificate_is_installed_only_if_the_members_accept_it():
+    setup = """
+    MEMBERS=(m1 m2) HTTP_BODY_BY_MEMBER=([m1]='{"etcdserver":"3.5.21"}' [m2]={}) CONF[LEAST_ETCD]=3.5.21
+    files key; stub get_pki_file 'printf -v $2 key'; given query_member_versions is_control_plane
+    """
+    table = {
+        "": "ok",
+        "MEMBER_ERRORS[m2]=alert": "refused",
+        "MEMBER_ERRORS[m2]=verify": "refused",
+        "MEMBER_ERRORS[m2]=timeout": "warning",
+        "MEMBER_ERRORS[m2]=timeout; without is_control_plane": "refused",
+        "MEMBER_ERRORS[m2]=timeout; given is_switch_needed": "refused",
+        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout)": "refused",
+        "CONF[LEAST_ETCD]=3.5.22": "refused",
+    }
+    assert_decisions("check etcd", setup, table, control_plane=True)
+
+
+def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete_install():
+    setup = """
+    isolate do_link require_complete_install require_usable_members link_files journal_link link_running_api_server
+    given is_same_host_installed is_control_plane is_api_server_ready is_linked_api_server_ready run_checks
+    without find_pending_rollback; prints list_generations journal; VERB=link MEMBERS=(m1 m2); spy replace_site_file
+    """
+    table = {
+        "": "replace_site_file",
+        "refusing take_lock": "refused",
+        "without is_same_host_installed": "refused",
+        "given has_interrupted_transaction": "refused",
+        "given find_pending_rollback": "refused",
+        "given is_switch_unfinished": "refused",
+        "MEMBER_ERRORS=([m1]=timeout)": "replace_site_file",
+        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout)": "refused",
+        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout); without is_api_server_ready": "replace_site_file",
+        "without write_private_file": "refused",
+        "without write_state_file": "unhealthy",
+        "without is_linked_api_server_ready": "replace_site_file unhealthy",
+    }
+    assert_decisions("do_link", setup, table, control_plane=True)
+
+
+def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_with_consent():
+    setup = """
+    isolate do_apply_config require_configurable_control_plane require_accepted_loss; spy replace_manifests
+    given has_api_server_manifest is_api_server_ready has_cluster_access; prints print_stored_version v1.34.0
+    files state/${WANTED_CONFIG} lossy/lost wanted/stored.yaml; PRIVATE_TMP_DIR=lossless; given_programs sed grep cat
+    """
+    facts = ("has_api_server_manifest", "is_api_server_ready", "has_cluster_access", "load_stored_config")
+    table = {
+        "": "replace_manifests",
+        **each_refuses("take_lock require_complete_install"),
+        **{f"without {fact}": "refused" for fact in (*facts, "print_stored_version")},
+        "HOST_STATE_DIR=older": "refused",
+        "PRIVATE_TMP_DIR=lossy": "refused",
+        "PRIVATE_TMP_DIR=lossy ACCEPTS_LOSS=yes": "warning replace_manifests",
+        "given has_other_settings; without replace_stored_config; PRIVATE_TMP_DIR=.": "replace_manifests unhealthy",
+    }
+    assert_decisions("do_apply_config", setup, table, control_plane=True)
+
+
+def test_file_of_the_site_is_replaced_only_by_a_complete_copy_and_after_a_backup():
+    setup = """
+    RUN_STARTED_AT=0; given flush_paths log_effect; given_programs mkdir cp cat rm; spy_programs mv
+    readlink() { echo ./file; }
+    """
+    failures = (
+        "mkdir() { false; }",
+        "cp() { [[ $1 == --archive ]]; }",
+        "cp() { [[ $1 != --archive ]]; }",
+        "cat() { false; }",
+        "returns flush_paths 1 0",
+        "returns flush_paths 0 1",
+    )
+    table = {"": "mv"} | dict.fromkeys(failures, "unhealthy")
+    assert_decisions("replace_site_file file new", setup, table, control_plane=True)
+
+
+def test_rollback_leaves_the_api_server_a_valid_key_pair():
+    setup = """
+    given is_same_host_installed has_api_server_manifest load_rollback_state installed_conf_value
+    given_programs openssl; client=${ETCD_CLIENT_CERT_PREFIX} ORIGINAL_FILES[${client}.crt]=previous
+    """
+    table = {
+        "": "ok",
+        "without is_same_host_installed": "wrong-host",
+        "ORIGINAL_FILES[${client}.key]=absent": "refused",
+        "ORIGINAL_FILES[${client}.crt]=absent": "refused",
+        "ORIGINAL_FILES[/etcd/ca.crt]=absent": "refused",
+        "ORIGINAL_FILES[/etcd/ca.crt]=absent; without has_api_server_manifest": "ok",
+        "openssl() { false; }": "refused",
+        "journal switched commit; refusing require_safe_switch_rollback": "refused",
+        "journal switched; refusing require_safe_switch_rollback": "ok",
+        "journal commit; refusing require_safe_switch_rollback": "ok",
+    }
+    assert_decisions("require_matching_installation; require_safe_uninstall journal", setup, table, control_plane=True)
+
+
+def test_link_fails_if_kubeadm_would_still_use_the_previous_members():
+    setup = "isolate link_stored_config try_linking_stored_config; given has_cluster_access; STORED_CONFIG=config"
+    steps = ("has_cluster_access", "load_stored_config", "print_linked_config", "replace_stored_config")
+    table = {"": "ok"} | {f"without {step}": "unhealthy" for step in steps}
+    assert_decisions("link_stored_config", setup, table, control_plane=True)
+
+
+def test_certificates_are_uploaded_only_for_a_listed_host_and_without_the_etcd_key():
+    setup = """
+    isolate do_join; given has_api_server_manifest; real_programs sed; kubeadm() { show $1; }
+    echo 'keyFile: /etcd.key' > config; stub write_private_file 'show $("${@:2}")'
+    CONF[KUBEADM_CONFIG]=config CONTROL_PLANE_ADDRESS[cp2]=10.0.0.22 JOINING_HOST=cp2
+    """
+    table = {
+        "": "keyFile: /not/handed/on init token",
+        "JOINING_HOST=other": "usage",
+        "without has_api_server_manifest": "refused",
+    }
+    assert_decisions("do_join", setup, table, control_plane=True)

@@ -1,0 +1,217 @@
+"""Decision tables for a control plane's move from another etcd, which must not lose or split any writes."""
+
+from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions, each_refuses
+
+
+def test_api_server_is_stopped_only_with_consent_and_if_the_move_can_follow():
+    setup = """
+    isolate do_stop require_last_api_server; given is_moving_in is_switch_needed has_api_server_manifest
+    ACCEPTS_DOWNTIME=yes; spy stop_api_server save_old_etcd_snapshot
+    switched() { without is_switch_needed; given is_switched is_move_in_installed; }
+    """
+    table = {
+        "": "stop_api_server",
+        **each_refuses("take_lock require_preflight_pass"),
+        "ACCEPTS_DOWNTIME=no": "refused",
+        "without is_moving_in": "refused",
+        "without is_switch_needed": "refused",
+        "without has_api_server_manifest; refusing require_known_static_pods": "refused",
+        "SNAPSHOT_FILE=new.db": "stop_api_server save_old_etcd_snapshot",
+        "SNAPSHOT_FILE=new.db; prints list_running_control_planes cp2": "refused",
+        "SNAPSHOT_FILE=new.db; refusing require_possible_snapshot": "refused",
+        "switched": "stop_api_server",
+        "switched; without is_move_in_installed": "refused",
+        "switched; without write_state_file": "refused",
+        "switched; refusing require_known_static_pods": "refused",
+    }
+    assert_decisions("do_stop", setup, table, control_plane=True)
+
+
+def test_stop_fails_unless_the_api_server_has_ended():
+    setup = """
+    isolate stop_api_server move_api_server_manifest; spy_programs mv
+    given has_api_server_manifest is_api_server_port_closed has_api_server_ended
+    """
+    table = {
+        "": "mv",
+        "mv() { false; }": "unhealthy",
+        "without flush_paths": "mv unhealthy",
+        "without is_api_server_port_closed": "mv unhealthy",
+        "without has_api_server_ended": "mv unhealthy",
+    }
+    assert_decisions("stop_api_server", setup, table, control_plane=True)
+
+
+def test_snapshot_of_the_previous_etcd_needs_its_quorum_a_new_file_and_space():
+    setup = """
+    isolate do_snapshot require_possible_snapshot save_old_etcd_snapshot; given is_switch_needed; spy write_snapshot
+    files old.db; command -p ln -s missing link.db; SNAPSHOT_FILE=./new.db
+    """
+    table = {
+        "": "write_snapshot",
+        "without is_switch_needed": "refused",
+        **{f"SNAPSHOT_FILE={file}": "refused" for file in ("./old.db", "./link.db", "missing/new.db")},
+        "prints describe_space_shortage full": "refused",
+        "spy_arguments find_old_etcd": "false false write_snapshot",
+        "returns find_old_etcd 1 0": "unhealthy",
+        "returns find_old_etcd 0 1": "unhealthy",
+        "without write_snapshot": "unhealthy",
+        "prints list_running_control_planes cp2": "write_snapshot warning",
+    }
+    assert_decisions("do_snapshot", setup, table, control_plane=True)
+
+
+def test_nothing_is_written_to_the_previous_etcd():
+    setup = "OLD_ETCD_URL=https://10.0.0.9:2379; given locate_api_server_file; spy connect_with_credentials"
+    table = {"path=range": "connect_with_credentials", "path=put": "failed"}
+    assert_decisions("send_old_etcd_request POST /v3/kv/${path} {}", setup, table, control_plane=True)
+
+
+def test_only_a_stopped_api_server_is_switched_and_it_starts_after_the_commit():
+    setup = """
+    isolate switch_api_server finish_switch; given has_api_server_ended; spy commit_transaction start_api_server
+    files etcd.yaml; CONF[STATIC_POD_MANIFEST]=etcd.yaml; spy_programs rm
+    """
+    table = {
+        "": "commit_transaction rm start_api_server",
+        "given has_api_server_manifest": "refused",
+        "without has_api_server_ended": "refused",
+        **each_refuses("require_preflight_pass back_up_files"),
+        "rm() { false; }": "commit_transaction unhealthy",
+        "without wait_for_api_server": "commit_transaction rm start_api_server unhealthy",
+        "without write_state_file": "commit_transaction rm start_api_server unhealthy",
+        "without flush_paths": "commit_transaction rm unhealthy",
+    }
+    assert_decisions("switch_api_server", setup, table, control_plane=True)
+
+
+def test_members_must_answer_as_one_cluster():
+    setup = """
+    MEMBERS=(m1 m2); given etcd_request_all
+    answers() { HTTP_STATUS_BY_MEMBER[$1]=${2-} HTTP_BODY_BY_MEMBER[$1]='{"header":{"cluster_id":"'${3-}'"}}'; }
+    answers m1 200 77
+    """
+    table = {
+        "answers m2 200 77": "yes",
+        "answers m2": "yes",
+        "answers m2 200 78": "no",
+        "answers m2 503 77": "no",
+        "answers m1 200; answers m2 200 77": "no",
+        "answers m1; answers m2": "no",
+    }
+    assert_decisions("ask read_key_from_members key", setup, table, control_plane=True)
+
+
+def test_lease_from_the_snapshot_does_not_prove_that_a_peer_has_switched():
+    setup = r"""
+    given etcd_request_all print_api_server_lease_request; real_programs base64 tr grep
+    CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2 HTTP_BODY_BY_MEMBER[m1]=body
+    lease() { prints list_response_keys "$(printf /masterleases/$1 | base64) $2 leased"$'\n'; }
+    """
+    table = {"lease 10.0.0.2 51": "yes", "lease 10.0.0.2 50": "no", "lease 10.0.0.22 51": "no"}
+    assert_decisions("ask is_announced_in_new_etcd cp2 50", setup, table, control_plane=True)
+
+
+@NEEDS_ROOT
+def test_move_is_refused_for_an_unlisted_api_server_or_a_lower_limit():
+    setup = r"""
+    given has_api_server_manifest find_old_etcd read_api_server_flag is_stop_ahead; real_programs sort
+    CONTROL_PLANE_ADDRESS[cp1]=10.0.0.21; prints list_old_etcd_api_servers $'10.0.0.21\n'
+    prints list_old_etcd_flags --max-txn-ops=128
+    """
+    table = {
+        "": "ok",
+        r"prints list_old_etcd_api_servers $'10.0.0.2\n'": "refused",
+        "prints list_old_etcd_flags --max-txn-ops=129": "refused",
+        "prints list_old_etcd_flags --quota-backend-bytes=-1": "refused",
+        "prints list_old_etcd_flags --auto-compaction-retention=1h": "refused",
+    }
+    assert_decisions("check old-etcd etcd-settings", setup, table, control_plane=True)
+
+
+@NEEDS_ROOT
+def test_move_is_refused_if_kubelet_could_start_the_api_server_from_another_file():
+    setup = "given read_kubelet_setting is_control_plane is_moving_in; without defines_pod; HOST_STATE_DIR=new"
+    table = {
+        "": "ok",
+        "given defines_pod": "refused refused",
+        "prints read_kubelet_setting /elsewhere": "refused refused",
+        "prints read_kubelet_setting /elsewhere; without is_control_plane has_api_server_ended": "refused refused",
+    }
+    assert_decisions("check static-pods; require_known_static_pods", setup, table, control_plane=True)
+
+
+def test_api_server_returns_to_the_previous_etcd_only_if_no_peer_uses_the_new_one():
+    setup = """
+    isolate cancel_stop wait_for_etcd_after_rollback; given is_switch_needed is_api_server_parked; spy start_api_server
+    VERB=rollback CONTROL_PLANES=(cp1)
+    """
+    table = {
+        "": "start_api_server",
+        **each_refuses("take_lock require_target_host require_no_switched_peer"),
+        "VERB=uninstall": "ok",
+        "without is_switch_needed": "ok",
+        "without wait_for_api_server": "start_api_server unhealthy",
+    }
+    assert_decisions("cancel_stop", setup, table, control_plane=True)
+
+
+def test_uninstall_does_not_restart_the_previous_etcd():
+    setup = """
+    isolate roll_back_journals keep_stacked_etcd_stopped; given has_switch_journal; without report_rollback_error
+    files previous; CONF[STATIC_POD_MANIFEST]=pod ORIGINAL_FILES[pod]=previous UNDO_LINES=('file 0 pod')
+    stub restore_original_file 'show ${ORIGINAL_FILES[$1]}'
+    """
+    table = {
+        "VERB=rollback": "previous yes",
+        "VERB=uninstall": "absent yes",
+        "VERB=uninstall; without save_edited_copy": "no",
+        "DAMAGED_JOURNAL=journal": "no",
+        "given is_runtime_removed_by_rollback; without shut_down_runtime": "no",
+    }
+    assert_decisions("ask roll_back_journals journal", setup, table, control_plane=True)
+
+
+def test_switch_is_needed_only_for_the_first_bundle_of_an_api_server_on_another_etcd():
+    setup = """
+    CONF[MOVES_IN]=yes HOST_STATE_DIR=new; given has_api_server_manifest; without is_api_server_parked
+    stub list_member_client_urls 'echo https://m1:2379'; prints read_api_server_flag https://old:2379
+    """
+    table = {
+        "": "yes",
+        "CONF[MOVES_IN]=no": "no",
+        "HOST_STATE_DIR=state": "no",
+        "prints read_api_server_flag https://m1:2379": "no",
+        "prints read_api_server_flag https://m1:23790": "yes",
+        "without has_api_server_manifest": "no",
+        "without has_api_server_manifest; given is_api_server_parked": "yes",
+    }
+    assert_decisions("ask is_switch_needed", setup, table, control_plane=True)
+
+
+def test_last_write_of_the_previous_etcd_is_unknown_without_an_answer():
+    setup = r"""
+    prints list_configured_etcd_urls url; given query_old_etcd; real_programs grep
+    prints list_response_keys $'lease 51 leased\nkey 50 permanent'
+    """
+    table = {"": "yes key 50", "without query_old_etcd": "no unknown", "given list_response_keys": "yes unknown"}
+    call = "ask find_old_etcd true; show $(print_newest_old_key || echo unknown)"
+    assert_decisions(call, setup, table, control_plane=True)
+
+
+@NEEDS_ROOT
+def test_api_server_is_not_stopped_if_it_could_not_start_again_or_be_linked():
+    setup = """
+    isolate check_settings check_kubernetes_certs; stub get_epoch_seconds 'printf -v $1 100'; STORED_CONFIG=config
+    given has_api_server_manifest is_api_server_ready has_cluster_access is_control_plane is_stop_ahead
+    stub list_kubernetes_certs 'echo apiserver file'; prints print_kubernetes_cert_expiry 999999999
+    """
+    table = {
+        "": "ok",
+        "prints print_kubernetes_cert_expiry 100": "refused",
+        "prints print_kubernetes_cert_expiry 101": "warning",
+        **{
+            f"without {fact}": "refused" for fact in ("has_cluster_access", "load_stored_config", "print_linked_config")
+        },
+    }
+    assert_decisions("check settings kubernetes-certs", setup, table, control_plane=True)
