@@ -20,7 +20,7 @@ def test_data_directory_must_hold_the_data_of_this_member_or_none():
     stub read_member_record 'MEMBER_RECORD=([CLUSTER_ID]=77 [MEMBER_ID]=1)'
     without has_set_aside_data has_missing_mount warn_about_unsafe_data_dir is_enrolling is_own_wal
     without has_restored_member_started
-    : > file; command -p mkdir -p other/member
+    command -p ln -s missing link; : > file; command -p mkdir -p other/member
     """
     table = {
         "": "ok",
@@ -46,6 +46,7 @@ def test_data_directory_must_hold_the_data_of_this_member_or_none():
         "SET_ASIDE_DIRS=(old); given can_move_data_back": "ok",
         "on_host=(); without has_wal read_member_record": "ok",
         "on_host=(); without has_wal read_member_record; CONF[DATA_DIR]=other": "refused",
+        "CONF[DATA_DIR]=link": "refused",
     }
     assert_decisions("check data-dir", setup, table)
     assert_decisions("check member-data", "", {"": "ok", "without has_wal": "refused"})
@@ -114,6 +115,10 @@ def test_restore_needs_every_old_member_to_be_stopped():
     refusals = (
         "running m3 b2",
         "running m3 unknown",
+        "running m3 unknown; given has_restored_data",
+        "running m3 unknown; given is_change_complete",
+        "running m3 b2; given has_restored_data is_change_complete",
+        "running m3 b2; given is_moving_in print_origin_snapshot_checksum; SNAPSHOT_CHECKSUM=",
         "prints list_etcd_pids 100",
         "set_member m4 m4 10.0.0.4; PREVIOUS_MEMBERS=(m4); running m4 b2",
         "given is_moving_in; running m3 b2",
@@ -146,6 +151,9 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
         "given is_moving_in": "ok",
         "given is_moving_in; without is_snapshot_intact": "refused",
         "given is_moving_in; CONF[QUOTA_BYTES]=99": "refused",
+        "prints print_stream_checksum other; CONF[SNAPSHOT_SHA256]=": "refused",
+        "prints print_stream_checksum other; SET_ASIDE_DIRS=(restored)": "ok",
+        "CONF[QUOTA_BYTES]=99": "ok",
     }
     assert_decisions("check snapshot", setup, table)
 
@@ -218,6 +226,7 @@ def test_expected_data_is_compared_unless_the_run_is_resumed():
         "outdated install; CONF[REPLACED]=m1": "refused",
         "outdated install; CONF[REPLACED]=m1; given is_change_complete": "ok",
         "outdated install; CONF[REPLACED]=m2; given is_change_complete": "refused",
+        "refusing take_lock": "refused",
     }
     assert_decisions("require_expected_data", setup, table)
 
@@ -244,7 +253,7 @@ def test_rejoin_needs_a_host_that_can_start_the_new_member():
     given manifest_image get_image_tool import_command read_journal_header
     without find_pending_rollback has_missing_mount is_mounted
     CHANGE=2-renew
-    : > file
+    : > file; command -p ln -s missing link
     """
     refusals = (
         "without is_same_host_installed",
@@ -256,6 +265,8 @@ def test_rejoin_needs_a_host_that_can_start_the_new_member():
         "stub is_mounted '[[ $1 == */member ]]'",
         "stub is_mounted '[[ $1 == */wal ]]'",
         "CONF[DATA_DIR]=file",
+        "CONF[DATA_DIR]=link",
+        "POD_MANIFEST=file; without is_own_manifest",
         "without has_command",
         "without has_runtime_image",
         "stub has_runtime_image 'return 2'",

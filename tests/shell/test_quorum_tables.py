@@ -65,6 +65,8 @@ def test_quorum_check_counts_the_voters_that_etcd_lists():
         "down m4; lists m1 m2 m3 m4": "refused",
         f"down m2; {NO_LIST}": "refused",
         f"members m1 m2 m3 m4 m5; PREVIOUS_MEMBERS=(m1 m2 m3); down m2; {NO_LIST}": "refused",
+        "members m1 m2; down m1 m2": "warning",
+        "members m1 m2; down m1 m2; without probe_installed_member": "ok",
     }
     assert_decisions("check quorum", RESTARTING, table)
 
@@ -89,6 +91,7 @@ def test_restart_needs_every_other_member_unless_this_one_is_down():
 def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
     setup = f"""
     {RESTARTING}; spy hand_over_leadership
+    reject_new_keys() {{ members m1 m2 m3; [[ ${{KEY_SOURCE}} == earlier ]] || down m2 m3; }}
     outage() {{ down m1 m2 m3; without probe_installed_member; run_checks quorum; members m1 m2 m3; }}
     """
     table = {
@@ -103,6 +106,8 @@ def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
         "IS_REVIVING=yes; run_checks quorum; down m2": "take_restart_lock failed",
         "IS_REVIVING=yes; outage; down m2": "take_restart_lock",
         "CONF[CA_ROUND]=renewal; outage; down m2": "take_restart_lock",
+        "stub probe_members_after_election reject_new_keys; without hand_over_leadership": "take_restart_lock",
+        "given list_etcd_pids; outage; down m2": "take_restart_lock",
     }
     assert_decisions("require_safe_restart", setup, table)
 
@@ -148,6 +153,7 @@ def test_only_a_silent_member_is_replaced_or_moved():
         f"{MOVING}; TASK=move; given is_member_responding; without has_address": "refused",
         f"{MOVING}; TASK=move; given is_member_responding has_address list_etcd_pids": "refused",
         f"{MOVING}; TASK=move; given is_member_responding has_address": "ok",
+        "alarm; stub has_no_alarm 'ALARM=unknown; false'": "refused",
     }
     assert_decisions("check replaceable", ALARM + REPLACING, table)
 
@@ -265,6 +271,11 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
         "down m2; DOWNTIME=yes": "watch_run stop_member_processes",
         "down m2; without is_local_member_serving": "watch_run stop_member_processes note_restart",
         "without is_local_member_serving; given list_etcd_pids": "watch_run stop_member_processes",
+        "down m2; spy take_restart_lock": "refused",
+        "declining": "declined",
+        "without is_same_host_installed is_own_manifest; given list_etcd_pids; given_programs grep": "refused",
+        "without is_same_host_installed is_own_manifest; given list_etcd_pids; grep() { false; }": "ok",
+        "without is_same_host_installed is_own_manifest": "watch_run stop_member_processes",
     }
     assert_decisions("stop_locally", setup, table)
 
@@ -350,5 +361,23 @@ def test_rollback_that_restarts_etcd_keeps_the_quorum():
         "without has_runtime_image": "refused",
         "prints find_relocated_data_dir /new; prints print_manifest_data_dir /old": "refused",
         "prints find_relocated_data_dir /new; prints print_manifest_data_dir /new": "ok",
+        "down m2; EXPECTED_RESTART=no; given is_kubelet_upgrade_pending": "ok",
     }
     assert_decisions("require_safe_rollback journal", setup, table)
+
+
+def test_member_counts_as_healthy_a_voter_or_free_of_alarms_only_if_it_says_so():
+    setup = """reply() { stub etcd_post_json "parse_json '$1'"; stub fetch_etcd_status "parse_json '$1'"; }"""
+    table = {
+        """ask is_healthy_reply 200 '{"health":"true"}'""": "yes",
+        """ask is_healthy_reply 200 '{"health":"false"}'""": "no",
+        """ask is_healthy_reply 503 '{"health":"true"}'""": "no",
+        """reply '{"leader":"2"}'; ask has_known_leader m2""": "yes",
+        """reply '{"leader":"0"}'; ask has_known_leader m2""": "no",
+        "JSON_FIELDS[leader]=2; without fetch_etcd_status; ask has_known_leader m2": "no",
+        """reply '{"alarms":[{"memberID":"2","alarm":"CORRUPT"}]}'; ask fetch_alarms m2""": "yes",
+        """reply '{"alarms":[{"memberID":"x","alarm":"CORRUPT"}]}'; ask fetch_alarms m2""": "no",
+        """reply '{"alarms":[{"memberID":"2"}]}'; ask fetch_alarms m2""": "no",
+        "without etcd_post_json; ask fetch_alarms m2": "no",
+    }
+    assert_decisions("", setup, table)

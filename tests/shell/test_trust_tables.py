@@ -1,12 +1,7 @@
 """Decision tables for the guards of CAs, signatures and control planes."""
 
-import os
+from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions
 
-import pytest
-
-from tests.support.shell.decision_tables import assert_decisions
-
-NEEDS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="the installer skips this check for other users")
 CERTIFICATES = """
 declare -A chain=()
 stub has_trusted_certificate 'return "${chain[m${1##*.}:$2]-0}"'
@@ -109,6 +104,7 @@ def test_switch_needs_the_last_write_of_the_previous_etcd():
         "prints list_running_control_planes cp2; given is_announced_in_new_etcd list_response_keys": "ok",
         "given has_api_server_manifest list_response_keys": "refused",
         "given has_api_server_manifest list_response_keys; VERB=preflight": "ok",
+        "VERB=preflight; given list_response_keys": "refused",
     }
     assert_decisions("check snapshot", setup, table, control_plane=True)
 
@@ -128,6 +124,7 @@ def test_switch_is_rolled_back_only_with_consent_and_while_no_api_server_writes(
         "VERB=uninstall": "ok",
         "VERB=uninstall; given is_api_server_parked": "refused",
         "VERB=uninstall; given has_api_server_manifest": "refused",
+        "DISCARDS_WRITES=no PENDING_VERB=rollback": "refused",
     }
     assert_decisions("require_safe_switch_rollback journal", setup, table, control_plane=True)
 
@@ -164,6 +161,7 @@ def test_api_server_is_switched_only_if_the_bundle_can_edit_and_watch_it():
         prints print_api_server_manifest_path manifest; given get_api_server_pid; sed() { :; }
         prints print_api_server_address "${CONF[ADDRESS]}"; given list_link_flags
         prints read_api_server_flag ''; given print_linked_manifest; CURRENT_CHECK=api-server
+        command -p ln -s elsewhere link; given_programs readlink
     """
     table = {
         "": "no",
@@ -171,6 +169,7 @@ def test_api_server_is_switched_only_if_the_bundle_can_edit_and_watch_it():
         "prints read_api_server_flag /events": "yes",
         "prints print_api_server_address 10.0.0.9": "yes",
         "without list_link_flags": "yes",
+        "prints print_api_server_manifest_path link": "yes",
     }
     assert_decisions(
         "report_unswitchable_api_server; ask has_check_problem api-server", setup, table, control_plane=True

@@ -1,0 +1,185 @@
+"""Decision tables for the guards of private keys, on hosts and in golden images."""
+
+from tests.support.shell.decision_tables import assert_decisions, each_refuses
+
+
+def test_host_key_is_stored_privately_and_never_overwritten():
+    setup = """
+    files state/keys/old.key; prints print_key_id new; given flush_paths; generator=true
+    spy_programs mv; given_programs mkdir rm grep; chmod() { show "$1"; [[ $1 != "${failing_mode-}" ]]; }
+    """
+    table = {
+        "": "0700 0600 mv yes",
+        "prints print_key_id old": "0700 0600 yes",
+        "generator=false": "0700 no",
+        "failing_mode=0700": "0700 no",
+        "failing_mode=0600": "0700 0600 no",
+        "without flush_paths": "0700 0600 no",
+        "without print_key_id": "0700 0600 no",
+        "mv() { false; }": "0700 0600 no",
+    }
+    assert_decisions("ask add_host_key id ${generator}", setup, table, real_effects=True)
+
+
+def test_host_key_must_match_its_certificate():
+    setup = """
+    files peer.key; given is_installed_copy; given_programs openssl
+    stub print_key_id 'if [[ $1 == -pubin ]]; then echo certified; else echo ${installed}; fi'
+    """
+    table = {"installed=certified": "yes", "installed=other": "no", "without print_key_id": "no"}
+    assert_decisions("ask find_host_key peer.key", setup, table)
+
+
+def test_next_keys_are_offered_only_after_all_keys_are_stored():
+    setup = """
+    KEY_PAIRS=(etcd-peer=etcd/peer) CONF[HOST_KEYS]=RSA-2048; given_programs base64 sha256sum
+    given save_host_key print_public_key sign_key_statement; stub generate_host_key 'printf -v $1 id'
+    """
+    steps = ("save_host_key", "generate_host_key", "print_public_key", "sign_key_statement")
+    table = {"": "yes"} | {f"without {step}": "warning no" for step in steps}
+    assert_decisions('offer_next_keys; ask test -n "${NEXT_KEYS_JSON}"', setup, table)
+
+
+def test_enrollment_needs_the_lock_and_never_replaces_an_established_signer():
+    setup = """
+    isolate do_enroll establish_signer; given uses_host_keys demands_signature; VERB=enroll; grep() { false; }
+    spy install_verifier_file write_carried_file
+    """
+    table = {
+        "": "write_carried_file",
+        "HOST_STATE_DIR=new": "install_verifier_file install_verifier_file write_carried_file",
+        "HOST_STATE_DIR=new VERB=report": "write_carried_file",
+        "HOST_STATE_DIR=new; given_programs grep": "write_carried_file",
+        "HOST_STATE_DIR=new; without demands_signature": "write_carried_file",
+        "HOST_STATE_DIR=new; without install_verifier_file": "failed",
+        "refusing take_lock": "refused",
+        "without uses_host_keys": "usage",
+        "without prepare_key_offer": "failed",
+        "without write_carried_file": "failed",
+    }
+    assert_decisions("do_enroll", setup, table)
+
+
+def test_sealed_keys_are_accepted_only_if_they_decrypt_to_the_listed_checksum():
+    setup = """
+    CONF[SEALED]=yes ENTRY_PATH=(/peer.key) ENTRY_SHA=(good) UNLOCK_FILE=code
+    given is_sealed derive_sample_key create_private_dir write_private_file; prints sha256 good
+    printf %027d 0 > code; printf %027d 1 > typo; printf %026d 0 > short; : > empty
+    """
+    table = {
+        "": "ok",
+        "prints sha256 other": "usage",
+        "without write_private_file": "usage",
+        **{f"UNLOCK_FILE={file}": "usage" for file in ("typo", "short", "empty", "")},
+        "without derive_sample_key": "refused",
+        "refusing create_private_dir": "refused",
+        "UNLOCK_FILE=; typing unseal_keys_interactively $(< code)": "ok",
+        "UNLOCK_FILE=; typing unseal_keys_interactively $(< typo)": "warning warning usage",
+    }
+    assert_decisions("unseal_keys", setup, table)
+
+
+def test_unsealed_keys_stay_in_memory_and_are_removed_on_exit():
+    setup = "stat() { echo ${type}; }; mktemp() { echo private; }; spy_programs rm"
+    table = {"type=tmpfs": "rm", "type=xfs": "refused", "type=tmpfs; mktemp() { false; }": "refused"}
+    assert_decisions("create_private_dir; ${EXIT_HANDLERS[0]}", setup, table)
+
+
+def test_keys_and_manifests_of_another_installation_are_not_overwritten():
+    setup = """
+    files pki/peer.key pods/ other/etcd.yaml; CONF[PKI_DIR]=pki ENTRY_PATH=(pki/peer.key) POD_MANIFEST=pods/etcd.yaml
+    given is_managed_file has_bundle_ca_installed is_own_wal
+    without has_displaced_installation is_issued_by_cluster_ca is_same_member_installed describe_clone
+    runs() { POD_MANIFEST=other/etcd.yaml; prints manifest_flags "--name=$1"$'\\n'"--data-dir=${PWD}/$2"; }
+    """
+    table = {
+        "": "ok",
+        "without is_managed_file": "refused",
+        "without is_managed_file; given is_issued_by_cluster_ca": "ok",
+        "without is_managed_file; IS_RETURNING_MEMBER=yes": "ok",
+        "without is_managed_file has_bundle_ca_installed; IS_RETURNING_MEMBER=yes": "refused",
+        "given has_displaced_installation; prints installed_conf_value m2": "refused",
+        "runs m1 data": "ok",
+        "runs m10 data": "refused",
+        "runs m1 data2": "refused",
+        "runs m1 data; without is_own_wal": "refused",
+        "runs m1 data; without has_wal": "refused",
+    }
+    assert_decisions("check leftovers", setup, table)
+
+
+def test_only_unedited_files_that_the_bundle_has_dropped_are_removed():
+    setup = """
+    echo 0600 root:root good /ca.key > previous; JOURNALED_ITEMS[${CONF[STATE_DIR]}/bundle/MANIFEST]=previous
+    prints sha256 good
+    """
+    kept = ("prints sha256 edited", "ENTRY_INDEX[/ca.key]=0", "POD_MANIFEST=/ca.key", "without is_installed_by_task")
+    assert_decisions("remove_obsolete_files", setup, {"": "remove_files"} | dict.fromkeys(kept, "ok"))
+
+
+def test_rollback_does_not_restore_a_certificate_that_a_member_rejects():
+    setup = """
+    files previous; given_programs openssl; given is_signed_by_ca
+    ORIGINAL_FILES=([/etcd/healthcheck-client.crt]=previous [/etcd/healthcheck-client.key]=previous)
+    stub etcd_request '[[ ${KEY_SOURCE} != earlier ]]'
+    """
+    table = {
+        "": "yes",
+        "given etcd_request": "no",
+        "without etcd_request": "no",
+        "openssl() { false; }": "no",
+        "openssl() { false; }; without is_signed_by_ca": "yes",
+    }
+    assert_decisions("ask explain_rejected_previous_certificate", setup, table)
+
+
+def test_image_is_not_baked_with_the_keys_or_data_of_a_member():
+    setup = """
+    isolate do_bake require_bakeable_system find_existing_paths; without find_unit_file; spy place_files
+    ROOT=${PWD} CONF[KIND]=host; files used/member/ used.yaml
+    """
+    table = {
+        "": "place_files",
+        "HOST_KEY_FILES[peer.key]=key": "refused",
+        "CONF[DATA_DIR]=/used": "refused",
+        "POD_MANIFEST=/used.yaml": "refused",
+        "prints list_running_etcd_pids 100": "refused",
+        "CONF[KIND]=base": "damaged",
+        **each_refuses("require_container_images require_binaries"),
+    }
+    assert_decisions("do_bake", setup, table)
+
+
+def test_first_boot_installs_only_an_unmodified_image_on_its_own_machine():
+    setup = """
+    isolate do_firstboot finish_baked_host_install require_intact_{baked_files,signature_verifier} \\
+      find_and_install_host_bundle install_host_bundle
+    given is_installed_copy has_file_attributes; without get_installed_member; spy do_install remove_host_bundles
+    ENTRY_PATH=(/key) ENTRY_MODE=(0600) ENTRY_OWNER=(root) ENTRY_SHA=(good) FIRSTBOOT_CONFIG[UNLOCK_FILE]=
+    ENTRY_INDEX=([${APPLY_COMMAND_PATH}]=0 [${ALLOWED_SIGNERS}]=0)
+    """
+    table = {
+        "CONF[KIND]=host": "do_install",
+        "CONF[KIND]=host; refusing require_target_host": "refused",
+        "CONF[KIND]=host; without has_file_attributes": "damaged",
+        "CONF[KIND]=base": "remove_host_bundles",
+        "CONF[KIND]=base; without has_file_attributes": "damaged",
+        "CONF[KIND]=base; returns run_bundle ${EXIT_FAILED}": "failed",
+        "without is_installed_copy": "usage",
+    }
+    assert_decisions("do_firstboot", setup, table)
+    table = {"": "ok", "refusing require_target_host": "refused", "CONF[KIND]=base": "wrong-host"}
+    assert_decisions("do_identify", "isolate do_identify; CONF[KIND]=host", table)
+
+
+def test_image_is_not_declared_free_of_keys_unless_it_was_scanned():
+    setup = """
+    ROOT=${PWD}; given find_suspect_files list_possible_bundles; files key; given_programs grep
+    only() { local name; for name in $(compgen -A function hygiene_); do [[ ${name} == *_$1 ]] || given ${name}; done; }
+    """
+    table = {
+        "only private_keys": "ok",
+        "only private_keys; SUSPECT_FILES=(${PWD}/key)": "refused",
+        **{f"only {name}; MISSING_SCAN_TOOLS=find": "refused" for name in ("private_keys", "unlock_codes", "bundles")},
+    }
+    assert_decisions("do_hygiene", setup, table)

@@ -1,0 +1,144 @@
+"""Decision tables for defragmentation, and for the locks that let only one member at a time be unavailable."""
+
+from tests.support.shell.decision_tables import assert_decisions
+
+
+def test_maintenance_checks_the_member_and_the_quorum_while_it_holds_both_locks():
+    setup = """
+    isolate do_maintain; spy compact_history defragment_local_member; stub die_maintenance_failed 'fail stub'
+    stub require_maintainable_member 'printf -v "$1" 1; show member'
+    stub require_quorum_during_defragmentation 'show quorum'
+    spy wait_for_maintenance_lock take_restart_lock renew_restart_lock
+    """
+    guards = "member wait_for_maintenance_lock take_restart_lock member quorum"
+    compacted = f"{guards} compact_history renew_restart_lock quorum"
+    table = {
+        "": f"{guards} defragment_local_member",
+        "given needs_compaction": f"{compacted} defragment_local_member",
+        "given needs_compaction; without compact_history": f"{guards} failed",
+        "given needs_compaction; without measure_database": f"{compacted} failed",
+        "SCHEDULED=yes": "member",
+        "SCHEDULED=yes; given is_defragmentation_worthwhile": f"{guards} defragment_local_member",
+        "SCHEDULED=yes; given is_defragmentation_worthwhile is_defragmentation_risky": "member warning",
+        "SCHEDULED=yes; given needs_compaction; refusing wait_for_maintenance_lock": "member refused",
+    }
+    assert_decisions("do_maintain", setup, table)
+
+
+def test_versions_that_can_corrupt_data_in_a_defragmentation_are_known():
+    answers = {"3.4.37": "yes", "3.5.9": "yes", "3.5.22": "yes", "3.5.23": "no", "3.6.4": "yes", "3.6.5": "no"}
+    table = {f"MEASURED_VERSION={version}": answer for version, answer in answers.items()}
+    assert_decisions("ask is_defragmentation_risky", "", table)
+
+
+def test_only_a_serving_member_without_corruption_is_maintained():
+    setup = "given has_known_leader fetch_alarms measure_database"
+    refusals = (
+        "without has_known_leader",
+        "without fetch_member_list",
+        "lists m2 m3",
+        "without fetch_alarms",
+        "ACTIVE_ALARMS=(1:NOSPACE 2:CORRUPT)",
+        "without measure_database",
+    )
+    table = {"": "ok", "ACTIVE_ALARMS=(1:NOSPACE)": "ok"} | dict.fromkeys(refusals, "refused")
+    assert_decisions("require_maintainable_member id", setup, table)
+
+
+def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
+    setup = """
+    given probe_installed_member describe_connection_failure hand_over_leadership etcd_post_json measure_database
+    MEASURED_USED_BYTES=$((100 << 20)); free_kib 164*1024
+    """
+    table = {
+        "": "defragment_database",
+        "free_kib 164*1024-1": "refused",
+        "down m2": "refused",
+        "down m2; ACTIVE_ALARMS=(1:NOSPACE)": "refused",
+        "down m2; DOWNTIME=yes": "defragment_database",
+        "down m2 m3; DOWNTIME=yes": "refused",
+        "members m1 m2": "refused",
+        "members m1 m2; DOWNTIME=yes": "defragment_database",
+        "members m1 m2; ACTIVE_ALARMS=(1:NOSPACE)": "defragment_database",
+        "stub hand_over_leadership 'down m2'": "refused",
+        "stub hand_over_leadership 'down m2'; DOWNTIME=yes": "defragment_database",
+        "without defragment_database": "unhealthy",
+        "without etcd_post_json": "defragment_database unhealthy",
+        "without measure_database": "defragment_database unhealthy",
+    }
+    assert_decisions("require_quorum_during_defragmentation; defragment_local_member", setup, table)
+
+
+def test_nospace_is_cleared_only_if_every_voter_has_room():
+    setup = """
+    VOTERS=(m1 m2 m3) MEASURED_QUOTA_BYTES=100 ACTIVE_ALARMS=(1:NOSPACE 2:CORRUPT) sizes=([1]=89 89 89)
+    stub measure_database 'MEASURED_FILE_BYTES=${sizes[${1##*.}]}; [[ -n ${MEASURED_FILE_BYTES} ]]'; given fetch_alarms
+    """
+    table = {
+        "": "disarm_alarm",
+        "MEASURED_FILE_BYTES=90": "unhealthy",
+        "sizes[3]=90": "ok",
+        "sizes[3]=": "unhealthy",
+        "without fetch_alarms": "unhealthy",
+        "without disarm_alarm": "unhealthy",
+    }
+    assert_decisions("clear_nospace_if_room", setup, table)
+
+
+def test_maintenance_lock_belongs_to_the_only_recent_claimant():
+    setup = """
+    given fetch_maintenance_claims log_effect; stub get_epoch_seconds 'printf -v "$1" 10000'
+    stub add_maintenance_role 'show +$1'; stub delete_maintenance_claim 'show -$1'
+    MAINTENANCE_DATES=([1]=10000 [3]=10000)
+    """
+    table = {
+        "": "+2-10000 +2 no",
+        "MAINTENANCE_CLAIMANTS=(2)": "yes",
+        "MAINTENANCE_CLAIMANTS=(2); without fetch_maintenance_claims": "no",
+        "MAINTENANCE_CLAIMANTS=(1)": "no",
+        "MAINTENANCE_CLAIMANTS=(1 2)": "-2 no",
+        "MAINTENANCE_CLAIMANTS=(2 3)": "no",
+        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=6401": "no",
+        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=6400": "-3 yes",
+        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=13600": "-3 yes",
+        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=": "+3-10000 no",
+        "MAINTENANCE_CLAIMANTS=(2 9)": "-9 yes",
+        "MAINTENANCE_CLAIMANTS=(2 9); without delete_maintenance_claim": "no",
+    }
+    assert_decisions("ask try_maintenance_lock 2", setup, table, real_effects=True)
+
+
+def test_maintenance_does_not_go_on_without_its_lock():
+    table = {"returns try_maintenance_lock 1 1 0": "ok", "MAINTENANCE_HOLDER=2 WAIT=0": "locked", "": "unhealthy"}
+    assert_decisions("wait_for_maintenance_lock 1", "without try_maintenance_lock", table)
+
+
+def test_maintenance_lock_is_kept_while_a_defragmentation_may_still_run():
+    setup = "MAINTENANCE_CLAIMANT=1; spy delete_maintenance_claim; without etcd_write_json"
+    table = {"HTTP_STATUS=500": "no delete_maintenance_claim", "HTTP_STATUS=": "no warning"}
+    assert_decisions("ask defragment_database; release_maintenance_lock", setup, table, real_effects=True)
+
+
+def test_restart_lock_is_requested_once_and_awaited_while_another_host_has_it():
+    setup = """
+    real_programs sha1sum; silent=none call=take_restart_lock
+    stub etcd_write_json 'show "${2##*/}"; HTTP_STATUS=; [[ $2 != */${silent} ]] && HTTP_STATUS=200'
+    """
+    table = {
+        "": "revoke grant lock",
+        "silent=lock": "revoke grant lock lock",
+        "silent=revoke": "revoke",
+        "RESTART_LEASE_ID=5": "ok",
+        "RESTART_LEASE_ID=5 call=renew_restart_lock": "revoke grant lock",
+    }
+    assert_decisions("${call}", setup, table, real_effects=True)
+
+
+def test_shutdown_stops_etcd_only_while_the_system_is_stopping():
+    setup = "systemctl() { echo ${state}; }; given has_address wait_for_etcd_process; spy hand_over_leadership"
+    table = {
+        "state=running": "ok",
+        "state=stopping": "hand_over_leadership terminate_etcd_process",
+        "state=stopping; without has_address": "terminate_etcd_process",
+    }
+    assert_decisions("do_shutdown", setup, table)

@@ -1,0 +1,145 @@
+"""Decision tables for the guards against stopping a member that would not start again, or that is still needed."""
+
+from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions
+
+
+def test_install_needs_valid_certificates_space_mounts_and_tools():
+    setup = r"""
+    stub get_epoch_seconds 'printf -v $1 100'; CONF+=([NOT_BEFORE]=100 [NOT_AFTER]=100 [PKI_DIR]=/pki)
+    df() { printf '%s\n' Avail 99999 99999 99999 ${data_kib}; }; data_kib=204800; prints image_store_dir /images
+    given has_command list_missing_host_mounts; without has_missing_mount; ROOT=${PWD}
+    """
+    table = {
+        "": "ok",
+        "CONF[NOT_BEFORE]=101": "refused",
+        "CONF[NOT_AFTER]=99": "refused",
+        "data_kib=204799": "refused",
+        "stub list_missing_host_mounts 'echo /wal'": "refused",
+        "without has_command": "ok",
+        "without has_command has_wal": "refused",
+        "without has_command; CONF[OPERATION]=restore": "refused",
+    }
+    # The builtin exec would bypass the stub for df.
+    assert_decisions('exec() { "$@"; }; check clock disk destinations restorer', setup, table)
+
+
+def test_change_that_keeps_the_version_notices_a_skipped_minor_upgrade():
+    setup = "TASK=configure; prints get_installed_etcd_version 3.5.26; stub get_etcd_image 'printf -v $1 etcd:3.6.5-0'"
+    table = {"": "yes", "TASK=trust": "yes", "TASK=upgrade": "no", "prints get_installed_etcd_version 3.6.1": "no"}
+    assert_decisions("ask has_skipped_minor_upgrade", setup, table)
+
+
+@NEEDS_ROOT
+def test_edits_and_certificate_names_are_not_lost_silently():
+    setup = r"""
+    isolate check_edits report_overwritten_file check_certificate_names; files file pki/etcd/peer.crt
+    given was_installed_by_bundlegen is_issued_by_cluster_ca; CONF[PKI_DIR]=pki ENTRY_INDEX[pki/etcd/peer.crt]=0
+    stub get_payload_path 'printf -v $2 new'; stub list_certificate_names '[[ $1 == new ]] && echo ${san} || echo etcd'
+    san=etcd
+    """
+    table = {
+        "": "ok",
+        "san=etcd2": "refused",
+        "san=etcd2 TASK=adopt; given is_other_members_certificate": "refused",
+        "san=etcd2; given is_adopting_or_reinstalling; without is_issued_by_cluster_ca": "refused",
+        "MISSING_FILES=(file 0600 root new)": "refused",
+        "MISSING_FILES=(file 0600 root new); given has_known_content": "ok",
+    }
+    assert_decisions("check edits certificate-names", setup, table)
+
+
+def test_renewal_succeeds_only_if_both_ports_use_the_new_certificates():
+    setup = """
+    served=([2379]=new [2380]=new); stub fetch_server_certificate 'echo ${served[$2]}'; openssl() { echo new; }
+    given probe_local_member fetch_peer_member_list
+    """
+    failures = (
+        "served[2379]=old; without probe_local_member",
+        "served[2380]=old",
+        "served[2379]=",
+        "served[2380]=; without probe_local_member",
+        "without fetch_peer_member_list",
+    )
+    assert_decisions("wait_for_new_certificates", setup, {"": "ok"} | dict.fromkeys(failures, "failed"))
+
+
+def test_kubelet_is_restarted_only_with_its_configuration_and_never_starts_a_second_etcd():
+    setup = """
+    isolate reload_units start_kubelet enable_kubelet; given is_kubelet_using_bundle_config is_kubelet_enabled_at_boot
+    spy restart_kubelet
+    """
+    failures = (
+        "without reload_systemd",
+        "without is_kubelet_using_bundle_config",
+        "without is_kubelet_enabled_at_boot",
+        "RUNTIME_CHANGES=yes; without stop_kubelet_and_etcd",
+    )
+    assert_decisions("reload_units; start_kubelet", setup, {"": "restart_kubelet"} | dict.fromkeys(failures, "failed"))
+
+
+def test_first_start_fails_unless_the_temporary_etcd_has_written_a_wal_and_ended():
+    setup = """
+    isolate create_wal wait_for_bootstrapped_wal; given has_bootstrapped_wal has_job_exited; SECONDS_TO_WAIT=0
+    spy move_directory_aside chown_initial_wal
+    """
+    table = {
+        "": "move_directory_aside chown_initial_wal",
+        "returns has_bootstrapped_wal 1 0": "move_directory_aside failed",
+        "without has_job_exited": "move_directory_aside failed",
+    }
+    assert_decisions("create_wal manifest", setup, table)
+
+
+def test_image_store_is_replaced_only_if_every_image_can_be_imported_again():
+    setup = """
+    isolate require_images_for_new_store; prints list_pod_images etcd; prints find_archive_of_image archive
+    ITEM_SOURCE[archive]=file
+    """
+    refusals = (
+        "refusing require_embedded_items",
+        "without find_archive_of_image",
+        "ITEM_SOURCE=()",
+        "prints describe_space_shortage full",
+    )
+    assert_decisions("require_images_for_new_store", setup, {"": "ok"} | dict.fromkeys(refusals, "refused"))
+
+
+def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
+    setup = """
+    isolate do_health run_health_checks report_reboot_readiness report_quorum_during_reboot; NEXT_START_VERDICT=failed
+    stub has_passed_health_checks '((FAILED_CHECK_COUNT == 0))'; stub assess_quorum 'QUORUM_STATE=${state}'; state=kept
+    """
+    table = {
+        "": "ok",
+        **{f"state={state}": "unhealthy" for state in ("small", "lost", "unknown", "none")},
+        "state=small DOWNTIME=yes": "ok",
+        "state=lost DOWNTIME=yes": "unhealthy",
+        "given is_run_in_progress": "unhealthy",
+        "MAINTENANCE_CLAIMANTS=(2)": "ok",
+        "MAINTENANCE_CLAIMANTS=(2); given has_recent_maintenance_date": "unhealthy",
+        "refusing run_host_health_checks": "refused",
+        "HEALTH_LEVEL=cluster; refusing report_revision_regression": "refused",
+        "HEALTH_LEVEL=cluster; refusing report_cluster_consistency": "refused",
+    }
+    assert_decisions("do_health", setup, table)
+
+
+def test_rerun_is_skipped_only_if_nothing_is_left_to_do():
+    setup = """
+    isolate is_already_installed; files state/generations/; TASK=configure
+    given is_kubelet_enabled_at_boot is_kubelet_active is_kubelet_using_bundle_config
+    """
+    unfinished = (
+        "given has_missing_files",
+        "given has_interrupted_transaction",
+        "HOST_STATE_DIR=new",
+        "without manifest_is_current",
+        "without is_kubelet_enabled_at_boot",
+        "without is_kubelet_active",
+        "without is_kubelet_using_bundle_config",
+        "given has_managed_binaries",
+        "TASK=renew; given has_members_to_remove",
+        "TASK=restore",
+        "TASK=restore; given has_restored_data has_data_from_other_snapshot",
+    )
+    assert_decisions("ask is_already_installed", setup, {"": "yes"} | dict.fromkeys(unfinished, "no"))

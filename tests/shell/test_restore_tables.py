@@ -1,0 +1,102 @@
+"""Decision tables for stopping a member, and for the steps of a restore."""
+
+from tests.support.shell.decision_tables import assert_decisions, each_refuses
+
+
+def test_member_is_stopped_for_a_restore_only_if_the_restore_can_follow():
+    setup = """
+    isolate stop_for_restore stop_etcd_or_fail; given $(compgen -A function check_); files etcd.yaml
+    spy remove_files stop_etcd
+    """
+    checks = ("host_keys", "history", "unfinished", "binaries", "restorer", "images", "data_dir", "snapshot", "edits")
+    table = {
+        "": "remove_files stop_etcd",
+        "given list_etcd_pids": "remove_files stop_etcd",
+        "POD_MANIFEST=missing": "stop_etcd",
+        "given has_restored_data": "ok",
+        "given is_moving_in": "usage",
+        **each_refuses("take_lock finish_interrupted_run begin_transaction save_discarded_edits"),
+        **{f"stub check_{check} 'fail_check problem'": "refused" for check in checks},
+        "given is_local_member_serving; declining": "warning declined",
+        "given is_local_member_serving; declining; ASSUME_YES=yes": "warning remove_files stop_etcd",
+        "without stop_etcd": "remove_files failed",
+    }
+    assert_decisions("stop_for_restore", setup, table)
+
+
+def test_preparation_leaves_an_existing_member_alone():
+    setup = """
+    isolate do_prepare has_member_to_restore; given list_etcd_pids; HOST_STATE_DIR=empty; spy prepare_new_machine
+    files pod.yaml
+    """
+    table = {
+        "": "prepare_new_machine",
+        "refusing require_preflight_pass": "refused",
+        "HOST_STATE_DIR=state": "ok",
+        "POD_MANIFEST=pod.yaml": "ok",
+        "prints list_etcd_pids 100": "ok",
+        "given has_interrupted_transaction": "ok",
+        "given has_interrupted_transaction is_preparation_journal": "prepare_new_machine",
+    }
+    assert_decisions("do_prepare", setup, table)
+
+
+def test_data_is_moved_aside_only_after_etcd_has_stopped():
+    setup = """
+    files etcd.yaml state/member; given control_unit terminate_etcd_process is_kubelet_active
+    spy_arguments move_directory_aside
+    """
+    table = {
+        "given list_etcd_pids": "remove_files data/member noted back_up_files remove_member_record",
+        "given list_etcd_pids; CONF[WAL_DIR]=wal": (
+            "remove_files data/member noted wal noted back_up_files remove_member_record"
+        ),
+        "without wait_for_etcd_process": "remove_files failed",
+    }
+    assert_decisions("move_data_aside", setup, table)
+    assert_decisions("ask wait_for_etcd_process stopped 1", "", {"": "no", "given list_etcd_pids": "yes"})
+
+
+def test_stop_fails_if_etcd_or_kubelet_keeps_running():
+    setup = "given stop_kubelet_and_etcd; prints kubelet_state inactive"
+    table = {"": "ok", "without stop_kubelet_and_etcd": "failed", "prints kubelet_state active": "failed"}
+    assert_decisions("stop_member_processes", setup, table)
+
+
+def test_restore_needs_space_for_two_copies_and_a_wal():
+    table = {"free_kib 328*1024+1": "ok", "free_kib 328*1024": "failed"}
+    assert_decisions("require_restore_space snapshot.db", "stat() { echo $((100 << 20)); }", table)
+
+
+def test_restore_moves_the_revision_past_every_revision_that_clients_have_seen():
+    setup = """
+    prints print_database_revision 500; given print_cluster_token; stub get_etcd_image 'printf -v $1 etcd'
+    stub run_in_image '[[ $* =~ --bump-revision\\ ([0-9]+)\\ --mark-compacted ]] && show ${BASH_REMATCH[1]}'
+    """
+    table = {"": "1000000000", "CONF[RESTORE_REVISION]=3000000500": "3000000000", "without run_in_image": "failed"}
+    assert_decisions("restore_snapshot work", setup, table)
+
+
+def test_data_counts_as_restored_only_with_a_database_and_the_new_cluster_id():
+    setup = """
+    files data/member/snap/db; given first_wal_file read_wal_identity; WAL_CLUSTER_ID=77; prints initial_cluster_id 4d
+    """
+    others = ("WAL_CLUSTER_ID=78", "CONF[DATA_DIR]=empty", "without first_wal_file", "without read_wal_identity")
+    assert_decisions("ask has_restored_data", setup, {"": "yes"} | dict.fromkeys(others, "no"))
+
+
+def test_etcd_that_kubelet_is_about_to_start_does_not_count_as_stopped():
+    setup = """
+    given list_etcd_pids is_kubelet_active; stub wait_for_etcd_process 'show $1'
+    stub get_epoch_seconds 'printf -v $1 100'
+    """
+    assert_decisions("stop_etcd ${written}", setup, {"written=41": "running stopped", "written=40": "ok"})
+
+
+def test_data_from_a_rehearsal_is_told_apart_by_its_snapshot():
+    setup = r"""
+    files data/member/; printf 'token-%064d\n' 1 > data/member/${TOKEN_MARKER}; given is_moving_in
+    CONF[INITIAL_CLUSTER_TOKEN]=token; printf -v SNAPSHOT_CHECKSUM %064d 2
+    """
+    others = ("printf -v SNAPSHOT_CHECKSUM %064d 1", "SNAPSHOT_CHECKSUM=", "CONF[INITIAL_CLUSTER_TOKEN]=other")
+    assert_decisions("ask has_data_from_other_snapshot", setup, {"": "yes"} | dict.fromkeys(others, "no"))
