@@ -60,6 +60,8 @@ def test_wal_is_judged_by_the_member_list_before_any_local_evidence():
         "wal_of 77 2; given is_local_member_wal": "no",
         "lists m2 m3": "no",
         "without fetch_member_list": "no",
+        "without has_bundle_keys": "no",
+        "without is_live_system": "no",
         "without fetch_member_list; given is_local_member_wal": "yes",
         "without fetch_member_list; given is_member_named_in_database": "no",
         "without fetch_member_list is_member_id_predictable": "no",

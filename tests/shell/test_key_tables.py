@@ -183,3 +183,9 @@ def test_image_is_not_declared_free_of_keys_unless_it_was_scanned():
         **{f"only {name}; MISSING_SCAN_TOOLS=find": "refused" for name in ("private_keys", "unlock_codes", "bundles")},
     }
     assert_decisions("do_hygiene", setup, table)
+
+
+def test_key_belongs_to_the_cluster_only_with_a_matching_certificate_of_the_installed_ca():
+    setup = "CONF[PKI_DIR]=/pki; given is_managed_file is_signed_by_ca; given_programs openssl"
+    foreign = ("CONF[PKI_DIR]=/other", "without is_managed_file", "without is_signed_by_ca", "openssl() { echo $1; }")
+    assert_decisions("ask is_issued_by_cluster_ca /pki/peer.key", setup, {"": "yes"} | dict.fromkeys(foreign, "no"))

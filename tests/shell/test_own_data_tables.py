@@ -158,3 +158,31 @@ def test_member_without_a_health_port_counts_as_serving_if_it_has_a_leader():
         "returns probe_local_member 3; given list_etcd_pids": "no",
     }
     assert_decisions("ask is_local_member_serving", "given has_address has_known_leader", table)
+
+
+def test_data_with_a_separate_wal_or_an_unusual_name_is_not_moved_back():
+    table = {"": "yes", "CONF[WAL_DIR]=/wal": "no", "SET_ASIDE_DIRS=('/old data')": "no"}
+    assert_decisions("ask can_move_data_back", "SET_ASIDE_DIRS=(/old); given_programs stat", table)
+
+
+def test_installed_member_is_the_same_only_with_the_same_token_or_for_a_restore():
+    setup = r"""
+    CONF+=([CLUSTER]=prod [INITIAL_CLUSTER_TOKEN]=token [CHANGE]=create)
+    for key in CLUSTER HOST INITIAL_CLUSTER_TOKEN CHANGE; do
+      echo "${key}='${CONF[$key]}'"
+    done > state/bundle/bundle.conf
+    """
+    table = {
+        "": "yes",
+        "CONF[INITIAL_CLUSTER_TOKEN]=other": "no",
+        "CONF+=([OPERATION]=restore [INITIAL_CLUSTER_TOKEN]=other)": "yes",
+        "CONF+=([OPERATION]=restore [HOST]=m2)": "no",
+        "CONF+=([OPERATION]=restore [CHANGE]=2-restore); given is_moving_in": "no",
+    }
+    assert_decisions("ask is_same_member_installed", setup, table)
+
+
+def test_manifest_that_points_to_another_data_directory_is_noticed():
+    table = {"directory=/new": "yes", "directory=${PWD}/data": "no", "directory=./data": "no", "directory=": "no"}
+    setup = "files etcd.yaml data/; stub print_manifest_data_dir 'echo ${directory}'"
+    assert_decisions("ask find_relocated_data_dir", setup, table)

@@ -149,6 +149,8 @@ def test_only_a_silent_member_is_replaced_or_moved():
         # The member could keep its data, which a replacement would move aside.
         MOVING: "refused",
         f"{MOVING}; wal_of 77 9": "ok",
+        f"{MOVING}; without read_local_wal_identity; WAL_MEMBER_ID=1": "ok",
+        f"{MOVING}; journal joins": "ok",
         f"{MOVING}; TASK=move": "ok",
         f"{MOVING}; TASK=move; given is_member_responding; without has_address": "refused",
         f"{MOVING}; TASK=move; given is_member_responding has_address list_etcd_pids": "refused",
@@ -167,6 +169,7 @@ def test_resumed_replacement_never_removes_the_new_member():
         "journal 'gone 1'; lists m1+new m2 m3": "ok",
         "journal 'gone 1'; JOURNALED_ITEMS[1]=gone": "remove_member",
         "without remove_member": "journal_append failed",
+        "prints get_previous_peer_url https://10.0.1.1:2380": "journal_append remove_member",
     }
     assert_decisions("remove_lost_member", REPLACING, table)
 

@@ -243,3 +243,9 @@ def test_data_that_was_deleted_under_a_running_etcd_is_noticed():
     """
     table = {"deleted=nothing": "no", "deleted=db": "yes", "deleted=0.wal": "yes"}
     assert_decisions("ask find_replaced_data_file", setup, table)
+
+
+def test_snapshot_is_not_handed_to_a_program_that_other_users_can_replace():
+    setup = "stat() { [[ ${*: -1} == /usr ]] && echo ${access} || echo 0 755; }; real_programs readlink"
+    table = {"access='0 755'": "no", "access='0 775'": "yes", "access='0 757'": "yes", "access='1000 755'": "yes"}
+    assert_decisions("ask describe_unusable_program /usr/bin/env", setup, table)
