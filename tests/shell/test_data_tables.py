@@ -117,6 +117,7 @@ def test_restore_needs_every_old_member_to_be_stopped():
     refusals = (
         "running m3 b2",
         "running m3 unknown",
+        "without wait_for_cluster_id_at",
         "running m3 unknown; given has_restored_data",
         "running m3 unknown; given is_change_complete",
         "running m3 b2; given has_restored_data is_change_complete",

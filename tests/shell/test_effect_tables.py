@@ -157,7 +157,7 @@ def test_read_only_client_sends_no_request_that_writes():
 def test_report_never_overwrites_another_file():
     setup = """
     isolate do_report do_health require_usable_report_file; given can_write_support_report has_address
-    spy save_support_report; REPORT_FILE=./report
+    spy save_support_report; REPORT_FILE=./report; given_programs cat
     """
     table = {
         "do_report": "save_support_report",

@@ -210,7 +210,7 @@ def test_bundle_without_this_member_or_with_altered_code_is_refused():
 def test_binaries_and_images_are_used_only_with_their_listed_checksums():
     setup = """
     isolate stage_binaries find_damaged_binary locate_image_archives require_embedded_items
-    given has_managed_binaries; spy activate_unpacked_binaries; stub get_binary_checksum 'printf -v $2 good'
+    given has_managed_binaries; spy activate_unpacked_binaries; stub get_binary_checksums 'printf -v "$1[/runc]" good'
     OUTDATED_BINARIES=(runc) ENTRY_INDEX[runc]=0 ENTRY_SHA=(good) ITEM_SOURCE[runc]=file ITEM_PLACE[item]=bundle
     """
     table = {

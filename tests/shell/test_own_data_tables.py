@@ -76,6 +76,7 @@ def test_change_is_complete_only_while_the_member_has_its_data():
         "CONF[CHANGE]=3-replace": "no",
         "JOURNAL_ENTRIES+=(joins)": "no",
         "prints describe_data_loss lost": "no",
+        "journal 'begin prepare 2-replace'": "no",
     }
     assert_decisions("ask is_change_complete", setup, table)
 

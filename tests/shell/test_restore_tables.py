@@ -100,3 +100,23 @@ def test_data_from_a_rehearsal_is_told_apart_by_its_snapshot():
     """
     others = ("printf -v SNAPSHOT_CHECKSUM %064d 1", "SNAPSHOT_CHECKSUM=", "CONF[INITIAL_CLUSTER_TOKEN]=other")
     assert_decisions("ask has_data_from_other_snapshot", setup, {"": "yes"} | dict.fromkeys(others, "no"))
+
+
+def test_restore_tool_verifies_the_copy_of_the_snapshot():
+    setup = "isolate restore_snapshot; stub get_etcd_image 'printf -v $1 etcd'"
+    assert_decisions("restore_snapshot work", setup, {"stub run_in_image '[[ $* != *--skip-hash-check* ]]'": "ok"})
+
+
+def test_snapshot_that_cannot_be_read_to_its_end_is_not_moved_in():
+    setup = """
+    SNAPSHOT_OPTION=file; given_programs sed; given is_moving_in print_embedded_checksum print_snapshot_pages
+    prints print_stream_checksum computed
+    """
+    table = {
+        "": "computed",
+        "CONF[SNAPSHOT_SHA256]=named": "named",
+        "without is_moving_in": "ok",
+        "without print_embedded_checksum": "usage",
+        "without print_snapshot_pages": "usage",
+    }
+    assert_decisions("load_snapshot_checksum; show ${SNAPSHOT_CHECKSUM}", setup, table)

@@ -44,7 +44,9 @@ def test_stop_fails_unless_the_api_server_has_ended():
 
 def test_snapshot_of_the_previous_etcd_needs_its_quorum_a_new_file_and_space():
     setup = """
-    isolate do_snapshot require_possible_snapshot save_old_etcd_snapshot; given is_switch_needed; spy write_snapshot
+    isolate do_snapshot require_possible_snapshot {save,write}_old_etcd_snapshot
+    given is_switch_needed has_command; spy write_snapshot write_snapshot_with_etcdctl
+    large_and_stacked() { POD_MANIFEST=old.db; stub parse_json JSON_FIELDS[dbsize]=8388608; }
     files old.db; command -p ln -s missing link.db; SNAPSHOT_FILE=./new.db
     """
     table = {
@@ -57,6 +59,8 @@ def test_snapshot_of_the_previous_etcd_needs_its_quorum_a_new_file_and_space():
         "returns find_old_etcd 0 1": "unhealthy",
         "without write_snapshot": "unhealthy",
         "prints list_running_control_planes cp2": "write_snapshot warning",
+        "large_and_stacked": "write_snapshot_with_etcdctl",
+        "large_and_stacked; without write_snapshot_with_etcdctl": "write_snapshot",
     }
     assert_decisions("do_snapshot", setup, table, control_plane=True)
 
