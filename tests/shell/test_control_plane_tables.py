@@ -205,3 +205,13 @@ def test_certificates_are_uploaded_only_for_a_listed_host_and_without_the_etcd_k
         "without has_api_server_manifest": "refused",
     }
     assert_decisions("do_join", setup, table, control_plane=True)
+
+
+def test_verbs_that_only_report_run_their_guards():
+    setup = "isolate do_preflight do_identify do_health"
+    table = {
+        "stub run_preflight 'record_verdict etcd failed problem'; do_preflight": "refused",
+        "refusing require_target_host; do_identify": "refused",
+        "REPORT_FILE=file; refusing require_usable_report_file; do_health": "refused",
+    }
+    assert_decisions("", setup, table, control_plane=True)

@@ -167,3 +167,11 @@ def test_report_never_overwrites_another_file():
     assert_decisions("", setup, table)
     table = {"given can_write_support_report": "mv yes", "without can_write_support_report": "rm no"}
     assert_effects("ask write_support_report ./report", "given_programs cat", table)
+
+
+def test_attempt_to_write_through_the_read_only_client_ends_the_run():
+    table = {
+        "etcd_request 10.0.0.2 POST /v3/kv/put {}": "failed",
+        "etcd_request_all 2379 POST /v3/kv/put {} m2": "failed",
+    }
+    assert_decisions("", "given send_tls_request", table)

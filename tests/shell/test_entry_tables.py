@@ -191,7 +191,7 @@ def test_settings_must_be_complete_and_well_formed():
         "state_dir=/etc/prod",
         "setting DATA_DIR /data/../etc",
         "conf=${conf/DATA_DIR=/OTHER=}",
-        "conf+=$'\\n'${conf}",
+        "conf+=$'\\n'\"HOST=''\"",
         "conf+=$'\\n'garbage",
     )
     call = 'setting STATE_DIR ${state_dir}; echo "${conf}" > bundle.conf; load_bundle'
@@ -220,3 +220,21 @@ def test_binaries_and_images_are_used_only_with_their_listed_checksums():
         "prints list_unlocated_items item": "activate_unpacked_binaries damaged",
     }
     assert_decisions("stage_binaries; locate_image_archives", setup, table)
+
+
+def test_run_that_ends_in_an_open_transaction_is_rolled_back_and_fails():
+    setup = """
+    ROLLBACK_HANDLER=roll_back_failed_install; spy roll_back_failed_install
+    main_process() { unset BASHPID; BASHPID=$$; }
+    """
+    table = {
+        "main_process; TRANSACTION_STATE=open": "roll_back_failed_install failed",
+        "main_process; TRANSACTION_STATE=committed": "ok",
+        "TRANSACTION_STATE=open": "ok",
+    }
+    assert_decisions("on_exit", setup, table)
+
+
+def test_binaries_are_put_on_the_path_only_after_their_directory_is_checked():
+    table = {"given require_root_owned_binary_dir": "ok", "refusing require_root_owned_binary_dir": "refused"}
+    assert_decisions("load_binary_settings", "given has_managed_binaries", table)

@@ -142,6 +142,7 @@ def test_rejoin_counts_only_peers_that_answer_as_themselves_and_have_a_leader():
         "lists m1+moved m2 m3": "refused",
         "without fetch_installed_member_list": "refused",
         "lists m1 m2 m3+learner": "refused",
+        "lists m1 m2 m3 m4+learner; status m3 3 0 3 60; status m4 4 2 3 60": "refused",
     }
     assert_decisions("survey_peers || refuse problem; show ${PEER_RAFT_TERM} ${PEER_RAFT_INDEX}", setup, table)
 
@@ -239,3 +240,28 @@ def test_write_request_is_sent_only_by_the_machine_with_the_members_address():
         "given send_write_request": "no",
     }
     assert_decisions("ask request_member_change 10.0.0.2 remove {}", setup, table, real_effects=True)
+
+
+def test_replaced_member_keeps_its_data_only_at_a_new_address_and_without_alarms():
+    refusals = ("ALARM=CORRUPT", "without has_member_moved", "without can_add_member", "without has_bundle_keys")
+    table = {"": "yes"} | dict.fromkeys(refusals, "no")
+    assert_decisions("ask can_move_member", "given can_add_member has_member_moved; ALARM=", table)
+
+
+def test_rerun_of_a_join_skips_the_join_only_for_a_complete_member():
+    setup = """
+    CONF[OPERATION]=add; given has_managed_binaries is_change_complete; without can_reinstate_member needs_revival
+    """
+    table = {"": "configure", "without has_wal": "join", "without is_change_complete": "join"}
+    assert_decisions("select_task; show ${TASK}", setup, table)
+
+
+def test_failed_rejoin_gives_up_the_new_member_only_if_it_crashes():
+    table = {"": "write_rejoin_state", "without has_fatal_etcd_error": "ok", "without read_rejoin_state": "ok"}
+    assert_decisions("forget_crashing_member", "given read_rejoin_state has_fatal_etcd_error", table)
+
+
+def test_departure_is_journaled_so_that_a_rollback_does_not_restart_the_member():
+    setup = "given hand_over_leadership remove_origin_marker remove_member"
+    table = {"": "write_journal yes", "without write_journal": "no"}
+    assert_decisions("ask leave_cluster error journal", setup, table)

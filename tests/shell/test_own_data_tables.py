@@ -187,3 +187,18 @@ def test_manifest_that_points_to_another_data_directory_is_noticed():
     table = {"directory=/new": "yes", "directory=${PWD}/data": "no", "directory=./data": "no", "directory=": "no"}
     setup = "files etcd.yaml data/; stub print_manifest_data_dir 'echo ${directory}'"
     assert_decisions("ask find_relocated_data_dir", setup, table)
+
+
+def test_snapshot_is_taken_of_the_data_that_was_written_last():
+    setup = """
+    files data/member.bundlegen-{1,2,3}/{snap/db,wal/}; given first_wal_file
+    command -p touch -d 2020-01-01 data/member.bundlegen-{1,3}/snap/db
+    """
+    table = dict.fromkeys(("find_snapshot_source", "find_database_source"), "data/member.bundlegen-2")
+    assert_decisions("show ${SOURCE_DIR}", setup, table)
+
+
+def test_only_the_data_of_the_recorded_member_is_marked_for_a_reinstall():
+    setup = "files data/member/ state/member; without describe_data_loss; given read_journal_header"
+    unmarked = ("prints describe_data_loss other", "HOST_STATE_DIR=empty", "CONF[DATA_DIR]=empty")
+    assert_decisions("record_data_origin journal", setup, {"": "write_origin_marker"} | dict.fromkeys(unmarked, "ok"))

@@ -143,3 +143,29 @@ def test_rerun_is_skipped_only_if_nothing_is_left_to_do():
         "TASK=restore; given has_restored_data has_data_from_other_snapshot",
     )
     assert_decisions("ask is_already_installed", setup, {"": "yes"} | dict.fromkeys(unfinished, "no"))
+
+
+def test_etcd_is_not_restarted_without_its_images():
+    setup = """
+    stub get_etcd_image 'printf -v $1 etcd'; prints sandbox_image pause; given import_command
+    stub has_runtime_image '[[ $1 != "${missing}" ]]'; without has_bundled_image has_managed_binaries
+    """
+    table = {
+        "missing=": "ok",
+        "missing=etcd": "refused",
+        "missing=pause": "refused",
+        "missing=etcd; given has_managed_binaries": "refused",
+        "missing=etcd; given has_bundled_image": "ok",
+    }
+    assert_decisions("check images sandbox-image", setup, table)
+
+
+def test_health_fails_before_a_reboot_if_etcd_would_not_find_its_data():
+    setup = "without describe_data_loss find_replaced_data_file; given print_wal_summary; NEXT_START_VERDICT=failed"
+    losses = (
+        "given describe_data_loss",
+        "given find_replaced_data_file",
+        "prints print_wal_summary true",
+        "without has_wal",
+    )
+    assert_decisions("health_data; ask has_check_problem data", setup, {"": "no"} | dict.fromkeys(losses, "yes"))

@@ -305,3 +305,12 @@ def test_data_is_moved_aside_only_if_the_member_has_left_for_good():
     }
     setup = "without has_left_cluster; spy_arguments move_aside_and_forget_member"
     assert_decisions("move_removed_member_data_aside journal", setup, table)
+
+
+def test_interrupted_rollback_resumes_with_only_the_journals_that_it_had_selected():
+    setup = r"""
+    prints list_undoable_journals $'new\nmiddle\nold'; declare -A undo=()
+    stub read_journal_entry '[[ -v undo[$1] ]] && echo ${undo[$1]}'
+    """
+    table = {"": "no", "undo[middle]=": "yes new middle", "undo[new]=uninstall": "yes new middle old"}
+    assert_decisions("ask find_pending_rollback; show ${PENDING_JOURNALS[*]}", setup, table)

@@ -219,3 +219,29 @@ def test_api_server_is_not_stopped_if_it_could_not_start_again_or_be_linked():
         },
     }
     assert_decisions("check settings kubernetes-certs", setup, table, control_plane=True)
+
+
+def test_rollback_needs_no_consent_only_if_nothing_but_the_stop_has_happened():
+    others = (
+        "ROLLBACK_TARGET=create",
+        "without is_switch_needed",
+        "without is_api_server_parked",
+        "prints list_undoable_journals journal",
+    )
+    table = {"": "yes"} | dict.fromkeys(others, "no")
+    assert_decisions("ask has_only_stopped", "given is_switch_needed is_api_server_parked", table, control_plane=True)
+
+
+def test_without_a_client_key_a_running_peer_must_be_listed_in_the_previous_etcd():
+    setup = """
+    prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2
+    without has_client_key; given find_old_etcd; real_programs grep
+    """
+    table = {"prints list_old_etcd_api_servers 10.0.0.2": "ok", "prints list_old_etcd_api_servers 10.0.0.22": "refused"}
+    assert_decisions("require_no_switched_peer", setup, table, control_plane=True)
+
+
+def test_switch_is_unfinished_until_its_marker_is_written():
+    table = {"": "no", "HOST_STATE_DIR=unmarked": "yes", "HOST_STATE_DIR=unmarked; without is_switched": "no"}
+    setup = "given is_switched; files state/${SWITCH_FINISHED_FILE}"
+    assert_decisions("ask is_switch_unfinished", setup, table, control_plane=True)
