@@ -128,6 +128,7 @@ def test_cluster_moves_from_a_systemd_service_to_a_site_with_every_feature(
     move.assert_kubeadm_sees_external_etcd()
 
     move.build("renew", *secrets)
+    move.follow(move.read_commands("## Pre-change checks"))
     with move.writing():
         move.follow(move.read_commands("## Implementation plan"))
     for name, host in move.hosts.items():
