@@ -24,6 +24,7 @@ from bundlegen.images.contents import Image, ImageError
 from bundlegen.spec.types import Executable
 
 _BLOCK_SIZE: Final = 1 << 20
+_MAX_INFLATED_BLOCK_SIZE: Final = 2 << 20  # The installer is cached only if it fits in one block.
 _HEADER_READ_SIZE: Final = 4096
 _MAX_NAME_LENGTH: Final = 4096
 _MAX_TAR_MEMBERS: Final = 4096
@@ -160,7 +161,7 @@ class PieceReader:
             data = data or self._read_compressed()
             if not data:
                 raise PayloadError("is truncated")
-            block = inflater.decompress(data, _BLOCK_SIZE)
+            block = inflater.decompress(data, _MAX_INFLATED_BLOCK_SIZE)
             if number <= len(pieces.SHARED_SCRIPTS) and data is start and inflater.unused_data:
                 _gzip_member_cache[number] = (data[: -len(inflater.unused_data)], block)
             if block:

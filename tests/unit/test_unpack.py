@@ -9,6 +9,7 @@ import tarfile
 
 import pytest
 
+from bundlegen.bundle.install_script import build_install_script
 from bundlegen.bundle.pieces import build_tar_header
 from bundlegen.verify.reader import parse_bundle_conf
 from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
@@ -68,3 +69,16 @@ def test_archive_that_bundlegen_would_not_write_is_refused(case: str) -> None:
 def test_bundle_conf_that_the_shell_could_read_differently_is_refused(content: bytes) -> None:
     with pytest.raises(ValueError, match="duplicate key or a line"):
         parse_bundle_conf(content)
+
+
+def test_installer_is_decompressed_only_for_the_first_bundle(monkeypatch: pytest.MonkeyPatch) -> None:
+    installer = build_install_script()
+    piece = gzip.compress(installer, 1) + gzip.compress(END)
+
+    def read_installer() -> bytes:
+        reader = PieceReader(io.BytesIO(piece), len(piece), hashlib.sha256(), PayloadContents(len(piece)))
+        return reader.take(len(installer))
+
+    assert read_installer() == installer
+    monkeypatch.delattr("zlib.decompressobj")
+    assert read_installer() == installer
