@@ -10,6 +10,7 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.store import history_file
 from bundlegen.store.entries import NamedAddress, ReceiptEntry
+from bundlegen.store.lineage import compute_change_id
 from tests.bench.timing import run
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
@@ -49,11 +50,13 @@ def prepare_history(directory: Path, count: int) -> Path:
     store = directory / "pki/prod"
     (first,) = history_file.load_history(store).changes
     members = tuple(NamedAddress(name=member.name, address=member.address) for member in first.members)
-    entries = []
+    entries, parent = [], first.id
     for number in range(2, count + 1):
         name = layout.change_name(number, "configure")
         update = {"number": number, "name": name, "operation": "configure", "members_before": members}
-        entries.append(first.model_copy(update=update))
+        change_id = compute_change_id(parent, name, None)
+        entries.append(first.model_copy(update=update | {"id": change_id, "parent": parent}))
+        parent = change_id
         entries += [
             ReceiptEntry(
                 number=number,
