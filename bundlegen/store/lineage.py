@@ -102,7 +102,8 @@ class ChangeGraph:
             if isinstance(entry, WithdrawalEntry):
                 active.pop(entry.number, None)
             elif isinstance(entry, HistoryEntry):
-                previous = active.get(max((number for number in active if number < entry.number), default=0))
+                earlier_numbers = (number for number in active if number < entry.number)
+                previous = active.get(entry.number - 1) or active.get(max(earlier_numbers, default=0))
                 active[entry.number] = self._add_build(entry, position, "" if previous is None else previous.id)
         self.active = [active[number] for number in sorted(active)]
 
