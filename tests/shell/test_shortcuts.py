@@ -31,13 +31,24 @@ is_peer_port_open 10.0.0.2 && echo returned
 """
 
 
-def test_unreachable_member_is_tried_once_per_port_until_the_next_round(tmp_path):
+def test_unreachable_member_is_not_asked_again_until_the_next_round(tmp_path):
     assert run_with_functions(build_install_script(), UNREACHABLE_PEERS, tmp_path) == [
-        *("1 Connection refused", "5"),
-        *("2 no response within 6 seconds", "2"),
-        *("2 No route to host", "2"),
+        *("1 Connection refused", "6"),
+        *("2 no response within 6 seconds", "3"),
+        *("2 No route to host", "3"),
         "returned",
     ]
+
+
+def test_member_that_answers_gets_no_connection_without_tls():
+    script = """
+    CONF[CLIENT_PORT]=2379 MEMBERS=(a b) MEMBER_ADDRESS=([a]=10.0.0.1 [b]=10.0.0.2)
+    etcd_request_all() { HTTP_STATUS_BY_MEMBER=([a]=200 [b]=''); }
+    try_connection() { exit 124; }
+    find_unreachable_ports 2379
+    echo "${!UNREACHABLE_PORTS[@]}"
+    """
+    assert run_with_functions(build_install_script(), script) == ["10.0.0.2 2379"]
 
 
 PREPARED_BINARIES = """

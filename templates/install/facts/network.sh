@@ -82,7 +82,10 @@ find_unreachable_ports() {
   while read -r address port reason; do
     UNREACHABLE_PORTS["${address} ${port}"]=${reason}
   done < <(
+    # etcd logs a warning for each connection without a TLS handshake, so members that answer at once are spared.
+    REQUEST_TIMEOUT_SECONDS=1 etcd_request_all "${CONF[CLIENT_PORT]}" GET /version '' "${MEMBERS[@]}"
     for member in "${MEMBERS[@]}"; do
+      [[ -z ${HTTP_STATUS_BY_MEMBER[${member}]} ]] || continue
       for port in "$@"; do
         describe_unreachable_port "${MEMBER_ADDRESS[${member}]}" "${port}" &
       done
