@@ -59,7 +59,7 @@ def test_podman_is_called_without_a_time_limit_only_for_etcdctl():
     unlimited = re.compile(r"(?:^ *|[|&] |\$\(|=/var/tmp )podman (\w+)", re.MULTILINE)
     parts = install_script.load_script_parts()
     assert {(name, verb) for name, text in parts.items() for verb in unlimited.findall(text)} == {
-        ("effects/etcdctl.sh", "run")
+        ("effects/etcd_tools.sh", "run")
     }
 
 
