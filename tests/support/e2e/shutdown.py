@@ -6,6 +6,7 @@ from tests.e2e.rig.host import Host
 from tests.support.e2e.running_cluster import wait_until
 
 # The hosts have no network manager. This unit has the ordering of Debian's networking.service.
+# It also ends the pause processes that are left, for which systemd would wait 90 seconds at the end of the shutdown.
 NETWORK_UNIT = """\
 [Unit]
 DefaultDependencies=no
@@ -18,6 +19,7 @@ Type=oneshot
 RemainAfterExit=yes
 ExecStart=/bin/true
 ExecStop=ip link set host0 down
+ExecStopPost=-pkill --signal KILL --exact pause
 [Install]
 WantedBy=multi-user.target
 """
