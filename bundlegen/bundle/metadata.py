@@ -10,7 +10,7 @@ from bundlegen.bundle.items import PayloadItem
 
 
 class Lineage(NamedTuple):
-    """What lets a host tell whether its installed change is in the history that a bundle was built on.
+    """The change IDs that a host compares with its installed change, to detect a forked history.
 
     A bundle of release 0.6 or earlier has no change ID. The start of its payload digest takes that place.
 

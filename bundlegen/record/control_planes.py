@@ -1,4 +1,4 @@
-"""What a change does on the control planes, for the approval summary. It is derived from the steps."""
+"""The effects of a change on the control planes, derived from its steps for the approval summary."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ class MachineRow(NamedTuple):
 
 
 class Overview(NamedTuple):
-    """What an operator asks first."""
+    """The answers with which a diagnosis starts."""
 
     serving: Answer = Answer("unknown")
     downtime: Answer = Answer("unknown")

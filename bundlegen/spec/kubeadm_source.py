@@ -31,7 +31,7 @@ FIXED_SETTINGS: Final[dict[FieldPath, Any]] = {
 
 @dataclass
 class KubeadmSource:
-    """What a file states.
+    """The settings that were read from one of kubeadm's files.
 
     Attributes:
         unread: The rest of its documents, by kind.

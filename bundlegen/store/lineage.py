@@ -21,7 +21,7 @@ from bundlegen.system.text import format_timestamp
 
 
 class Relation(Enum):
-    """How a witness relates to a history."""
+    """The result of comparing a witness with a history."""
 
     AGREES = auto()
     """It shows the latest change."""

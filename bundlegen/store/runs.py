@@ -40,7 +40,7 @@ class Run(NamedTuple):
 
 
 def keep_unknown_receipt(store: Path, receipt: UnknownReceipt) -> None:
-    """Save a receipt in a locked store, unless it is there already."""
+    """Save a receipt in a locked store, unless the store already has it."""
     path = store / UNKNOWN_RECEIPTS_DIR / f"{receipt.receipt_digest[:ID_LENGTH]}.json"
     if not os.path.lexists(path):
         make_private_dir(path.parent)

@@ -1,4 +1,4 @@
-"""What version control, encryption tools and editors do to the files of a store, all of which are text."""
+"""Detection of store files that version control, an encryption tool or an editor has altered."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ class Form(Enum):
 
 
 class Order(Enum):
-    """How a copy relates to another one. One that is ahead has writes that the other lacks; one behind has none."""
+    """The order of two copies. A copy is ahead if it has writes that the other lacks."""
 
     AHEAD = auto()
     BEHIND = auto()

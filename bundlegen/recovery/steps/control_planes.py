@@ -86,7 +86,7 @@ def _link(runbook: Runbook, machine: Machine, description: str) -> None:
 
 
 def complete_control_planes(runbook: Runbook) -> None:
-    """Make up for what the control planes have missed, and set up those that were reinstalled."""
+    """Apply the changes that the control planes have missed, and set up those that were reinstalled."""
     if not runbook.control_planes:
         _update_unlisted_control_planes(runbook)
     initialized = [machine for machine in runbook.control_planes if machine.api_server]

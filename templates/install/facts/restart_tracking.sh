@@ -125,7 +125,7 @@ count_etcd_exits() {
   done
   find_etcd_processes
   count=$((${#ETCD_LOG_FILES[@]} - OLD_ETCD_LOG_COUNT - (${#ETCD_PIDS[@]} > 0)))
-  # A new process that has not logged anything yet must not take back an exit that was already counted.
+  # A new process that has not logged anything yet must not lower the number of exits that were counted.
   if ((count > ETCD_EXIT_COUNT)); then
     ETCD_EXIT_COUNT=$((count))
   fi
