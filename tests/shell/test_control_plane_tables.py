@@ -149,6 +149,30 @@ def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_wit
     assert_decisions("do_apply_config", setup, table, control_plane=True)
 
 
+def test_settings_are_not_compared_unless_the_live_and_the_wanted_ones_are_known():
+    setup = """
+    given list_live_settings; stub generate_settings '[[ $1 != "${failing-}" ]]'
+    PRIVATE_TMP_DIR=private; given_programs rm; spy_programs ln
+    """
+    table = {"": "ok", "without list_live_settings": "refused", "failing=wanted": "refused", "failing=applied": "ln"}
+    assert_decisions("collect_settings", setup, table, control_plane=True)
+
+
+def test_config_map_is_patched_only_after_a_backup_and_a_rejection_is_not_a_success():
+    setup = """
+    given log_effect print_previous_versions_dir; spy save_previous_version; PRIVATE_TMP_DIR=private
+    stub write_private_file '[[ $1 != "${failing-}" ]] && { [[ $1 != kubectl.out ]] || show "$5"; }'
+    """
+    table = {
+        "": "save_previous_version patch yes",
+        "failing=ClusterConfiguration.yaml": "no",
+        "failing=patch.json": "save_previous_version no",
+        "failing=kubectl.out": "save_previous_version no",
+        "failing=kubectl.out; ask load_stored_config; exit": "no",
+    }
+    assert_decisions("ask replace_stored_config config", setup, table, control_plane=True)
+
+
 def test_file_of_the_site_is_replaced_only_by_a_complete_copy_and_after_a_backup():
     setup = """
     RUN_STARTED_AT=0; given flush_paths log_effect; given_programs mkdir cp cat rm; spy_programs mv

@@ -238,3 +238,32 @@ def test_run_that_ends_in_an_open_transaction_is_rolled_back_and_fails():
 def test_binaries_are_put_on_the_path_only_after_their_directory_is_checked():
     table = {"given require_root_owned_binary_dir": "ok", "refusing require_root_owned_binary_dir": "refused"}
     assert_decisions("load_binary_settings", "given has_managed_binaries", table)
+
+
+@NEEDS_ROOT
+def test_binary_directory_of_another_user_is_refused():
+    """The guard's paths are constants, so the table redirects them into its own directory."""
+    setup = """
+    definition=$(declare -f require_root_owned_binary_dir); eval "${definition//BINARY_DIR/binary_dir}"
+    files own/bin/ foreign/bin/ mixed/bin/; command -p chown 1000 foreign mixed/bin
+    """
+    table = {
+        "binary_dir=own/bin": "ok",
+        "binary_dir=absent/bin": "ok",
+        "binary_dir=foreign/bin": "refused",
+        "binary_dir=mixed/bin": "refused",
+    }
+    assert_decisions("require_root_owned_binary_dir", setup, table)
+
+
+def test_path_that_follows_a_link_out_of_the_root_tree_is_not_inside_it():
+    setup = """
+    files tree/etc/ tree-copy/; real_programs readlink; ROOT=${PWD}/tree
+    command -p ln -s etc tree/inner; command -p ln -s /etc tree/absolute; command -p ln -s ../tree-copy tree/sibling
+    """
+    table = {
+        "ask is_inside_root /etc/new /inner/new": "yes",
+        "ask is_inside_root /etc/new /absolute/new": "no",
+        "ask is_inside_root /sibling/new": "no",
+    }
+    assert_decisions("", setup, table)

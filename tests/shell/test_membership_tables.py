@@ -226,20 +226,22 @@ def test_member_counts_as_removed_only_when_etcd_no_longer_lists_it():
 
 
 def test_write_request_is_sent_only_by_the_machine_with_the_members_address():
+    """Status 1 means that the change was not applied, and 2 that its outcome is unknown."""
     setup = r"""
     given has_member_address log_effect; code=200 reply='{"members":[{"ID":"1"}]}'
     stub send_write_request 'show sent; printf "HTTP/1.0 %s X\r\n\r\n%s" "${code}" "${reply}"'
     """
     table = {
-        "": "sent yes",
-        "without has_member_address": "no",
-        "code=500": "sent no",
-        "reply={}": "sent no",
-        """code=500 reply='{"message":"unhealthy cluster"}'""": "sent no",
-        """code=500 reply='{"message":"timed out"}'""": "sent no",
-        "given send_write_request": "no",
+        "": "sent 0",
+        "without has_member_address": "1",
+        "code=500": "sent 2",
+        "reply={}": "sent 2",
+        """code=500 reply='{"message":"unhealthy cluster"}'""": "sent 1",
+        """code=500 reply='{"message":"timed out"}'""": "sent 2",
+        "given send_write_request": "2",
     }
-    assert_decisions("ask request_member_change 10.0.0.2 remove {}", setup, table, real_effects=True)
+    call = 'status=0; request_member_change 10.0.0.2 remove {} || status=$?; show "${status}"'
+    assert_decisions(call, setup, table, real_effects=True)
 
 
 def test_replaced_member_keeps_its_data_only_at_a_new_address_and_without_alarms():
