@@ -68,7 +68,8 @@ def test_inline_commands_succeed(host, tmp_path):
         for command in inline_commands_for("host", *LIVE_HOST_PAGES)
         # The fake etcd cannot grant the maintenance lock. tests/e2e/test_maintain.py runs this verb.
         # A single member cannot rejoin. tests/e2e/test_rejoin.py runs that verb from report.run.
-        if not command.endswith(("-- maintain", "-- rejoin"))
+        # Only a control plane has a link to etcd. test_link.py runs that verb.
+        if not command.endswith((" maintain", " rejoin", " link"))
     )
     for command in dict.fromkeys(["sh infra0.run", *commands]):
         # The sandbox has a single member, whose reboot always causes downtime.
