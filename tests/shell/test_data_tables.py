@@ -324,3 +324,12 @@ def test_member_is_revived_only_with_its_own_data_while_it_does_not_serve():
         "TASK=renew; given has_members_to_remove": "no",
     }
     assert_decisions("ask needs_revival", setup, table)
+
+
+def test_report_asks_the_members_only_after_it_has_read_the_wal():
+    """``diagnose`` takes a member that was behind this WAL for one that has lost writes."""
+    setup = """
+    isolate print_role_facts; given_programs findmnt tail; real_programs cat
+    stub print_data_facts 'command -p sleep 0.3; show wal'; stub list_peer_facts 'show peers'
+    """
+    assert_decisions("print_role_facts", setup, {"": "wal peers"})

@@ -32,7 +32,7 @@ print_role_facts() {
       "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}" "${MEMBER_RECORD[RAFT_INDEX]-0}"
   fi
   printf '"database": %s,\n' "$(print_database_facts || printf null)"
-  # Verifying the end of the WAL takes as long as all the facts below.
+  # Verifying the end of the WAL takes as long as the next facts together.
   exec {data_fd}< <(print_data_facts || printf null)
   printf '"otherData": [\n%s\n],\n' "$(list_other_data_facts | join_json_items)"
   printf '"loneWal": %s,\n' "$(print_lone_wal_facts || printf null)"
@@ -46,9 +46,10 @@ print_role_facts() {
   printf '"isRejoining": %s,\n' "$(print_json_boolean read_rejoin_state)"
   printf '"wasRestartTried": %s,\n' "$(print_json_boolean was_restart_tried)"
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
-  printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
   printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts "${databases[@]}" | join_json_items)"
   printf '"data": %s,\n' "$(cat <&"${data_fd}")"
+  # The members are asked last. Otherwise, they would seem to lack the writes that have reached this WAL since.
+  printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
 }
 
 # Tests whether the container runtime has the etcd image that the member runs.
