@@ -6,7 +6,7 @@ import pytest
 
 from bundlegen.commands.diagnosis_output import convert_to_json, format_recovery
 from bundlegen.commands.shared_findings import merge_sentences
-from bundlegen.recovery.inputs.report import Check, MisplacedPart
+from bundlegen.recovery.inputs.report import Alarm, Check, MisplacedPart
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.result import KnownLoss, NoLoss, Target, UnknownLoss
 from tests.support.recovery import rehearsal as rehearsal_module
@@ -84,6 +84,14 @@ def test_member_that_follows_a_reverted_majority_is_given_up_only_on_request(ter
 def test_member_of_a_busy_cluster_that_has_reported_last_is_not_ahead(applied_index):
     recovery = put_db3_ahead(term=2, applied_index=applied_index, is_healthy=True).diagnose()
     assert (recovery.outcome, recovery.notes) == ("healthy", ())
+
+
+@pytest.mark.parametrize(("member_id", "is_disputed"), [("a1", False), ("0", True)], ids=["listed", "from-metrics"])
+def test_member_that_is_unhealthy_because_of_an_alarm_may_lead_the_others_by_a_few_entries(member_id, is_disputed):
+    rehearsal = put_db3_ahead(term=2, applied_index=496)
+    alarms = (Alarm(type="NOSPACE", member_id=member_id),)
+    edit_report(rehearsal, "db3", etcd=find_report(rehearsal, "db3").etcd.model_copy(update={"alarms": alarms}))
+    assert ("disputed-data" in list_kinds(rehearsal.diagnose())) == is_disputed
 
 
 def test_data_that_is_ahead_is_named_without_a_plan():

@@ -59,7 +59,8 @@ def _was_seen_behind(kept: DataCopy, copy: DataCopy) -> bool:
     if view is None or not view.applied_index or (not copy.index and copy.written_at >= witness.created_at.timestamp()):
         return False
     # A busy member can lag behind another one that serves.
-    lag = STATUS_SKEW_ENTRIES if witness.is_healthy and copy.form in (Form.DATA_DIR, Form.DATABASE, Form.RECORD) else 0
+    is_current = witness.follows_leader and copy.form in (Form.DATA_DIR, Form.DATABASE, Form.RECORD)
+    lag = STATUS_SKEW_ENTRIES if is_current else 0
     seen = replace(kept, index=view.applied_index + lag, revisions=span_revisions(view.revision, lag))
     return compare(copy.committed, seen) is Order.AHEAD
 

@@ -397,6 +397,15 @@ class Report(JsonModel):
         return any(peer.is_healthy and peer.address in self.machine.addresses for peer in self.peers)
 
     @property
+    def follows_leader(self) -> bool:
+        """Whether the member has answered a request that goes through Raft.
+
+        An alarm makes every member unhealthy, but the request that lists the alarms is one of those. An alarm that the
+        host knows only from the metrics port has the member ID 0.
+        """
+        return self.is_healthy or any(alarm.member_id not in ("", "0") for alarm in self.etcd.alarms)
+
+    @property
     def has_usable_wal(self) -> bool:
         """Whether nothing shows that etcd cannot replay the machine's WAL."""
         is_damaged = self.etcd.is_data_damaged and not self.disagrees_with_peer
