@@ -135,13 +135,15 @@ def test_each_problem_fails_its_check_with_a_hint(group: tuple[str, ...], single
     for problem in group:
         PROBLEMS[problem][1](host)
     copy_bundle_to_host(host, single.bundle(0))
-    before = _tree(host)
+    # Unlike a wrong clock, libfaketime also shifts the modification time that the disk trial reads and then restores.
+    compares_times = all(PROBLEMS[problem][0] != "clock" for problem in group)
+    before = _tree(host, times=compares_times)
     result = run_bundle(host, single.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
     failed = {check["name"]: check for check in json.loads(result.stdout)["checks"] if check["verdict"] == "failed"}
     expected = {PROBLEMS[problem][0] for problem in group}
     assert expected <= failed.keys() <= expected.union(*(DEPENDENT_FAILURES.get(problem, set()) for problem in group))
     assert all(check["text"] and check["hint"] for check in failed.values())
-    assert difference(before, _tree(host)) == []
+    assert difference(before, _tree(host, times=compares_times)) == []
 
 
 def test_every_problem_is_in_a_tested_group() -> None:
@@ -202,5 +204,5 @@ def test_a_kubeadm_of_another_minor_version_is_refused(
     assert binaries.version in verdicts["kubeadm"]["text"]
 
 
-def _tree(host: Host) -> dict[str, Any]:
-    return host.snapshot(without=[USB_DIR])
+def _tree(host: Host, *, times: bool = True) -> dict[str, Any]:
+    return host.snapshot(without=[USB_DIR], times=times)
