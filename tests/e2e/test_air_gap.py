@@ -85,6 +85,8 @@ def test_rerun_recovers_a_host_that_rebooted_without_its_images(cluster: BuiltCl
     assert output.count("no longer has the image") == 2
     host.power_off()
     host.boot()
+    # kubelet exits if it starts before containerd. A run during its restart delay is a repair, which needs the code.
+    host.exec(["systemctl", "restart", "kubelet"])
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).stdout == ""
     run_bundle(host, cluster.bundle(0))
     host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"])
