@@ -92,6 +92,18 @@ def test_missing_test_tools_are_listed_and_setup_continues(machine: Machine) -> 
     assert "tests that need them are skipped" in result.stderr
 
 
+@pytest.mark.parametrize(("package_lists", "expected"), [("Packages", "zsh"), ("", "packer zsh")])
+def test_install_command_omits_a_package_that_the_package_lists_lack(machine, package_lists, expected):
+    machine.command("apt-get", f"echo {package_lists}")
+    machine.command("apt-cache", f"[[ $2 == packer ]] || {APT_CACHE_WITH_CANDIDATE}")
+    for name in TEST_TOOLS - {"packer", "zsh"}:
+        machine.command(name)
+    # Bash takes EUID from the environment.
+    result = machine.setup("dev", EUID="1000")
+    assert f"apt-get install --no-install-recommends -y {expected}\n" in result.stderr
+    assert "tests that need them are skipped" in result.stderr
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root installs packages")
 def test_root_installs_only_the_missing_packages(machine: Machine) -> None:
     log = machine.project / "apt.log"
