@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from tests.lint.syntax import Node, flatten_word, parse_tree, walk
 
-# Both patterns match the words of a command, in which `$` stands for an expansion.
+# These patterns match the words of a command, in which `$` stands for an expansion.
 REFUSAL = re.compile(
     r"(die|fail|refuse)(_\w+)?( |$)|(return|exit) [1-9]|exit \$|record_verdict \S+ (failed|\$) "
     r"|(report_rollback_error|record_divergence|postpone_rejoin)\b"
@@ -17,6 +17,7 @@ GUARD = re.compile(
     r"((require|check|confirm|verify|enforce)_\w+|(take|renew|request|try|wait_for)_(\w+_)?lock|flock|\w+_or_fail"
     r"|\w+_check_quorum|assess_quorum|run_(\w+_)?checks|run_preflight|ask_for_confirmation)( |$)"
 )
+DURABLE_WRITE = re.compile(r"(flush_paths|sync|journal_append|write_journal)( |$)")
 OFF_BY_ONE = {b">=": b">", b">": b">=", b"<=": b"<", b"<": b"<=", b"+ 1": b"+ 0", b"- 1": b"- 0"}
 AND_OR = (b"&&", b"||")
 
@@ -37,7 +38,7 @@ class Mutant:
     def describe(self, source: bytes) -> str:
         line = source.count(b"\n", 0, self.start) + 1
         original = source[self.start : self.end].partition(b"\n")[0]
-        replacement = b" ".join(self.replacement.split())
+        replacement = b"first item only" if self.kind == "loop" else b" ".join(self.replacement.split())
         return f"{self.kind:9} {self.path}:{line}: {original.decode()[:100]} -> {replacement.decode()}"
 
 
@@ -48,6 +49,9 @@ def list_mutants(path: str, source: bytes) -> Iterator[Mutant]:
         if node.get("Type") in ("ArithmCmd", "CallExpr", "TestClause"):
             for replacement, kind in _list_replacements(node, source):
                 yield Mutant(path, node["Pos"], node["End"], replacement, kind)
+        if node.get("Type") == "ForClause":
+            loop = re.sub(rb"\bcontinue\b", b"break", source[node["Pos"] : node["End"]])
+            yield Mutant(path, node["Pos"], node["End"], loop.removesuffix(b"done") + b"break; done", "loop")
         for condition in _list_conditions(function, node):
             for command, replacement in _list_operands(condition, source):
                 yield Mutant(path, command["Pos"], command["End"], replacement, "condition")
@@ -60,6 +64,8 @@ def _list_replacements(node: Node, source: bytes) -> Iterator[tuple[bytes, str]]
         yield b":", "refusal"
     elif GUARD.match(words):
         yield b":", "guard"
+    elif DURABLE_WRITE.match(words):
+        yield b":", "write"
     elif re.fullmatch(rb"(\w+=\$)?\(\(.*\)\)", command):
         for match in re.finditer(rb"(?<= )(?:[<>]=?(?= )|[-+] 1\b)", command):
             yield command[: match.start()] + OFF_BY_ONE[match[0]] + command[match.end() :], "boundary"
