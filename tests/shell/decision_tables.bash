@@ -25,6 +25,9 @@ without() {
   for name in "$@"; do stub "${name}" 'return 1'; done
 }
 
+# Makes a function succeed for only one first argument, such as an address. Arguments: that argument, the function.
+only_for() { stub "$2" "[[ \$1 == ${1@Q} ]]"; }
+
 # Makes a function print a text.
 prints() { stub "$1" "printf %s ${2@Q}"; }
 

@@ -113,6 +113,7 @@ def test_first_backup_of_a_file_is_kept_and_flushed_before_it_is_journaled():
         "path=/key": "journal/kept/2 flush_paths write_journal",
         "path=/key JOURNALED_ITEMS[/key]=journal/kept/0": "ok",
         "path=/new": "write_journal",
+        "path='/new /key'": "journal/kept/2 flush_paths write_journal",
         "path=/directory": "failed",
         "path=/link": "journal/kept/2 write_journal",
     }

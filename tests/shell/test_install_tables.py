@@ -292,6 +292,7 @@ def test_upgrade_waits_for_alarms_downgrades_and_v2_requests():
     table = {
         "": "ok",
         "without has_no_alarm": "refused",
+        "down m1 m2; only_for 10.0.0.3 has_no_alarm": "ok",
         "JSON_FIELDS[downgradeinfo.enabled]=true": "refused",
         "prints find_last_v2_request 17": "refused",
         "prints find_last_v2_request 17; ETCD_CLUSTER_VERSION=3.6.0": "ok",

@@ -96,6 +96,7 @@ def test_keys_and_manifests_of_another_installation_are_not_overwritten():
         "": "ok",
         "without is_managed_file": "refused",
         "without is_managed_file; given is_issued_by_cluster_ca": "ok",
+        "without is_managed_file; ENTRY_PATH=(pki/new.key pki/peer.key)": "refused",
         "without is_managed_file; IS_RETURNING_MEMBER=yes": "ok",
         "without is_managed_file has_bundle_ca_installed; IS_RETURNING_MEMBER=yes": "refused",
         "given has_displaced_installation; prints installed_conf_value m2": "refused",
@@ -126,6 +127,7 @@ def test_rollback_does_not_restore_a_certificate_that_a_member_rejects():
     table = {
         "": "yes",
         "given etcd_request": "no",
+        "stub etcd_request '[[ $1 == 10.0.0.2 || ${KEY_SOURCE} != earlier ]]'": "yes",
         "without etcd_request": "no",
         "openssl() { false; }": "no",
         "openssl() { false; }; without is_signed_by_ca": "yes",
@@ -189,3 +191,27 @@ def test_key_belongs_to_the_cluster_only_with_a_matching_certificate_of_the_inst
     setup = "CONF[PKI_DIR]=/pki; given is_managed_file is_signed_by_ca; given_programs openssl"
     foreign = ("CONF[PKI_DIR]=/other", "without is_managed_file", "without is_signed_by_ca", "openssl() { echo $1; }")
     assert_decisions("ask is_issued_by_cluster_ca /pki/peer.key", setup, {"": "yes"} | dict.fromkeys(foreign, "no"))
+
+
+def test_every_edited_file_and_installed_key_is_saved():
+    setup = "files a b; without is_managed_file is_same_file; spy_arguments save_host_key"
+    table = {
+        "ORIGINAL_FILES=([a]=absent [b]=absent); save_edited_files": "save_edited_copy save_edited_copy",
+        "EDITED_FILES=(a b); save_discarded_edits": "save_edited_copy save_edited_copy",
+        "KEY_PAIRS=(etcd-server=server etcd-peer=peer); save_installed_keys": "/server.key /peer.key",
+    }
+    assert_decisions("", setup, table)
+
+
+def test_first_boot_needs_both_the_verifier_and_the_signers_intact():
+    setup = """
+    given demands_signature cache_file_attributes; ENTRY_INDEX=([${APPLY_COMMAND_PATH}]=0 [${ALLOWED_SIGNERS}]=0)
+    ENTRY_PATH=(${APPLY_COMMAND_PATH} ${ALLOWED_SIGNERS}) ENTRY_MODE=(0 0) ENTRY_OWNER=(0 0) ENTRY_SHA=(0 0)
+    """
+    table = {
+        "given has_file_attributes": "ok",
+        "only_for ${APPLY_COMMAND_PATH} has_file_attributes": "damaged",
+        "only_for ${ALLOWED_SIGNERS} has_file_attributes": "damaged",
+    }
+    assert_decisions("require_intact_signature_verifier", setup, table)
+    assert_decisions("require_intact_baked_files", setup, table)

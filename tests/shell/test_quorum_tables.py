@@ -29,6 +29,8 @@ def test_every_cause_of_a_restart_is_predicted():
     setup = """
     given manifest_is_current is_same_runtime
     without is_kubelet_upgrade_pending has_missing_files has_restored_member_started
+    stub lookup_restart_effect 'RESTART_EFFECT=$1'; stub add_desired_file 'given has_missing_files'
+    changes() { ENTRY_PATH=("$@"); }
     """
     table = {
         "": "no",
@@ -36,6 +38,9 @@ def test_every_cause_of_a_restart_is_predicted():
         "without manifest_is_current": "yes",
         "given has_interrupted_transaction": "yes",
         "without is_same_runtime": "yes",
+        "changes none kubelet": "no",
+        "changes none kubelet; given is_kubelet_upgrade_pending": "yes",
+        **{f"changes none {effect}": "yes" for effect in ("etcd", "pod", "runtime")},
         "given has_missing_files; given list_etcd_pids": "yes",
         "given has_missing_files; without has_wal": "yes",
         "given has_missing_files list_etcd_pids; without has_wal": "no",
@@ -101,6 +106,7 @@ def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
         "down m2 m3": "take_restart_lock failed",
         "stub take_restart_lock 'down m2'": "failed",
         "stub hand_over_leadership 'down m2'": "take_restart_lock failed",
+        "stub hand_over_leadership 'down m1 m2 m3; without probe_installed_member'": "take_restart_lock failed",
         "without hand_over_leadership": "take_restart_lock",
         "outage; down m2": "take_restart_lock failed",
         "IS_REVIVING=yes; run_checks quorum; down m2": "take_restart_lock failed",
@@ -153,6 +159,8 @@ def test_only_a_silent_member_is_replaced_or_moved():
         f"{MOVING}; journal joins": "ok",
         f"{MOVING}; TASK=move": "ok",
         f"{MOVING}; TASK=move; given is_member_responding; without has_address": "refused",
+        f"{MOVING}; TASK=move; only_for 10.0.1.1 is_member_responding; only_for 10.0.0.1 has_address": "refused",
+        f"{MOVING}; wal_of 77 9; only_for 10.0.1.1 is_member_responding": "refused",
         f"{MOVING}; TASK=move; given is_member_responding has_address list_etcd_pids": "refused",
         f"{MOVING}; TASK=move; given is_member_responding has_address": "ok",
         "alarm; stub has_no_alarm 'ALARM=unknown; false'": "refused",
@@ -227,6 +235,7 @@ def test_member_removes_itself_only_if_the_rest_has_a_quorum():
         "members m1 m2 m3 m4; lists m1+learner m2 m3 m4; down m2 m3; without hand_over_leadership": removed,
         "VERB=uninstall; given has_address": removed,
         "VERB=uninstall; without has_address": "no",
+        "VERB=rollback; without has_address": "no",
         "wal_of 77 9": "yes",
         "TASK=leave; without has_wal read_local_wal_identity; lists m1+moved m2 m3": "no",
         "without remove_member": "no",
@@ -248,7 +257,7 @@ def test_member_is_bootstrapped_only_if_no_peer_has_seen_it_start():
         "lists m1 m2 m3; given has_wal": "ok",
         "lists m2 m3": "refused",
         "lists m1 m2 m3; given read_member_record": "ok",
-        "given is_peer_port_open": "refused",
+        "only_for 10.0.0.2 is_peer_port_open": "refused",
         "SET_ASIDE_DIRS=(old) SET_ASIDE_MEMBER_ID=1": "refused",
         "SET_ASIDE_DIRS=(old) SET_ASIDE_MEMBER_ID=1; lists m1 m2 m3": "ok",
         "SET_ASIDE_DIRS=(old) SET_ASIDE_MEMBER_ID=9; lists m1 m2 m3": "refused",

@@ -116,6 +116,7 @@ def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
         "state=lost DOWNTIME=yes": "unhealthy",
         "given is_run_in_progress": "unhealthy",
         "MAINTENANCE_CLAIMANTS=(2)": "ok",
+        "MAINTENANCE_CLAIMANTS=(1 2 3); only_for 3 has_recent_maintenance_date": "unhealthy",
         "MAINTENANCE_CLAIMANTS=(2); given has_recent_maintenance_date": "unhealthy",
         "refusing run_host_health_checks": "refused",
         "HEALTH_LEVEL=cluster; refusing report_revision_regression": "refused",

@@ -120,3 +120,12 @@ def test_snapshot_that_cannot_be_read_to_its_end_is_not_moved_in():
         "without print_snapshot_pages": "usage",
     }
     assert_decisions("load_snapshot_checksum; show ${SNAPSHOT_CHECKSUM}", setup, table)
+
+
+def test_every_etcd_process_is_killed_if_it_ignores_the_request_to_stop():
+    setup = "given control_unit; prints list_etcd_pids '1 2'; spy_arguments terminate_etcd_process"
+    table = {
+        "given wait_for_etcd_process": "1 TERM 2 TERM yes",
+        "without wait_for_etcd_process": "1 TERM 2 TERM 1 KILL 2 KILL no",
+    }
+    assert_decisions("ask stop_kubelet_and_etcd", setup, table)

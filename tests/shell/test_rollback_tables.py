@@ -243,6 +243,9 @@ def test_local_uninstall_moves_only_the_data_of_its_own_stopped_etcd():
         "without is_own_manifest": "refused",
         "without is_own_manifest; ALL_JOURNALS=(journal)": "run_rollback remove_etcd_pod move_directory_aside",
         "given is_mounted": "refused",
+        "only_for ${PWD}/data/member is_mounted": "refused",
+        "ALL_JOURNALS=(new old); only_for new write_journal": "failed",
+        "files wal/; CONF[WAL_DIR]=wal": "run_rollback remove_etcd_pod move_directory_aside move_directory_aside",
         # Without this entry, the rollback on a clone would remove the original from the cluster.
         "ALL_JOURNALS=(journal); without write_journal": "failed",
         "without remove_etcd_pod": "run_rollback failed",
@@ -314,3 +317,15 @@ def test_interrupted_rollback_resumes_with_only_the_journals_that_it_had_selecte
     """
     table = {"": "no", "undo[middle]=": "yes new middle", "undo[new]=uninstall": "yes new middle old"}
     assert_decisions("ask find_pending_rollback; show ${PENDING_JOURNALS[*]}", setup, table)
+
+
+def test_every_selected_journal_is_checked_and_marked():
+    setup = "given load_rollback_state save_edited_files truncate_torn_journal_line; spy_arguments write_journal"
+    table = {
+        "only_for new has_journal_entry; require_intact_journals new old": "refused",
+        "only_for old has_journal_entry; without has_left_cluster; show $(find_join_journal new old)": "old",
+        "mark_rollback_started new old": "old undo new undo",
+    }
+    assert_decisions("", setup, table)
+    table = {"": "no", "journal switched": "no", "journal commit": "no", "only_for old has_journal_entry": "yes"}
+    assert_decisions("ask has_switch_journal new old", "", table, control_plane=True)

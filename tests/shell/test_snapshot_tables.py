@@ -249,3 +249,12 @@ def test_snapshot_is_not_handed_to_a_program_that_other_users_can_replace():
     setup = "stat() { [[ ${*: -1} == /usr ]] && echo ${access} || echo 0 755; }; real_programs readlink"
     table = {"access='0 755'": "no", "access='0 775'": "yes", "access='0 757'": "yes", "access='1000 755'": "yes"}
     assert_decisions("ask describe_unusable_program /usr/bin/env", setup, table)
+
+
+def test_copy_of_the_data_has_every_raft_snapshot_and_wal_segment():
+    setup = """
+    files snap/{1,2}.snap snap/2.snap.db wal/{0,1}.wal; given_programs mkdir; given copy_consistent_database
+    cp() { show "${@:2:$#-2}"; }
+    """
+    table = {"": "snap/1.snap snap/2.snap snap/2.snap.db wal/0.wal wal/1.wal"}
+    assert_decisions("copy_member_data ${PWD} wal copy", setup, table, real_effects=True)

@@ -101,6 +101,7 @@ def test_switch_needs_the_last_write_of_the_previous_etcd():
         "without find_old_etcd": "refused",
         "without read_key_from_members": "refused",
         "prints list_running_control_planes cp2": "refused",
+        "prints list_running_control_planes 'cp2 cp3'; only_for cp2 is_announced_in_new_etcd": "refused",
         "prints list_running_control_planes cp2; given is_announced_in_new_etcd list_response_keys": "ok",
         "given has_api_server_manifest list_response_keys": "refused",
         "given has_api_server_manifest list_response_keys; VERB=preflight": "ok",
@@ -119,6 +120,7 @@ def test_switch_is_rolled_back_only_with_consent_and_while_no_api_server_writes(
         "given has_api_server_manifest": "refused",
         "without has_api_server_ended": "refused",
         "prints list_running_control_planes cp2": "ok",
+        "prints list_running_control_planes 'cp2 cp3'; only_for cp3 is_announced_in_new_etcd": "refused",
         "prints list_running_control_planes cp2; given is_announced_in_new_etcd": "refused",
         "prints list_running_control_planes cp2; without has_client_key find_old_etcd": "refused",
         "VERB=uninstall": "ok",
@@ -135,7 +137,7 @@ def test_one_round_rotation_needs_the_accepted_downtime():
 
 @NEEDS_ROOT
 def test_certificate_is_not_installed_without_its_host_key():
-    setup = "KEY_PAIRS=(etcd-peer=peer) CONF[PKI_DIR]=/pki"
+    setup = "KEY_PAIRS=(etcd-server=server etcd-peer=peer) CONF[PKI_DIR]=/pki"
     table = {"HOST_KEY_FILES[/pki/peer.key]=/keys/1.key": "ok", "HOST_KEY_FILES[/pki/peer.key]=": "refused"}
     assert_decisions("check host-keys", setup, table)
 
