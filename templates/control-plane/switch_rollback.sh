@@ -67,16 +67,41 @@ require_no_switched_peer() {
     return 0
   fi
   for name in $(list_running_control_planes); do
-    if has_client_key; then
-      is_announced_in_new_etcd "${name}" "$(print_old_revision)" || continue
-    elif find_old_etcd true && grep -qxF -e "${CONTROL_PLANE_ADDRESS[${name}]}" < <(list_old_etcd_api_servers); then
-      continue
-    fi
-    die "${EXIT_PREFLIGHT}" "the API server on ${name} uses ${CONF[CLUSTER]}, so the one on this host stays stopped" \
-      "To complete the move, run this on this host: ${RUN} ${CONF[HOST]}.run" \
-      "To roll it back, first run this on ${name}: ${RUN} ${name}.run -- stop --accept-downtime"
+    require_unswitched_peer "${name}"
   done
   HAS_CHECKED_PEERS=yes
+}
+
+# Exits if a running API server uses the new etcd. If no member can be asked, the previous etcd must list it instead.
+# Arguments:
+#   The control plane's name.
+require_unswitched_peer() {
+  local name=$1
+  if has_client_key; then
+    if is_announced_in_new_etcd "${name}" "$(print_old_revision)"; then
+      refuse_to_start_beside "${name}" "uses ${CONF[CLUSTER]}"
+    elif [[ " ${HTTP_STATUS_BY_MEMBER[*]} " == *' 200 '* ]]; then
+      return 0
+    elif ! is_switch_needed || ! find_old_etcd false; then
+      # A stacked etcd regains its quorum only through this rollback, so a refusal would prolong the outage.
+      warn "cannot tell which etcd the API server on ${name} uses, because no member of ${CONF[CLUSTER]} responds" \
+        "If it has been switched and not rolled back, run this there now: ${RUN} ${name}.run -- stop --accept-downtime"
+      return 0
+    fi
+  fi
+  if ! find_old_etcd true || ! grep -qxF -e "${CONTROL_PLANE_ADDRESS[${name}]}" < <(list_old_etcd_api_servers); then
+    refuse_to_start_beside "${name}" "was not found in the previous etcd and may use ${CONF[CLUSTER]}"
+  fi
+}
+
+# Exits because of the API server of another control plane.
+# Arguments:
+#   The control plane's name; what is known about its API server.
+refuse_to_start_beside() {
+  local name=$1 finding=$2
+  die "${EXIT_PREFLIGHT}" "the API server on ${name} ${finding}, so the one on this host stays stopped" \
+    "To complete the move, run this on this host: ${RUN} ${CONF[HOST]}.run" \
+    "To roll it back, first run this on ${name}: ${RUN} ${name}.run -- stop --accept-downtime"
 }
 
 # Prints the revision of the old etcd's last write, or 0 if this host is switched or the old etcd does not respond.

@@ -321,6 +321,19 @@ def test_other_api_server_must_not_serve_from_the_other_cluster(host, site, payl
     assert site.list_api_server_starts() == [site.old_url, NEW_URL, NEW_URL]
 
 
+@pytest.mark.long("test_switch_tables.py covers the decision")
+def test_rollback_asks_the_previous_etcd_about_a_peer_if_no_member_answers(host, site, payload):
+    stop_and_restore(site, payload)
+    site.start_peer()
+    site.remove_new_cluster()
+    assert "cp1.run -- stop" in host.expect_exit(11, payload, "rollback")
+    assert site.list_api_server_starts() == [site.old_url]
+
+    site.put("old", PEER_LEASE)
+    host.expect_exit(0, payload, "rollback")
+    assert site.list_api_server_starts() == [site.old_url, site.old_url]
+
+
 @variant
 @pytest.mark.parametrize(
     "command", ["rm -f -- /etc/kubernetes/pki/etcd/ca.key", f"rm -f -- {POD_MANIFEST}", "systemctl restart"]

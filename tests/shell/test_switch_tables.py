@@ -241,6 +241,23 @@ def test_without_a_client_key_a_running_peer_must_be_listed_in_the_previous_etcd
     assert_decisions("require_no_switched_peer", setup, table, control_plane=True)
 
 
+def test_silence_of_the_members_does_not_prove_that_a_peer_uses_the_previous_etcd():
+    setup = """
+    prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2 HTTP_STATUS_BY_MEMBER=([m1]= [m2]=503)
+    given has_client_key is_switch_needed find_old_etcd print_old_revision list_old_etcd_api_servers
+    without is_announced_in_new_etcd; real_programs grep
+    """
+    table = {
+        "": "refused",
+        "HTTP_STATUS_BY_MEMBER[m2]=200": "ok",
+        "prints list_old_etcd_api_servers 10.0.0.2": "ok",
+        "prints list_old_etcd_api_servers 10.0.0.2; given is_announced_in_new_etcd": "refused",
+        "only_for true find_old_etcd": "warning",
+        "without is_switch_needed": "warning",
+    }
+    assert_decisions("require_no_switched_peer", setup, table, control_plane=True)
+
+
 def test_switch_is_unfinished_until_its_marker_is_written():
     table = {"": "no", "HOST_STATE_DIR=unmarked": "yes", "HOST_STATE_DIR=unmarked; without is_switched": "no"}
     setup = "given is_switched; files state/${SWITCH_FINISHED_FILE}"

@@ -8,7 +8,7 @@ stub has_trusted_certificate 'return "${chain[m${1##*.}:$2]-0}"'
 stub get_payload_path 'printf -v "$2" file'
 """
 SWITCHING = """
-CONF[HOST]=cp1 CONTROL_PLANE_ADDRESS[cp2]=10.0.0.22
+CONF[HOST]=cp1 CONTROL_PLANE_ADDRESS[cp2]=10.0.0.22 HTTP_STATUS_BY_MEMBER[m1]=200
 given has_client_key find_old_etcd list_running_control_planes describe_silent_old_etcd has_api_server_ended
 without has_api_server_manifest is_api_server_parked is_announced_in_new_etcd
 """

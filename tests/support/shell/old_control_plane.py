@@ -119,12 +119,15 @@ class OldControlPlane:
     def restore(self, snapshot: str) -> None:
         """Start the new cluster from a snapshot, in place of any earlier one."""
         if self._restore_count:
-            self.run("/bin/bash", "-c", "kill -9 $(< /tmp/new/pid); rm -r /tmp/new/data")
-            self.host.wait_until(lambda: not self.host.is_listening(MEMBER_ADDRESS, 2379))
+            self.remove_new_cluster()
         self._restore_count += 1
         bump = ("--bump-revision=1000000000", "--mark-compacted")
         self.run("/tmp/etcdutl", "snapshot", "restore", snapshot, "--data-dir=/tmp/new/data", *bump)
         self._start_etcd("new", NEW_URL, "/tmp/new/data", 2390)
+
+    def remove_new_cluster(self) -> None:
+        self.run("/bin/bash", "-c", "kill -9 $(< /tmp/new/pid); rm -r /tmp/new/data")
+        self.host.wait_until(lambda: not self.host.is_listening(MEMBER_ADDRESS, 2379))
 
     def start_member_of_other_cluster(self, snapshot: str) -> None:
         """Start an etcd at ``PEER_ADDRESS`` that has the data and the CA of the new cluster, but another cluster ID."""
