@@ -56,6 +56,8 @@ def resolve_command(operands: Sequence[str]) -> str:
     if name in _BUNDLE_VERBS:
         hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"
         hint += "; on a host that requires signatures, use bundlegen-apply instead of sh"
+    elif name == "import":
+        hint = f"to import the hosts' receipts, run: {Command('reconcile', SPEC, 'RECEIPT')}"
     elif get_operation(name).is_known:
         hint = f"the operation follows from your edits; edit the specification, then run: {Command('build', SPEC)}"
     else:

@@ -106,6 +106,7 @@ def test_every_option_changes_the_arguments(command: str) -> None:
         ([], "no command given", "bundlegen --help"),
         (["biuld", "c.yaml"], "unknown command 'biuld'", "did you mean build?"),
         (["biuld", "plan"], "unknown command 'biuld'", "did you mean build?"),
+        (["import", "receipts"], "unknown command 'import'", "bundlegen reconcile"),
         (["qqqqqq"], "unknown command 'qqqqqq'", "bundlegen --help"),
         (["build"], "build needs SPEC, because there is no cluster.yaml in this directory", "bundlegen init"),
         (["reconcile", "x"], "reconcile needs both CHANGE and RECEIPT here", "bundlegen reconcile --help"),
