@@ -24,6 +24,9 @@ _MIN_EXTERNAL_ETCD_FROM: Final = {**dict.fromkeys(range(22, 31), 1000), 31: 14, 
 """Minor version -> first patch release that enforces the minimum (1000: none). Unlisted minor versions always do."""
 _CORRUPT_CHECK_FROM: Final = {22: 10, 23: 7}
 """Minor version -> first patch release that enables etcd's initial corruption check. Unlisted ones always do."""
+KUBEADM_API_GROUP: Final = "kubeadm.k8s.io"
+_MINORS_BY_API_VERSION: Final = {"v1beta2": range(15, 27), "v1beta3": range(22, 37), "v1beta4": range(31, 1000)}
+"""API version of kubeadm's configuration -> minor versions that read it (``validateSupportedVersion``)."""
 PRIORITY_NODE_CRITICAL: Final = 2000001000
 
 
@@ -62,11 +65,12 @@ class KubernetesRelease(NamedTuple):
 
     @property
     def api_version(self) -> str:
-        """The API version of kubeadm's configuration.
+        """The newest API version of the configuration that kubeadm reads."""
+        return f"{KUBEADM_API_GROUP}/v1beta4" if self.minor >= 31 else f"{KUBEADM_API_GROUP}/v1beta3"
 
-        kubeadm rejects v1beta4 before 1.31, and v1beta3 from 1.37 (``validateSupportedVersion``).
-        """
-        return "kubeadm.k8s.io/v1beta4" if self.minor >= 31 else "kubeadm.k8s.io/v1beta3"
+    def can_read(self, api_version: str) -> bool:
+        """Return whether kubeadm reads a configuration with this ``apiVersion``."""
+        return self.minor in _MINORS_BY_API_VERSION.get(api_version.removeprefix(f"{KUBEADM_API_GROUP}/"), ())
 
     @property
     def has_extra_args_list(self) -> bool:

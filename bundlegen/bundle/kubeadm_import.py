@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
 from operator import getitem
-from typing import Any
+from typing import Any, Final
 
 import yaml
 
@@ -20,14 +20,17 @@ from bundlegen.bundle import member
 from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.errors import UsageError
-from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR
-from bundlegen.spec.finding import format_field_path
+from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, get_release
+from bundlegen.spec.finding import FieldPath, SpecFinding, format_field_path
 from bundlegen.spec.flag_fields import LOOPBACK_HOSTS, split_url, translate_flag
 from bundlegen.spec.kubeadm_source import FIXED_SETTINGS, KubeadmSource, list_settings
 from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.spec.rules_etcd import explain_managed_flag
 from bundlegen.spec.starter import DEFAULT_CLUSTER_NAME, KUBERNETES_VERSION
 from bundlegen.spec.validate import validate_spec
+
+_COLLECTIONS: Final = (("extraArgs",), ("extraSANs",))
+"""The fields that can have any number of items."""
 
 
 @dataclass
@@ -153,7 +156,11 @@ def _add_control_plane(result: ImportedSpec, source: KubeadmSource) -> None:
 
 
 def _choose_version(result: ImportedSpec, source: KubeadmSource) -> str:
-    """Return the file's Kubernetes version or, if it has no usable one, the version that fits the file best."""
+    """Return the file's Kubernetes version or, if it has no usable one, the version that fits the file best.
+
+    Raises:
+        UsageError: No supported version of kubeadm can read the file.
+    """
     if source.kubernetes_version:
         validation = validate_spec(result.data | {"kubernetesVersion": source.kubernetes_version})
         if validation.is_valid(("kubernetesVersion",)):
@@ -172,6 +179,14 @@ def _choose_version(result: ImportedSpec, source: KubeadmSource) -> str:
         )
 
     candidates = [KUBERNETES_VERSION, *(f"v1.{minor}.0" for minor in range(NEWEST_MINOR, OLDEST_MINOR - 1, -1))]
+    if source.api_version:
+        candidates = [version for version in candidates if get_release(version).can_read(source.api_version)]
+    if not candidates:
+        raise UsageError(
+            f"--from: no supported version of kubeadm reads {quote_for_message(source.api_version)}, so the file does "
+            "not show the Kubernetes version",
+            hint="state it with --kubernetes-version",
+        )
     version = min(candidates, key=measure_misfit)
     result.assumed.append(f"kubernetesVersion is {version}, which is a guess; state it with --kubernetes-version")
     return version
@@ -187,27 +202,50 @@ def _remove_default_flags(data: dict[str, Any]) -> None:
 
 
 def _drop_invalid_fields(result: ImportedSpec) -> Cluster:
-    """Remove and report one invalid value after another, until the specification is valid."""
+    """Remove and report invalid values until the specification is valid."""
     while (validation := validate_spec(result.data)).problems:
-        problem = validation.problems[0]
-        # A finding can be about a default that conflicts with another field, or about a field that is missing.
-        for path in (problem.path, *problem.depends_on[::-1], problem.path[:1]):
-            if path[0] == "kubernetesVersion" or (path[0] == "hosts" and "extraSANs" not in path):
-                continue
-            try:
-                parent: Any = reduce(getitem, path[:-1], result.data)  # type: ignore[arg-type]
-                del parent[path[-1]]
-            except (LookupError, TypeError):
-                continue
-            result.dropped.append(f"{format_field_path(path)}: {problem.message}")
-            break
-        else:
-            raise UsageError(f"--from: {problem.field}: {problem.message}", hint="correct that setting in the file")
+        if not _drop_invalid_items(result, validation.problems):
+            _drop_cause(result, validation.problems[0])
     result.assumed += (
         f"{item.field} stays, although a new cluster cannot have it: {item.message}"
         for item in validation.new_cluster_problems
     )
     return validation.cluster
+
+
+def _drop_invalid_items(result: ImportedSpec, problems: Sequence[SpecFinding]) -> bool:
+    """Remove the invalid flags and names at once, because each validation reads them all. Return whether any were."""
+    messages: dict[FieldPath, str] = {}
+    for problem in problems:
+        # Of two items that conflict, one can stay.
+        if problem.path[-2:-1] in _COLLECTIONS and messages.keys().isdisjoint(problem.depends_on):
+            messages.setdefault(problem.path, problem.message)
+    # Removing an item from a list shifts the later ones.
+    by_position = sorted(messages, key=lambda path: -path[-1] if isinstance(path[-1], int) else 0)
+    removed = {path for path in by_position if _remove_value(result.data, path)}
+    result.dropped += (f"{format_field_path(path)}: {message}" for path, message in messages.items() if path in removed)
+    return bool(removed)
+
+
+def _drop_cause(result: ImportedSpec, problem: SpecFinding) -> None:
+    """Remove the value that causes a problem, or raise UsageError if the specification cannot do without it."""
+    # A finding can be about a default that conflicts with another field, or about a field that is missing.
+    for path in (problem.path, *problem.depends_on[::-1], problem.path[:1]):
+        is_required = path[0] == "kubernetesVersion" or (path[0] == "hosts" and "extraSANs" not in path)
+        if not is_required and _remove_value(result.data, path):
+            result.dropped.append(f"{format_field_path(path)}: {problem.message}")
+            return
+    raise UsageError(f"--from: {problem.field}: {problem.message}", hint="correct that setting in the file")
+
+
+def _remove_value(data: dict[str, Any], path: FieldPath) -> bool:
+    """Remove the value at ``path``, and return whether there was one."""
+    try:
+        parent: Any = reduce(getitem, path[:-1], data)  # type: ignore[arg-type]
+        del parent[path[-1]]
+    except (LookupError, TypeError):
+        return False
+    return True
 
 
 def _build_flags(cluster: Cluster, host: HostSpec) -> dict[str, str]:

@@ -11,6 +11,7 @@ import yaml
 from bundlegen.bundle.kubeadm_import import ImportedSpec, import_spec
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import Problem, SpecError
+from bundlegen.kubernetes import KUBEADM_API_GROUP
 from bundlegen.spec.kubeadm_source import read_source
 from bundlegen.spec.load import load_kubeadm_documents
 from bundlegen.spec.starter import render_starter_spec
@@ -29,7 +30,7 @@ def render_imported_spec(path: Path, arguments: Arguments) -> tuple[str, list[st
     """
     source = read_source(load_kubeadm_documents(path))
     if source is None:
-        message = "has neither a ClusterConfiguration nor a Pod whose command is etcd"
+        message = f"has neither a ClusterConfiguration of {KUBEADM_API_GROUP} nor a Pod whose command is etcd"
         hint = "use a member's kubeadmcfg.yaml or /etc/kubernetes/manifests/etcd.yaml"
         raise SpecError([Problem(str(path), "", message, hint)])
     # The usual specification validates the arguments, and has the settings of --production.

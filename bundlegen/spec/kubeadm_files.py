@@ -6,12 +6,15 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
+from bundlegen.kubernetes import KUBEADM_API_GROUP
 from bundlegen.spec.finding import SpecFinding
 from bundlegen.spec.yaml_tree import YamlParseError, parse_yaml
 
 _KIND: Final = re.compile(r"""^(?:kind|[ {]*"kind"): *["']?(Pod|ConfigMap|(?:Cluster|Init)Configuration)\b""", re.M)
+_API_VERSION: Final = re.compile(r"""^(?:apiVersion|[ {]*"apiVersion"): *["']?([\w./-]+)""", re.M)
 _SEPARATOR: Final = re.compile(r"^---(?=\s|$)", re.MULTILINE)
 _MAX_DOCUMENTS: Final = 20
+_KUBEADM_KINDS: Final = ("ClusterConfiguration", "InitConfiguration")
 
 
 def describe_kubeadm_file(text: str) -> str:
@@ -22,11 +25,14 @@ def describe_kubeadm_file(text: str) -> str:
         return ""
     if match[1] == "Pod":
         return "a Pod manifest"
-    return "a kubeadm configuration" if "Configuration" in text else ""
+    has_other_group = _API_VERSION.search(text) and KUBEADM_API_GROUP not in text
+    return "a kubeadm configuration" if "Configuration" in text and not has_other_group else ""
 
 
 def parse_documents(text: str) -> dict[str, dict[str, Any]]:
     """Return the documents of a file by kind. The ConfigMap kubeadm-config stands for its ClusterConfiguration.
+
+    Other tools have a ClusterConfiguration too. The kind of such a document is qualified with its API group.
 
     Raises:
         YamlParseError: The YAML is invalid or ambiguous, a document has no kind, or two have the same.
@@ -37,6 +43,9 @@ def parse_documents(text: str) -> dict[str, dict[str, Any]]:
         if not isinstance(kind, str):
             hint = "use a kubeadm configuration or an etcd Pod manifest"
             raise YamlParseError(SpecFinding((), "this document has no kind", hint, position=(line, 1)))
+        group = str(document.get("apiVersion", KUBEADM_API_GROUP)).partition("/")[0]
+        if kind in _KUBEADM_KINDS and group != KUBEADM_API_GROUP:
+            kind = f"{kind}.{group}"
         if kind in documents:
             hint = "use the file of one host"
             raise YamlParseError(SpecFinding((), "this is the second document of its kind", hint, position=(line, 1)))

@@ -12,10 +12,11 @@ import pytest
 import yaml
 
 from bundlegen import layout
+from bundlegen.bundle import kubeadm_import
 from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec.load import load_spec
-from bundlegen.spec.validate import parse_spec
+from bundlegen.spec.validate import parse_spec, validate_spec
 from tests.support.builds import ROOT, make_spec_data, run_cli_in_process, write_spec
 
 GUIDE = (ROOT / "tests/fixtures/kubeadmcfg.yaml").read_text()
@@ -155,6 +156,51 @@ def test_unusable_file_is_an_error_and_writes_nothing(tmp_path, text):
     result = run_init(tmp_path, text)
     assert (result.returncode, "old.yaml" in result.stderr) == (3, True)
     assert not (tmp_path / "cluster.yaml").exists()
+
+
+@pytest.mark.parametrize(
+    ("api_version", "settings", "minors"),
+    [
+        ("v1beta2", "{}", range(22, 27)),
+        ("v1beta3", "{imageTag: 3.7.0-0}", range(22, 37)),
+        ("v1beta4", "{imageTag: 3.5.4-0, extraArgs: [{name: enable-v2, value: 'true'}]}", range(31, 99)),
+        ("v1beta4", "{extraArgs: [{name: experimental-enable-v2v3, value: x}]}", range(31, 99)),
+    ],
+)
+def test_guessed_version_has_a_kubeadm_that_reads_the_file(tmp_path, api_version, settings, minors):
+    text = f"apiVersion: kubeadm.k8s.io/{api_version}\nkind: ClusterConfiguration\netcd: {{local: {settings}}}\n"
+    assert convert(tmp_path, text, "a=10.0.0.6")[0].kubernetes.minor in minors
+
+
+def test_file_that_no_supported_kubeadm_reads_needs_a_stated_version(tmp_path):
+    text = "apiVersion: kubeadm.k8s.io/v1beta1\nkind: ClusterConfiguration\n"
+    assert "state it with --kubernetes-version" in run_init(tmp_path, text, "a=10.0.0.6").stderr
+    convert(tmp_path, text, "a=10.0.0.6", "--kubernetes-version", "1.35.9")
+
+
+def test_cluster_configuration_of_another_tool_is_not_taken_for_that_of_kubeadm(tmp_path):
+    other = "apiVersion: installer.kubesphere.io/v1alpha1\nkind: ClusterConfiguration\nspec: {monitoring: true}\n"
+    assert "neither a ClusterConfiguration of kubeadm.k8s.io" in run_init(tmp_path, other, "a=10.0.0.6").stderr
+    assert "--from" not in run_cli_in_process(tmp_path, "build", "old.yaml").stderr
+    assert convert(tmp_path, f"{other}---\n{EXTERNAL}")[0].kubernetes_version == "v1.30.4"
+
+
+def test_number_of_validations_does_not_grow_with_the_invalid_flags_and_names(tmp_path, monkeypatch):
+    calls, counts = [], []
+    monkeypatch.setattr(kubeadm_import, "validate_spec", lambda data: calls.append(0) or validate_spec(data))
+    for size in (2, 20):
+        local = {
+            "imageTag": "3.5.21-0",
+            "extraArgs": {"name": "a", "snapshot-count": "5000"} | {f"unknown-{n}": "1" for n in range(size)},
+            "serverCertSANs": [name for n in range(size) for name in (f"bad name {n}", f"e{n}.example.net")],
+        }
+        data = {"kind": "ClusterConfiguration", "kubernetesVersion": "v1.30.4", "etcd": {"local": local}}
+        calls.clear()
+        cluster, dropped, _ = convert(tmp_path, yaml.safe_dump(data), "a=10.0.0.6")
+        counts.append(len(calls))
+        assert (list(cluster.etcd.extra_args), len(cluster.hosts[0].extra_sans)) == (["snapshot-count"], size)
+        assert sum("unknown-" in name or "extraSANs" in name for name in dropped) == 2 * size
+    assert counts[0] == counts[1]
 
 
 def list_slots(tree):
