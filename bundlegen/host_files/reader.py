@@ -19,7 +19,7 @@ from bundlegen.errors import UsageError
 from bundlegen.host_files.documents import HostDocument, Kind, find_documents
 from bundlegen.host_files.pasted_text import clean_text
 from bundlegen.system.archives import ArchiveMember, unpack
-from bundlegen.system.file_types import diagnose_non_text
+from bundlegen.system.file_types import decode_text, diagnose_non_text
 from bundlegen.system.files import FileTooLargeError, read_small_file
 from bundlegen.system.text import sanitize_line, truncate_list
 
@@ -215,7 +215,7 @@ class _Reader:
     ) -> None:
         singular = _KINDS[self.kind].singular
         other_kind = documents[0].kind if documents else None
-        damage = "" if documents else member.problem or _find_damage(text)
+        damage = "" if documents else member.problem or _find_damage(member.content, text)
         if other_kind:
             reason = f"is {_KINDS[other_kind].singular}, not {singular}"
         else:
@@ -230,14 +230,16 @@ def _make_unused_file(name: str, reason: str) -> UnusedFile:
     return UnusedFile(sanitize_line(name), sanitize_line(reason))
 
 
-def _find_damage(text: str) -> str:
+def _find_damage(content: bytes, text: str) -> str:
     """Return what is wrong with a file that is too damaged to be identified, or an empty string."""
     if not text.strip():
         return "is empty"
     if re.match(r"\s*\{(?!\\rtf)", text):
-        with suppress(ValueError, RecursionError):
-            json.loads(text)
-            return ""
+        # Cleaning breaks valid JSON that has typographic quotation marks in a string, such as a change record.
+        for candidate in (text, decode_text(content)):
+            with suppress(ValueError, RecursionError):
+                json.loads(candidate)
+                return ""
         return "is invalid JSON" if text.rstrip().endswith("}") else "is JSON that ends before its closing brace"
     return ""
 

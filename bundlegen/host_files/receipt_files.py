@@ -48,12 +48,13 @@ def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
         else:
             result.unused.append(file)
     texts = set()
-    # A host writes all its receipts next to each bundle that it runs, and one drive can serve several clusters.
+    # A host writes all its receipts next to each bundle that it runs, so every archive has copies. One drive can also
+    # serve several clusters.
     for document in sorted(files.documents, key=lambda document: _is_written_back(document.path)):
         receipt = parse_receipt(document.name, document.text)
         if isinstance(receipt, RejectedReceipt):
             result.receipts.append(receipt.model_copy(update={"why": document.explain(receipt.why)}))
-        elif (document.text in texts or receipt.receipt.cluster != cluster) and _is_written_back(document.path):
+        elif document.text in texts or (receipt.receipt.cluster != cluster and _is_written_back(document.path)):
             result.expected.append(document.name)
         else:
             result.receipts.append(receipt)
