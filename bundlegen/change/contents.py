@@ -212,13 +212,18 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         lapsed_protections=plan.lapsed_protections,
         payload=_describe_payload_file(written.payload) if plan.request.thin else None,
         compared_with=None,
-        versions={
-            "bundlegen": __version__,
-            "makeself": stub.version,
-            "python": sys.version.split()[0],
-            "zlib": zlib.ZLIB_RUNTIME_VERSION,
-        },
+        versions={"bundlegen": __version__, "makeself": stub.version, **_list_tool_versions(plan, written.hosts)},
     )
+
+
+def _list_tool_versions(plan: Plan, hosts: Sequence[RecordHost]) -> dict[str, str]:
+    """Return the versions of Python and zlib that first built these bundles, so that an update changes no checksum."""
+    versions = {"python": sys.version.split()[0], "zlib": zlib.ZLIB_RUNTIME_VERSION}
+    existing = plan.existing_entry
+    checksums = {host.name: host.sha256 for host in hosts}
+    if existing is None or checksums != {name: bundle.sha256 for name, bundle in existing.hosts.items()}:
+        return versions
+    return {name: existing.tools.get(name, version) for name, version in versions.items()}
 
 
 def _describe_payload_file(payload: ChangePayload) -> RecordPayloadFile:

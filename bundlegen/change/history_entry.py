@@ -40,6 +40,7 @@ def make_history_entry(
         restore_revision=plan.restore_revision,
         moves_in=plan.moves_in,
         lapsed_protections=plan.lapsed_protections,
+        tools={name: record.versions[name] for name in ("python", "zlib") if name in record.versions},
     )
 
 

@@ -25,7 +25,7 @@ HISTORY_FORMAT: Final = formats.BASE_FORMAT
 FIRST_CHANGE_NUMBER: Final = 1
 ID_LENGTH: Final = 16
 """The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
-_IGNORABLE_FIELDS: Final = ("payload", "id", "parent", "receipts", "lapsedProtections", "changeId")
+_IGNORABLE_FIELDS: Final = ("payload", "id", "parent", "receipts", "lapsedProtections", "changeId", "tools")
 """The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
@@ -160,6 +160,7 @@ class HistoryEntry(JsonModel):
         parent: The ID of the change that it was built on.
         receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
+        tools: The versions of Python and zlib that the change record names. Omitted before 0.8.
     """
 
     entry: Literal["change"] = "change"
@@ -187,6 +188,7 @@ class HistoryEntry(JsonModel):
     parent: ChangeId = ""
     receipts: tuple[str, ...] = ()
     lapsed_protections: tuple[Protection, ...] = ()
+    tools: dict[str, str] = Field(default_factory=dict)
 
     @property
     def control_planes(self) -> frozenset[str]:

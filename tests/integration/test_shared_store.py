@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 import time
 
 import pytest
@@ -221,6 +222,28 @@ def test_drive_with_changes_and_repeated_receipts_shows_whether_the_change_is_co
         output = mine.run(f"reconcile {path}")
         assert output.endswith("The change is complete.\n")
         assert "skipped" not in output
+
+
+def test_archive_of_tickets_with_records_and_copies_of_receipts_completes_the_change(mine, host, tmp_path):
+    mine.run("renew --reason 'the \u201cyearly\u201d renewal'")
+    host.install(mine.output / "2-renew")
+    for ticket, change in (("CHG1", "create"), ("CHG2", "2-renew")):
+        attachments = shutil.ignore_patterns("*.run", "SHA256SUMS")
+        host.copy_receipts(shutil.copytree(mine.output / change, tmp_path / "tickets" / ticket, ignore=attachments))
+    output = mine.run(f"reconcile cluster.yaml {tmp_path}/tickets {tmp_path}/tickets/CHG2/receipts/infra0-001.json")
+    assert "imported 2 new receipts\n" in output
+
+
+def test_repeated_build_keeps_its_checksums_after_an_update_of_python(mine, host, monkeypatch):
+    reconcile(mine, host)
+    approved = read_tree(mine.output)
+    monkeypatch.setattr(sys, "version", "3.99.1 (main)")
+    mine.run("build")
+    shutil.rmtree(mine.output)
+    mine.run("build")
+    assert read_tree(mine.output) == approved
+    mine.run("renew")
+    assert mine.read_record("2-renew")["versions"]["python"] == "3.99.1"
 
 
 def test_windows_text_and_stray_files_give_the_same_bundles(mine):
