@@ -5,7 +5,7 @@ There are three scripts:
 * ``install.sh`` for etcd members consists of the generated tables and every shell file in ``templates/install`` that
   does not have ``golden`` in its path.
 * ``image.sh`` consists of the files that do. ``install.sh`` sources it for the golden-image verbs.
-* ``install.sh`` for control planes consists of :data:`CONTROL_PLANE_PARTS` and :data:`SHARED_PARTS`.
+* ``install.sh`` for control planes consists of the shell files in ``templates/control-plane`` and :data:`SHARED_PARTS`.
 
 The scripts contain no host-specific data, so each one is identical in every bundle of a bundlegen version.
 """
@@ -28,38 +28,6 @@ GENERATED_TABLES: Final[Mapping[str, Callable[[], str]]] = {
 }
 """The parts that are generated from Python tables: bundle.conf keys, restart effects, and etcd feature gates."""
 
-CONTROL_PLANE_PARTS: Final = (
-    "header.sh",
-    "main.sh",
-    "usage.sh",
-    "preflight.sh",
-    "etcd_client.sh",
-    "processes.sh",
-    "api_server.sh",
-    "kubernetes_checks.sh",
-    "static_pods.sh",
-    "old_etcd.sh",
-    "link.sh",
-    "link_edit.sh",
-    "stored_config.sh",
-    "site_files.sh",
-    "apply_config.sh",
-    "settings.sh",
-    "settings_lists.sh",
-    "serving_cert.sh",
-    "etcd_settings.sh",
-    "switch_checks.sh",
-    "switch.sh",
-    "switch_rollback.sh",
-    "next_steps.sh",
-    "join.sh",
-    "health.sh",
-    "report.sh",
-    "rollback.sh",
-    "member_hooks.sh",
-)
-"""The files in ``templates/control-plane``, in script order."""
-
 SHARED_PARTS: Final = (
     "bundle/binaries.sh",
     "bundle/commands.sh",
@@ -76,6 +44,9 @@ SHARED_PARTS: Final = (
     "checks/mounts.sh",
     "checks/payload.sh",
     "checks/platform.sh",
+    "checks/prerequisites.sh",
+    "checks/properties.sh",
+    "checks/runtime.sh",
     "checks/signature.sh",
     "core/addresses.sh",
     "core/files.sh",
@@ -103,6 +74,7 @@ SHARED_PARTS: Final = (
     "effects/support_report.sh",
     "effects/units.sh",
     "effects/verifier.sh",
+    "facts/certificates.sh",
     "facts/client.sh",
     "facts/desired_files.sh",
     "facts/diff.sh",
@@ -121,13 +93,16 @@ SHARED_PARTS: Final = (
     "facts/pod_logs.sh",
     "facts/receipts.sh",
     "facts/rollback_state.sh",
+    "facts/runtime.sh",
     "facts/snapshot_format.sh",
     "facts/support_report.sh",
     "facts/tool_versions.sh",
     "facts/yaml.sh",
     "health/files.sh",
     "health/report_facts.sh",
+    "health/runner.sh",
     "health/support_report.sh",
+    "operations/preflight.sh",
     "operations/rollback.sh",
     "scratch/binaries.sh",
     "scratch/containers.sh",
@@ -145,13 +120,16 @@ SHARED_PARTS: Final = (
     "steps/transaction.sh",
     "steps/write_back.sh",
     "verbs/enroll.sh",
+    "verbs/identify.sh",
     "verbs/options.sh",
+    "verbs/preflight.sh",
     "verbs/report.sh",
+    "verbs/requirements.sh",
     "verbs/rollback.sh",
 )
 """The files in ``templates/install`` that the control plane's installer also includes.
 
-These files may only use functions and variables that are defined in each other or in :data:`CONTROL_PLANE_PARTS`.
+These files may call only each other, and the functions in the control plane's files named ``role.sh``.
 """
 
 CALL: Final = 'main "$@"\n'
@@ -187,16 +165,29 @@ def join_script_parts(names: Iterable[str], parts: Mapping[str, str]) -> str:
     return join_with_contents(texts[0], texts[1:])
 
 
+def read_shell_files(directory: str) -> dict[str, str]:
+    """Return the text of each shell file below a directory of the templates, by its path in that directory."""
+    return {
+        name.removeprefix(f"{directory}/"): read_template(name)
+        for name in list_templates()
+        if name.startswith(f"{directory}/") and name.endswith(".sh")
+    }
+
+
 @cache
 def load_script_parts() -> Mapping[str, str]:
     """Return the text of every part of the members' install.sh and image.sh, by name and in script order."""
-    files = {
-        name.removeprefix("install/"): read_template(name)
-        for name in list_templates()
-        if name.startswith("install/") and name.endswith(".sh")
-    }
     tables = {name: f"{_SHELLCHECK_DIRECTIVE}{render()}" for name, render in GENERATED_TABLES.items()}
-    parts = files | tables
+    parts = read_shell_files("install") | tables
+    return {name: parts[name] for name in sort_parts(parts)}
+
+
+@cache
+def load_control_plane_parts() -> Mapping[str, str]:
+    """Return the text of every part of the control planes' install.sh, by name and in script order."""
+    member_parts = load_script_parts()
+    parts = read_shell_files("control-plane") | {name: member_parts[name] for name in ("effects", *SHARED_PARTS)}
+    parts["keys"] = _SHELLCHECK_DIRECTIVE + conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)
     return {name: parts[name] for name in sort_parts(parts)}
 
 
@@ -222,8 +213,5 @@ def build_image_script() -> bytes:
 @cache
 def build_control_plane_script() -> bytes:
     """Return the install.sh for control planes."""
-    own_parts = {name: read_template(f"control-plane/{name}") for name in CONTROL_PLANE_PARTS}
-    keys = _SHELLCHECK_DIRECTIVE + conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)
-    names = (*CONTROL_PLANE_PARTS, *sort_parts([*SHARED_PARTS, "keys", "effects"]))
-    script = join_script_parts(names, {**load_script_parts(), **own_parts, "keys": keys})
-    return f"{script}\n{CALL}".encode()
+    parts = load_control_plane_parts()
+    return f"{join_script_parts(parts, parts)}\n{CALL}".encode()

@@ -79,14 +79,14 @@ status 11 if it finds any. To accept a file, add `--allow PATH`. To turn a failu
 def render_checks_page() -> str:
     """Return the page as Markdown."""
     member_script = install_script.build_install_script().decode()
-    table = {name: columns for name, *columns in map(str.split, _read_constant(member_script, "CHECK_TABLE"))}
+    table = _read_check_table(member_script)
     functions = _describe_functions(member_script, "check")
-    preflight = [name for name, columns in table.items() if "preflight" in columns]
-    mandatory = [name for name, columns in table.items() if "mandatory" in columns]
+    preflight, mandatory = _select_checks(table, "preflight"), _select_checks(table, "mandatory")
     health = {name: functions.get(name, "") for name, columns in table.items() if columns[0] != "-"}
     health |= _describe_verdicts(member_script)
 
     control_plane_script = install_script.build_control_plane_script().decode()
+    control_plane_table = _read_check_table(control_plane_script)
     control_plane_functions = _describe_functions(control_plane_script, "check")
     image_script = install_script.build_image_script().decode()
     preflight_descriptions = {name: functions[name] for name in preflight if name in functions}
@@ -94,9 +94,9 @@ def render_checks_page() -> str:
         preflight=_render_checks(preflight, functions, mandatory),
         health=_render_checks(health, _replace_repetitions(health, preflight_descriptions)),
         control_plane=_render_checks(
-            _read_words(control_plane_script, "CHECKS"),
+            _select_checks(control_plane_table, "preflight"),
             _replace_repetitions(control_plane_functions, preflight_descriptions),
-            _read_words(control_plane_script, "MANDATORY_CHECKS"),
+            _select_checks(control_plane_table, "mandatory"),
         ),
         control_plane_health=_render_checks(["kubeadm-config"], control_plane_functions),
         hygiene=_render_checks(
@@ -116,6 +116,15 @@ def _render_checks(names: Iterable[str], descriptions: Mapping[str, str], mandat
         description = escape_text(descriptions.get(name, ""))
         rows.append((f"`{name}`", f"{description} **Cannot be ignored.**" if name in mandatory else description))
     return render_table(("Check", "Description"), rows)
+
+
+def _read_check_table(script: str) -> dict[str, list[str]]:
+    """Return the other columns of each row in a script's table of checks, by the name of the check."""
+    return {name: columns for name, *columns in map(str.split, _read_constant(script, "CHECK_TABLE"))}
+
+
+def _select_checks(table: Mapping[str, list[str]], wanted_property: str) -> list[str]:
+    return [name for name, columns in table.items() if wanted_property in columns]
 
 
 def _read_constant(script: str, name: str) -> list[str]:

@@ -2,11 +2,15 @@
 # bundlegen's installer for a Kubernetes control plane.
 #
 # It installs the files and container images that kubeadm and the API server need in order to use the external etcd
-# cluster. An install starts nothing, unless it switches an API server from another etcd cluster (switch.sh). The verbs
-# in link.sh and apply_config.sh put the installed files into effect.
+# cluster. An install starts nothing, unless it switches an API server from another etcd cluster. The verbs `link` and
+# `apply-config` put the installed files into effect.
 #
 # The script is identical for every control plane: all host-specific data is in bundle.conf and MANIFEST, in the same
-# directory. Most of the code is shared with the installer for etcd members. Start reading at `main`, which comes next.
+# directory. Start reading at `main`, which comes next.
+#
+# Most of the code is shared with the installer for etcd members, and both have the same layers. A function calls only
+# functions of its own layer or of a later one in the table of contents, and only effects/ changes the host or the
+# cluster. The shared code reaches the code for control planes only through the parts named role.sh, and the tables.
 #
 # Predicates are called in conditions, where errexit does not apply, and return their result explicitly (SC2310 to
 # SC2312). The shared code sets some variables that only the installer for etcd members reads (SC2034).

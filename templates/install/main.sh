@@ -23,6 +23,7 @@ main() {
 
   remove_stale_unpack_dirs
   enforce_verb_requirements
+  select_verb_settings
   if [[ ${VERB} == @(install|rejoin|uninstall) ]]; then
     watch_run "${VERB}"
   fi

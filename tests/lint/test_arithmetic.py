@@ -12,12 +12,11 @@ import re
 import pytest
 
 from bundlegen.bundle import install_script
-from bundlegen.system.resources import read_template
 from tests.lint.arithmetic import Script
 from tests.support.prerequisites import require_command
 
 PARTS = install_script.load_script_parts()
-CONTROL_PLANE_PARTS = [read_template(f"control-plane/{name}") for name in install_script.CONTROL_PLANE_PARTS]
+CONTROL_PLANE_PARTS = install_script.load_control_plane_parts()
 NUMERIC_SETTINGS = re.findall(r'^  \[(\w+)\]="(?:\(0\|)?\[1-9\]\[0-9\]\{[0-9,]+\}\)?"$', PARTS["keys"], re.MULTILINE)
 PARSERS = "core/numbers.sh"
 """The file that turns text into numbers. It is the only one that may evaluate text, after matching it to a pattern."""
@@ -34,9 +33,8 @@ def test_every_operand_in_the_members_installer_is_a_number() -> None:
 
 
 def test_every_operand_in_the_control_planes_installer_is_a_number() -> None:
-    shared = [PARTS[name] for name in ("keys", *install_script.SHARED_PARTS) if name != PARSERS]
-    script = Script([*CONTROL_PLANE_PARTS, *shared], NUMERIC_SETTINGS)
-    assert script.find_unsafe_operands() == set()
+    texts = [text for name, text in CONTROL_PLANE_PARTS.items() if name != PARSERS]
+    assert Script(texts, NUMERIC_SETTINGS).find_unsafe_operands() == set()
 
 
 def is_accepted(*lines: str) -> bool:
@@ -84,5 +82,5 @@ def test_parameter_unknown_name_and_command_output_are_rejected(line: str) -> No
     [r"(?:local|declare|typeset) -\w*i", r"(?m)^\s*let ", r"(?:\[\[?|&&|\|\||!|\(|\btest)\s+-v ", r"\bunset [^\n']*\["],
 )
 def test_installers_avoid_other_constructs_that_evaluate_their_input(pattern: str) -> None:
-    code = re.sub(r"(?m)^\s*#.*", "", "\n".join([*PARTS.values(), *CONTROL_PLANE_PARTS]))
+    code = re.sub(r"(?m)^\s*#.*", "", "\n".join([*PARTS.values(), *CONTROL_PLANE_PARTS.values()]))
     assert re.findall(pattern, code) == []

@@ -1,4 +1,4 @@
-"""Lint that only templates/install/effects/ changes the host or the cluster.
+"""Lint that only the effects/ of each installer changes the host or the cluster.
 
 scratch/ may write to memory and run temporary containers. Elsewhere, commands may be called only with read-only
 arguments, output may go only to a terminal, a file descriptor or /dev/null, and only etcd's read-only endpoints
@@ -13,7 +13,6 @@ import shutil
 import pytest
 
 from bundlegen.bundle import install_script
-from bundlegen.system.resources import read_template
 from tests.lint.syntax import Call, list_builtins, list_functions, list_optional_commands, parse_calls
 
 WRITING_LAYERS = ("effects/", "scratch/")
@@ -45,7 +44,7 @@ OPTIONAL_COMMANDS = {
     "gzip": "-dc",
     "journalctl": r"(?!.*--(vacuum|rotate|flush)).*",
     "kubeadm": r"(config (validate|images list)|version) .*",
-    "kubectl": NOTHING,
+    "kubectl": "patch --local .*",
     "podman": r"(image (inspect|exists)|images) .*",
     "ssh-keygen": "-Y check-novalidate .*",
     "systemctl": r"(show|is-active|is-system-running|--version)\b.*|is-\$ kubelet\.service",
@@ -89,7 +88,8 @@ DYNAMIC_CALLERS = {
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 
 SCRIPT = "\n".join(install_script.load_script_parts().values())
-FUNCTIONS = list_functions(SCRIPT)
+CONTROL_PLANE_SCRIPT = "\n".join(install_script.load_control_plane_parts().values())
+FUNCTIONS = list_functions(SCRIPT) | list_functions(CONTROL_PLANE_SCRIPT)
 UNSAFE_BUILTINS = {"eval", "exec", "kill", "source", "."}
 HARMLESS_OUTPUT = re.compile(r"\d|-|/dev/null|/dev/tty")
 
@@ -111,7 +111,7 @@ def is_read_only_sed(arguments: tuple[str, ...]) -> bool:
         return False
     options, script, *operands = arguments
     field = r"(?:[^/\\]|\\.)*"
-    command = rf"s/{field}/{field}/[gp]*|/{field}/,\$d"
+    command = rf"s/{field}/{field}/[gp]*|/{field}/(?:,\$|!)?d"
     is_filter = re.fullmatch(rf"(?:{command})(?:; (?:{command}))*", script)
     return bool(re.fullmatch("-[nE]+", options) and is_filter) and operands[:1] in ([], ["--"])
 
@@ -150,19 +150,23 @@ def calls() -> list[Call]:
     return [call for part, text in install_script.load_script_parts().items() for call in parse_calls(text, part)]
 
 
-def test_code_outside_effects_is_read_only(calls: list[Call]) -> None:
-    assert len(calls) > 3000
-    assert [call for call in calls if not call.part.startswith(WRITING_LAYERS) and may_change_state(call)] == []
+@pytest.fixture(scope="module")
+def control_plane_calls(calls: list[Call]) -> list[Call]:
+    own_parts = install_script.read_shell_files("control-plane")
+    shared_calls = [call for call in calls if call.part in install_script.SHARED_PARTS]
+    return shared_calls + [call for part, text in own_parts.items() for call in parse_calls(text, part)]
 
 
-def test_every_called_command_is_defined_or_listed(calls: list[Call]) -> None:
+def test_code_outside_effects_is_read_only(calls: list[Call], control_plane_calls: list[Call]) -> None:
+    assert min(len(calls), len(control_plane_calls)) > 3000
+    reading_calls = {call for call in (*calls, *control_plane_calls) if not call.part.startswith(WRITING_LAYERS)}
+    assert sorted(filter(may_change_state, reading_calls)) == []
+
+
+def test_every_called_command_is_defined_or_listed(calls: list[Call], control_plane_calls: list[Call]) -> None:
     """Inside a condition, bash treats an undefined function as false instead of failing."""
-    script = install_script.build_control_plane_script().decode()
-    # The parts are already parsed, and the joined script would take seconds.
-    own_parts = [read_template(f"control-plane/{name}") for name in install_script.CONTROL_PLANE_PARTS]
-    control_plane_calls = [call for call in calls if call.part in install_script.SHARED_PARTS]
-    control_plane_calls += [call for text in own_parts for call in parse_calls(text)]
-    external_commands = list_external_commands(calls, SCRIPT) | list_external_commands(control_plane_calls, script)
+    external_commands = list_external_commands(calls, SCRIPT)
+    external_commands |= list_external_commands(control_plane_calls, CONTROL_PLANE_SCRIPT)
     assert external_commands == set(OPTIONAL_COMMANDS)
 
 

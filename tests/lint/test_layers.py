@@ -1,4 +1,4 @@
-"""Lint that the installer's directories are layers, whose functions call only their own layer or a lower one.
+"""Lint that the installers' directories are layers, whose functions call only their own layer or a lower one.
 
 ``checks/``, ``health/`` and ``facts/`` are below ``effects/``. Together with test_effects.py, this shows that they
 change neither the host nor the cluster.
@@ -16,6 +16,8 @@ from tests.lint.syntax import list_functions, parse_calls
 from tests.support.prerequisites import require_command
 
 PARTS = install_script.load_script_parts()
+CONTROL_PLANE_PARTS = install_script.load_control_plane_parts()
+both_installers = pytest.mark.parametrize("parts", [PARTS, CONTROL_PLANE_PARTS], ids=["member", "control-plane"])
 LAYERS = ("main.sh", *re.findall(r"^#   (\w+)/ ", PARTS["header.sh"], re.MULTILINE))
 """The layers from the top down, as the script's header lists them for its readers."""
 
@@ -52,14 +54,30 @@ def test_layers_that_must_change_nothing_are_below_effects() -> None:
     assert {"health", "checks", "facts"} <= set(LAYERS[LAYERS.index("effects") :])
 
 
-def test_functions_call_only_their_own_layer_or_a_lower_one() -> None:
-    assert find_upward_calls(PARTS) == set()
+@both_installers
+def test_functions_call_only_their_own_layer_or_a_lower_one(parts: Mapping[str, str]) -> None:
+    assert find_upward_calls(parts) == set()
 
 
-def test_preflight_checks_are_defined_in_checks() -> None:
+@both_installers
+def test_preflight_checks_are_defined_in_checks(parts: Mapping[str, str]) -> None:
     """run_checks calls them by a computed name, so a check in a higher layer could change the host unnoticed."""
-    parts = {part for part, text in PARTS.items() if any(name.startswith("check_") for name in list_functions(text))}
-    assert {part for part in parts if not part.startswith("checks/")} == set()
+    files = {part for part, text in parts.items() if any(name.startswith("check_") for name in list_functions(text))}
+    assert {part for part in files if not part.startswith("checks/")} == set()
+
+
+def test_shared_code_reaches_a_control_plane_only_through_its_role_files() -> None:
+    own_parts = install_script.read_shell_files("control-plane")
+    assert own_parts.keys().isdisjoint(install_script.SHARED_PARTS)
+    files = {name: part for part, text in own_parts.items() for name in list_functions(text)}
+    called = {
+        word
+        for part in install_script.SHARED_PARTS
+        for call in parse_calls(PARTS[part], part)
+        for word in call.words
+        if word in files and "_" in word
+    }
+    assert called == {name for name, part in files.items() if part.endswith("/role.sh")}
 
 
 def test_only_one_file_parses_the_member_lists() -> None:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import re
 
 import pytest
 
 from bundlegen.binaries.downloads import render_download_script
-from bundlegen.bundle import conf, install_script
+from bundlegen.bundle import install_script
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
 from bundlegen.system import resources
@@ -76,7 +75,7 @@ def test_every_shell_template_is_linted() -> None:
         f"install/{name}" for name in install_script.load_script_parts() if name not in install_script.GENERATED_TABLES
     }
     commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
-    parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
+    parts |= {f"control-plane/{name}" for name in install_script.read_shell_files("control-plane")}
     commands |= {"control-plane/join-command.sh.j2", "etcdctl-command.sh.j2", "maintain-command.sh.j2"}
     commands |= {"binaries/download.sh.j2", "binaries/wrapper.sh.j2"}
     assert shell == parts | commands | {"stub/first.sh", "enroll/select_host.sh"} | packer
@@ -135,13 +134,7 @@ def test_installer_has_no_unused_or_unassigned_variable() -> None:
 
 def test_control_plane_installer_has_no_unassigned_variable() -> None:
     """It may have unused ones, because the shared files also define variables for a member's installer."""
-    parts = install_script.load_script_parts()
-    texts = [
-        *(resources.read_template(f"control-plane/{name}") for name in install_script.CONTROL_PLANE_PARTS),
-        *(parts[name] for name in ("effects", *install_script.SHARED_PARTS)),
-        conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS),
-    ]
-    assert find_variable_problems(texts).unassigned == set()
+    assert find_variable_problems(install_script.load_control_plane_parts().values()).unassigned == set()
 
 
 def test_unused_and_unassigned_variables_are_detected() -> None:
@@ -167,7 +160,7 @@ def test_main_is_called_on_the_last_line(rendered: dict[str, str], name: str) ->
 
 
 def test_installer_sources_are_formatted() -> None:
-    check([*SHFMT, *(os.fspath(path) for path in sorted((ROOT / "templates/install").rglob("*.sh")))])
+    check([*SHFMT, *list_installer_sources()])
 
 
 def test_standalone_scripts_pass_linters() -> None:

@@ -5,11 +5,16 @@ from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions, ea
 
 @NEEDS_ROOT
 def test_verb_runs_only_with_an_intact_bundle_on_the_right_host():
-    setup = "isolate main; given begin_run; spy do_install do_stop do_snapshot do_rollback cancel_stop"
+    setup = "isolate main enforce_verb_requirements verb_requires; given begin_run; "
+    setup += "spy do_install do_stop do_snapshot do_rollback cancel_stop"
     table = {
         "": "do_install",
         **each_refuses("require_basic_tools verify_payload require_secure_state_dir require_target_host"),
         **{f"VERB={verb}; refusing require_target_host": "refused" for verb in ("stop", "snapshot", "enroll")},
+        **{
+            f"VERB={verb}; refusing take_lock": "refused"
+            for verb in ("install", "link", "apply-config", "stop", "rollback", "uninstall")
+        },
         "given is_installed_copy": "usage",
         "given has_only_stopped": "do_install",
         "VERB=rollback": "do_rollback",
@@ -27,7 +32,8 @@ def test_mandatory_checks_cannot_be_ignored():
 
 def test_failed_check_stops_the_run():
     setup = """
-    given gather_payload is_control_plane is_switch_needed $(compgen -A function check_); without was_checked_by_stop
+    given gather_payload has_bundle_keys is_control_plane is_switch_needed $(compgen -A function check_)
+    without was_checked_by_stop
     failing() { stub "check_$1" 'fail_check problem'; }
     """
     checks = "clock member history api_server static_pods kubernetes_certs trust host_keys etcd edits"
@@ -40,18 +46,18 @@ def test_failed_check_stops_the_run():
         "failing snapshot; without is_switch_needed": "ok",
         "failing etcd; without is_switch_needed": "refused",
     }
-    assert_decisions("require_preflight_pass", setup, table, control_plane=True)
+    assert_decisions("select_task; require_preflight_pass", setup, table, control_plane=True)
 
 
-def test_install_changes_files_only_after_the_lock_and_the_preflight():
+def test_install_changes_files_only_after_the_preflight():
     setup = """
-    isolate do_install recover_interrupted_run; given has_missing_files; without find_pending_rollback
+    isolate do_install select_task recover_interrupted_run; given has_missing_files; without find_pending_rollback
     spy install_images_and_files switch_api_server finish_switch finish_first_install
     """
     interrupted = "given has_interrupted_transaction; without roll_back_and_discard_journals"
     table = {
         "": "install_images_and_files",
-        **each_refuses("take_lock require_preflight_pass"),
+        **each_refuses("require_preflight_pass"),
         "given is_switch_needed": "switch_api_server",
         "given is_moving_in is_switch_unfinished is_move_in_installed": "finish_switch",
         "given is_moving_in is_switch_unfinished": "install_images_and_files",
@@ -115,7 +121,6 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
     """
     table = {
         "": "replace_site_file",
-        "refusing take_lock": "refused",
         "without is_same_host_installed": "refused",
         "given has_interrupted_transaction": "refused",
         "given find_pending_rollback": "refused",
@@ -139,7 +144,7 @@ def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_wit
     facts = ("has_api_server_manifest", "is_api_server_ready", "has_cluster_access", "load_stored_config")
     table = {
         "": "replace_manifests",
-        **each_refuses("take_lock require_complete_install"),
+        **each_refuses("require_complete_install"),
         **{f"without {fact}": "refused" for fact in (*facts, "print_stored_version")},
         "HOST_STATE_DIR=older": "refused",
         "PRIVATE_TMP_DIR=lossy": "refused",
@@ -170,7 +175,7 @@ def test_config_map_is_patched_only_after_a_backup_and_a_rejection_is_not_a_succ
         "failing=kubectl.out": "save_previous_version no",
         "failing=kubectl.out; ask load_stored_config; exit": "no",
     }
-    assert_decisions("ask replace_stored_config config", setup, table, control_plane=True)
+    assert_decisions("ask replace_stored_config config", setup, table, control_plane=True, real_effects=True)
 
 
 def test_file_of_the_site_is_replaced_only_by_a_complete_copy_and_after_a_backup():
@@ -187,7 +192,7 @@ def test_file_of_the_site_is_replaced_only_by_a_complete_copy_and_after_a_backup
         "returns flush_paths 0 1",
     )
     table = {"": "mv"} | dict.fromkeys(failures, "unhealthy")
-    assert_decisions("replace_site_file file new", setup, table, control_plane=True)
+    assert_decisions("replace_site_file file new", setup, table, control_plane=True, real_effects=True)
 
 
 def test_rollback_leaves_the_api_server_a_valid_key_pair():
@@ -219,7 +224,8 @@ def test_link_fails_if_kubeadm_would_still_use_the_previous_members():
 
 def test_certificates_are_uploaded_only_for_a_listed_host_and_without_the_etcd_key():
     setup = """
-    isolate do_join; given has_api_server_manifest; real_programs sed; kubeadm() { show $1; }
+    isolate do_join upload_certificates create_join_token; given has_api_server_manifest
+    real_programs sed; kubeadm() { show $1; }
     echo 'keyFile: /etcd.key' > config; stub write_private_file 'show $("${@:2}")'
     CONF[KUBEADM_CONFIG]=config CONTROL_PLANE_ADDRESS[cp2]=10.0.0.22 JOINING_HOST=cp2
     """
@@ -228,7 +234,7 @@ def test_certificates_are_uploaded_only_for_a_listed_host_and_without_the_etcd_k
         "JOINING_HOST=other": "usage",
         "without has_api_server_manifest": "refused",
     }
-    assert_decisions("do_join", setup, table, control_plane=True)
+    assert_decisions("do_join", setup, table, control_plane=True, real_effects=True)
 
 
 def test_verbs_that_only_report_run_their_guards():

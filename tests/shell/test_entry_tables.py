@@ -20,7 +20,7 @@ def test_verb_runs_only_after_every_general_guard():
 @NEEDS_ROOT
 def test_verb_that_changes_the_member_checks_the_host_and_takes_the_lock():
     setup = """
-    isolate enforce_verb_requirements verb_requires; CONF[OPERATION]=restore
+    isolate enforce_verb_requirements select_verb_settings verb_requires; CONF[OPERATION]=restore
     spy require_secure_state_dir require_target_host take_lock act_for_installed_member
     """
     state = "require_secure_state_dir"
@@ -43,7 +43,7 @@ def test_verb_that_changes_the_member_checks_the_host_and_takes_the_lock():
         "given is_installed_copy": f"{state} usage",
         "refusing require_paths_inside_root": "refused",
     }
-    assert_decisions("enforce_verb_requirements", setup, table)
+    assert_decisions("enforce_verb_requirements; select_verb_settings", setup, table)
 
 
 def test_options_that_a_verb_would_not_honor_are_rejected():

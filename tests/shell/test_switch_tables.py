@@ -11,7 +11,7 @@ def test_api_server_is_stopped_only_with_consent_and_if_the_move_can_follow():
     """
     table = {
         "": "stop_api_server",
-        **each_refuses("take_lock require_preflight_pass"),
+        **each_refuses("require_preflight_pass"),
         "ACCEPTS_DOWNTIME=no": "refused",
         "without is_moving_in": "refused",
         "without is_switch_needed": "refused",
@@ -39,7 +39,7 @@ def test_stop_fails_unless_the_api_server_has_ended():
         "without is_api_server_port_closed": "mv unhealthy",
         "without has_api_server_ended": "mv unhealthy",
     }
-    assert_decisions("stop_api_server", setup, table, control_plane=True)
+    assert_decisions("stop_api_server", setup, table, control_plane=True, real_effects=True)
 
 
 def test_snapshot_of_the_previous_etcd_needs_its_quorum_a_new_file_and_space():
@@ -73,8 +73,8 @@ def test_nothing_is_written_to_the_previous_etcd():
 
 def test_only_a_stopped_api_server_is_switched_and_it_starts_after_the_commit():
     setup = """
-    isolate switch_api_server finish_switch; given has_api_server_ended; spy commit_transaction start_api_server
-    files etcd.yaml; CONF[STATIC_POD_MANIFEST]=etcd.yaml; spy_programs rm
+    isolate switch_api_server finish_switch remove_stacked_etcd_manifest; given has_api_server_ended
+    spy commit_transaction start_api_server; files etcd.yaml; CONF[STATIC_POD_MANIFEST]=etcd.yaml; spy_programs rm
     """
     table = {
         "": "commit_transaction rm start_api_server",
@@ -86,7 +86,7 @@ def test_only_a_stopped_api_server_is_switched_and_it_starts_after_the_commit():
         "without write_state_file": "commit_transaction rm start_api_server unhealthy",
         "without flush_paths": "commit_transaction rm unhealthy",
     }
-    assert_decisions("switch_api_server", setup, table, control_plane=True)
+    assert_decisions("switch_api_server", setup, table, control_plane=True, real_effects=True)
 
 
 def test_members_must_answer_as_one_cluster():
@@ -147,12 +147,12 @@ def test_move_is_refused_if_kubelet_could_start_the_api_server_from_another_file
 
 def test_api_server_returns_to_the_previous_etcd_only_if_no_peer_uses_the_new_one():
     setup = """
-    isolate cancel_stop wait_for_etcd_after_rollback; given is_switch_needed is_api_server_parked; spy start_api_server
-    VERB=rollback CONTROL_PLANES=(cp1)
+    isolate cancel_stop {wait_for_etcd,start_api_server}_after_rollback; given is_switch_needed is_api_server_parked
+    spy start_api_server; VERB=rollback CONTROL_PLANES=(cp1)
     """
     table = {
         "": "start_api_server",
-        **each_refuses("take_lock require_target_host require_no_switched_peer"),
+        **each_refuses("require_target_host require_no_switched_peer"),
         "VERB=uninstall": "ok",
         "without is_switch_needed": "ok",
         "without wait_for_api_server": "start_api_server unhealthy",
@@ -235,7 +235,7 @@ def test_rollback_needs_no_consent_only_if_nothing_but_the_stop_has_happened():
 def test_without_a_client_key_a_running_peer_must_be_listed_in_the_previous_etcd():
     setup = """
     prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2
-    without has_client_key; given find_old_etcd; real_programs grep
+    without has_bundle_keys; given find_old_etcd; real_programs grep
     """
     table = {"prints list_old_etcd_api_servers 10.0.0.2": "ok", "prints list_old_etcd_api_servers 10.0.0.22": "refused"}
     assert_decisions("require_no_switched_peer", setup, table, control_plane=True)
@@ -244,7 +244,7 @@ def test_without_a_client_key_a_running_peer_must_be_listed_in_the_previous_etcd
 def test_silence_of_the_members_does_not_prove_that_a_peer_uses_the_previous_etcd():
     setup = """
     prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2 HTTP_STATUS_BY_MEMBER=([m1]= [m2]=503)
-    given has_client_key is_switch_needed find_old_etcd print_old_revision list_old_etcd_api_servers
+    given has_bundle_keys is_switch_needed find_old_etcd print_old_revision list_old_etcd_api_servers
     without is_announced_in_new_etcd; real_programs grep
     """
     table = {

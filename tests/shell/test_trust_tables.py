@@ -9,7 +9,7 @@ stub get_payload_path 'printf -v "$2" file'
 """
 SWITCHING = """
 CONF[HOST]=cp1 CONTROL_PLANE_ADDRESS[cp2]=10.0.0.22 HTTP_STATUS_BY_MEMBER[m1]=200
-given has_client_key find_old_etcd list_running_control_planes describe_silent_old_etcd has_api_server_ended
+given has_bundle_keys find_old_etcd list_running_control_planes describe_silent_old_etcd has_api_server_ended
 without has_api_server_manifest is_api_server_parked is_announced_in_new_etcd
 """
 
@@ -122,7 +122,7 @@ def test_switch_is_rolled_back_only_with_consent_and_while_no_api_server_writes(
         "prints list_running_control_planes cp2": "ok",
         "prints list_running_control_planes 'cp2 cp3'; only_for cp3 is_announced_in_new_etcd": "refused",
         "prints list_running_control_planes cp2; given is_announced_in_new_etcd": "refused",
-        "prints list_running_control_planes cp2; without has_client_key find_old_etcd": "refused",
+        "prints list_running_control_planes cp2; without has_bundle_keys find_old_etcd": "refused",
         "VERB=uninstall": "ok",
         "VERB=uninstall; given is_api_server_parked": "refused",
         "VERB=uninstall; given has_api_server_manifest": "refused",

@@ -26,11 +26,12 @@ def list_globals(script: str) -> set[str]:
 
 def list_dispatched_functions(script: str) -> set[str]:
     """Return the functions that the installer calls through a computed name: its checks and verbs."""
-    (checks,) = re.findall(r"^readonly CHECKS=\(([^)]*)\)", script, re.MULTILINE)
-    (verbs,) = re.findall(r"^ +(install \| [-a-z |\\\n]+)\)$", script, re.MULTILINE)
-    return {f"check_{name.replace('-', '_')}" for name in checks.split()} | {
-        f"do_{verb.replace('-', '_')}" for verb in re.findall(r"[a-z-]+", verbs)
-    }
+    (table,) = re.findall(r"^readonly CHECK_TABLE='\n([^']*)'", script, re.MULTILINE)
+    (verbs,) = re.findall(r"^declare -rA VERB_REQUIREMENTS=\(.*?^\)", script, re.MULTILINE | re.DOTALL)
+    rows = [line.split() for line in table.splitlines()]
+    names = {f"check_{row[0]}" for row in rows if "preflight" in row} | {row[1] for row in rows if row[1] != "-"}
+    names |= {f"do_{verb}" for verb in re.findall(r"\['?([a-z-]+)'?\]=", verbs)}
+    return {name.replace("-", "_") for name in names}
 
 
 def find_definition_errors(script: str) -> dict[str, int]:
@@ -59,6 +60,12 @@ def test_every_called_function_is_defined_exactly_once(script: str) -> None:
 @pytest.mark.parametrize("name", ["do_rollback", "check_clock", "on_exit", "write_files", "refuse"])
 def test_missing_function_is_detected(script: str, name: str) -> None:
     assert find_definition_errors(script.replace(f"\n{name}() {{\n", "\nrenamed() {\n")) == {name: 0}
+
+
+def test_table_lists_the_checks_that_the_tasks_run(script: str) -> None:
+    (tasks,) = re.findall(r"^readonly HOST_CHECKS=.*?^\)", script, re.MULTILINE | re.DOTALL)
+    run_by_tasks = set(re.findall(r"(?<=[ '\"])[a-z][a-z-]+(?=[ '\"\n])", strip_comments(tasks)))
+    assert run_by_tasks == set(re.findall(r"^(\S+) +\S+ +preflight\b", strip_comments(script), re.MULTILINE))
 
 
 def test_duplicate_function_is_detected(script: str) -> None:

@@ -8,21 +8,6 @@ readonly KERNEL_SETTINGS=(
   vm.panic_on_oom=0 kernel.keys.root_maxkeys=1000000 kernel.keys.root_maxbytes=25000000
 )
 
-# Reads a scalar field from the kubelet configuration in the bundle.
-# Arguments: the name of the field; its default value; the variable that receives the value.
-get_kubelet_setting() {
-  local setting_name=$1 setting_value=$2 value_var=$3 config_file config_text=''
-  local pattern=$'\n'" *${setting_name}: [\"']?([^\"'"$'\n'"]*)"
-  get_payload_path "${CONF[KUBELET_CONFIG]}" config_file
-  if [[ -f ${config_file} ]]; then
-    read_text "${config_file}" config_text
-  fi
-  if [[ $'\n'${config_text} =~ ${pattern} ]]; then
-    setting_value=${BASH_REMATCH[1]}
-  fi
-  printf -v "${value_var}" '%s' "${setting_value}"
-}
-
 # Checks the host state that kubelet needs in order to start: kernel parameters, /dev/kmsg and its own state files.
 check_kubelet_host() {
   report_kernel_setting_problems

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Checks of a member's host: hostname, swap, OpenSSL, disk space and SELinux.
+# Checks of a member's host: hostname, OpenSSL, disk space and SELinux.
 
 # Checks that the hostname is a valid DNS name, and warns if it is not the name in the bundle.
 # kubelet appends the hostname to the name of a static Pod, and rejects the Pod if the result is not a DNS name.
@@ -19,48 +19,6 @@ check_hostname() {
       "No action is needed if this is the right host: the installer identifies hosts by address, not by name."
   fi
   pass_check_by_default hostname "the hostname is ${name}"
-}
-
-# Checks that swap is disabled, unless kubelet is configured to tolerate it.
-check_swap() {
-  local source hint="Remove swap from /etc/fstab and run: swapoff -a"
-  hint+=$'\n'"To keep swap, set \`failSwapOn: false\` in kubelet.extraConfig and rebuild the bundle."
-  if [[ ${CONF[KUBELET_FAIL_SWAP_ON]} != true ]]; then
-    pass_check_by_default swap "kubelet is configured to tolerate swap"
-  elif [[ $(< /proc/swaps) == *$'\n'* ]]; then
-    # /proc/swaps has a header line, followed by one line for each active swap area.
-    fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
-  elif source=$(find_swap_at_boot); then
-    warn_about_next_start "${source} enables swap at the next boot, which would prevent kubelet from starting" \
-      "Remove that entry, then run: systemctl daemon-reload"
-  else
-    pass_check_by_default swap "swap is disabled"
-  fi
-}
-
-# Prints the file that activates swap at boot.
-# Returns: 1 if there is none, or if a swap unit is masked, which is a common way to override /etc/fstab.
-find_swap_at_boot() {
-  local unit device type options
-  for unit in /etc/systemd/system/{swap.target,*.swap}; do
-    if [[ ${unit} -ef /dev/null ]]; then
-      return 1
-    fi
-  done
-  for unit in /etc/systemd/system/*.{wants,requires}/*.swap; do
-    if [[ -f ${unit} ]]; then
-      printf '%s' "${unit}"
-      return 0
-    fi
-  done
-  [[ -r /etc/fstab ]] || return 1
-  while read -r device _ type options _ || [[ -n ${device} ]]; do
-    if [[ ${device} != '#'* && ${type} == swap && ,${options}, != *,noauto,* ]]; then
-      printf /etc/fstab
-      return 0
-    fi
-  done < /etc/fstab
-  return 1
 }
 
 # Checks that the host's crypto policy allows OpenSSL to use the bundle's certificates and keys.

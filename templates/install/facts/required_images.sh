@@ -23,17 +23,6 @@ get_etcd_image() {
   printf -v "${_result}" '%s' "${CACHED_ETCD_IMAGE}"
 }
 
-# Prints the name of the sandbox (pause) image that the runtime is configured with, or else the bundle's default.
-sandbox_image() {
-  local key image=''
-  for key in sandbox_image sandbox pause_image; do
-    if [[ -z ${image} ]]; then
-      get_runtime_setting "${key}" image
-    fi
-  done
-  printf '%s' "${image:-${CONF[PAUSE_IMAGE]}}"
-}
-
 # Prints the images that the installed etcd Pod needs for its next start, one per line.
 list_pod_images() {
   printf '%s\n' "$(sandbox_image)"

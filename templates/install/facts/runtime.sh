@@ -135,3 +135,14 @@ dump_runtime_config() {
     fi
   fi
 }
+
+# Prints the name of the sandbox (pause) image that the runtime is configured with, or else the bundle's default.
+sandbox_image() {
+  local key image=''
+  for key in sandbox_image sandbox pause_image; do
+    if [[ -z ${image} ]]; then
+      get_runtime_setting "${key}" image
+    fi
+  done
+  printf '%s' "${image:-${CONF[PAUSE_IMAGE]-}}"
+}

@@ -132,15 +132,6 @@ print_installation_facts() {
     "$(print_json_boolean test -x "${APPLY_COMMAND_PATH}")"
 }
 
-# Prints when a certificate expires, in seconds since the epoch, or nothing if it cannot be read.
-# Arguments: the file.
-print_certificate_expiry() {
-  local file=$1 line expiry
-  if line=$(openssl x509 -noout -enddate -in "${file}") && parse_openssl_time "${line#notAfter=}" expiry; then
-    printf '%d' "${expiry}"
-  fi
-}
-
 # Tests whether a bundle is installed, and the machine has the binaries and the images that it needs.
 has_installed_payload() {
   local path manifest=${HOST_STATE_DIR}/bundle/MANIFEST

@@ -36,24 +36,15 @@ run_preflight() {
     elif has_check_property "${name}" binaries && has_unusable_binaries; then
       record_verdict "${name}" ok "skipped: see the result of the binaries check"
     else
-      run_checks "${name}"
+      run_preflight_check "${name}"
     fi
   done
 }
 
 # Runs the preflight checks, prints their failures and warnings, and exits with EXIT_PREFLIGHT if any check fails.
-# If the checks pass while the keys are sealed, unlocks the keys and runs all checks again.
 require_preflight_pass() {
   run_preflight
-  # A member that leaves the cluster uses the installed keys, so the bundle's keys can stay sealed.
-  if ((FAILED_CHECK_COUNT == 0)) && [[ ${TASK} != leave ]] && ! has_bundle_keys; then
-    unseal_keys
-    # Only the other members can tell a move from a replacement, and asking them needs the keys.
-    if [[ ${TASK} == replace ]]; then
-      select_task
-    fi
-    run_preflight
-  fi
+  repeat_preflight_with_keys
   print_check_problems
   if ((FAILED_CHECK_COUNT > 0)); then
     refuse "the preflight failed" \

@@ -12,6 +12,6 @@ do_identify() {
     change "${CONF[CHANGE]}" \
     valid-from "${CONF[NOT_BEFORE]-}" \
     digest "${PAYLOAD_DIGEST}"
-  [[ ${CONF[KIND]} == host ]] || die "${EXIT_WRONG_HOST}" "this is a base bundle for golden images, not for a host"
+  [[ ${CONF[KIND]} != base ]] || die "${EXIT_WRONG_HOST}" "this is a base bundle for golden images, not for a host"
   require_target_host
 }

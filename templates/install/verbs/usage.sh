@@ -35,8 +35,7 @@ readonly OPTION_TABLE=(
   '--root DIR|ROOT|all'
 )
 
-CHECK_ONLY=no   # --check: `bake --check` is another name for `hygiene`
-ACTS_LOCALLY=no # --local
+CHECK_ONLY=no # --check: `bake --check` is another name for `hygiene`
 
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the command line.

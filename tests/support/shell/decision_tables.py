@@ -116,9 +116,10 @@ def start_table(table: Table, installer: str) -> Iterator[Callable[[str], str]]:
 def _render_defaults(control_plane: bool, real_effects: bool) -> str:
     functions = set(_FUNCTION.findall(load_installer(control_plane)))
 
+    parts = install_script.load_control_plane_parts() if control_plane else install_script.load_script_parts()
+
     def list_layer(layer: str) -> str:
-        source = "".join(text for name, text in install_script.load_script_parts().items() if name.startswith(layer))
-        return " ".join(sorted(functions.intersection(_FUNCTION.findall(source))))
+        return " ".join(_FUNCTION.findall("".join(text for name, text in parts.items() if name.startswith(layer))))
 
     return f"""
     CORE_FUNCTIONS='{list_layer("core/")}' SPIED_EFFECTS=({"" if real_effects else list_layer("effects/")})

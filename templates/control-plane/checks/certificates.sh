@@ -1,0 +1,89 @@
+# shellcheck shell=bash
+# The check of the certificates that Kubernetes itself keeps on a control plane.
+
+# Checks that the certificates of the Kubernetes components on this host have not expired. Before a move, it also warns
+# about those that may expire before the change window.
+check_kubernetes_certs() {
+  local FAILURE_VERDICT=warning name file expiry now
+  if ((EUID != 0)) || ! is_control_plane; then
+    pass_check_by_default kubernetes-certs "skipped: it needs root and an API server"
+    return 0
+  fi
+  get_epoch_seconds now
+  while read -r name file; do
+    parse_number expiry "$(print_kubernetes_cert_expiry "${file}")" || continue
+    FAILURE_VERDICT=warning
+    # No client accepts the API server once its own certificate has expired.
+    if is_stop_ahead || [[ ${VERB} == health && ${name} == apiserver ]]; then
+      FAILURE_VERDICT=failed
+    fi
+    if ((expiry <= now)); then
+      fail_check "the Kubernetes certificate in ${file} expired at $(iso_time "${expiry}")" \
+        "$(print_kubernetes_renewal_hint "${name}" "${file}")"
+    elif ((expiry - now < EXPIRY_WARNING_DAYS * 86400)) && is_stop_ahead; then
+      warn_check "the Kubernetes certificate in ${file} expires at $(iso_time "${expiry}")" \
+        "$(print_kubernetes_renewal_hint "${name}" "${file}")"
+    fi
+  done < <(list_kubernetes_certs)
+  pass_check_by_default kubernetes-certs "no certificate of the Kubernetes components has expired"
+}
+
+# Prints the certificates that the components use, one per line: the name for `kubeadm certs renew`, and the file.
+list_kubernetes_certs() {
+  local pair name
+  local -a pairs=(apiserver=tls-cert-file apiserver-kubelet-client=kubelet-client-certificate
+    front-proxy-client=proxy-client-cert-file)
+  if uses_other_etcd; then
+    pairs+=(apiserver-etcd-client=etcd-certfile)
+  fi
+  for pair in "${pairs[@]}"; do
+    printf '%s %s\n' "${pair%=*}" "$(locate_api_server_file "${pair#*=}")"
+  done
+  for name in admin controller-manager scheduler kubelet; do
+    printf '%s.conf %s/%s.conf\n' "${name}" "${ADMIN_KUBECONFIG%/*}" "${name}"
+  done
+  if [[ -f ${CONF[STATIC_POD_MANIFEST]} ]]; then
+    printf 'etcd-%s %s/etcd/%s.crt\n' server "${CONF[PKI_DIR]}" server peer "${CONF[PKI_DIR]}" peer
+  fi
+}
+
+# Prints when a certificate, or the client certificate of a kubeconfig, expires. Prints nothing if there is none.
+# Arguments:
+#   The file.
+print_kubernetes_cert_expiry() {
+  local file=$1 field value
+  [[ -f ${file} ]] || return 0
+  if [[ ${file} != *.conf ]]; then
+    print_certificate_expiry "${file}" 2> /dev/null
+    return 0
+  fi
+  while IFS=$'\t' read -r field value; do
+    if [[ ${field} == users.*.client-certificate-data ]]; then
+      print_certificate_expiry <(base64 -d <<< "${value}") 2> /dev/null
+      return 0
+    elif [[ ${field} == users.*.client-certificate ]]; then
+      print_certificate_expiry "${value}" 2> /dev/null
+      return 0
+    fi
+  done < <(flatten_yaml < "${file}")
+}
+
+# Prints how to renew a certificate of Kubernetes.
+# Arguments:
+#   Its name for `kubeadm certs renew`; its file.
+print_kubernetes_renewal_hint() {
+  local name=$1 file=$2
+  if [[ ${name} == kubelet.conf ]]; then
+    printf 'Replace it as the kubeadm troubleshooting guide describes in "Kubelet client certificate rotation fails".'
+    return 0
+  elif [[ ${name} != *.conf && ! ${file} -ef ${CONF[PKI_DIR]}/${name/#etcd-/etcd/}.crt ]]; then
+    printf 'kubeadm does not manage that file. Renew it with the tool that issued it.'
+    return 0
+  fi
+  printf 'Renew it: kubeadm certs renew %s' "${name}"
+  case ${name} in
+    controller-manager.conf) printf ' && pkill -x kube-controller' ;;
+    scheduler.conf) printf ' && pkill -x kube-scheduler' ;;
+    *) ;; # The API server and etcd reload their certificates.
+  esac
+}

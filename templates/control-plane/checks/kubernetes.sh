@@ -1,0 +1,85 @@
+# shellcheck shell=bash
+# Checks of kubeadm, kubelet and the images that they need.
+
+# Checks that kubeadm is installed, supports the bundle's Kubernetes version, and accepts its configuration.
+check_kubeadm() {
+  local installed_version installed_minor target_minor config_file validation=''
+  local install_hint="Install kubeadm ${CONF[KUBERNETES_VERSION]}."
+  local config_hint="Correct controlPlane.clusterConfiguration in the specification and build again."
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
+  if ! has_command kubeadm; then
+    fail_check "kubeadm is not installed" "${install_hint}"
+    return 0
+  fi
+  kubeadm_version installed_version
+  if report_version_timeout kubeadm kubeadm; then
+    return 0
+  fi
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
+  if has_newer_api_server; then
+    record_verdict kubeadm warning "this control plane is newer than the bundle's ${CONF[KUBERNETES_VERSION]}" \
+      "Do not apply ${CONF[KUBEADM_CONFIG]} with kubeadm. Update kubernetesVersion in the next change."
+  # kubeadm supports its own minor version and the previous one.
+  elif ! read_minor_version "${installed_version}" installed_minor \
+    || ((installed_minor != target_minor && installed_minor != target_minor + 1)); then
+    fail_check \
+      "kubeadm ${installed_version:-(unknown version)} does not support Kubernetes ${CONF[KUBERNETES_VERSION]}" \
+      "${install_hint}"
+  elif ((installed_minor >= 28)) \
+    && ! validation=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate \
+      --config "${config_file}" 2>&1); then
+    fail_check \
+      "kubeadm ${installed_version} rejects ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+  elif [[ ${validation} == *'unknown field'* ]]; then
+    record_verdict kubeadm warning \
+      "kubeadm ${installed_version} ignores part of ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+  else
+    record_verdict kubeadm ok "kubeadm ${installed_version}"
+  fi
+}
+
+# Checks that kubelet is installed and that its minor version is not newer than the API server's.
+check_kubelet() {
+  local version_output installed_minor target_minor hint="Install kubelet ${CONF[KUBERNETES_VERSION]}."
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
+  kubelet_version version_output
+  if report_noexec_mount "${CONF[KUBELET_BINARY]}" || report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
+    return 0
+  elif ! read_minor_version "${version_output}" installed_minor; then
+    fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
+  elif ((installed_minor > target_minor)) && ! has_newer_api_server; then
+    fail_check \
+      "kubelet ${version_output#Kubernetes } is newer than Kubernetes ${CONF[KUBERNETES_VERSION]}" "${hint}"
+  else
+    record_verdict kubelet ok "${version_output}"
+  fi
+}
+
+# Warns about the images that kubeadm would have to pull because neither the runtime nor the bundle has them.
+check_images() {
+  local config_file image missing_images='' status
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
+  if has_check_problem kubeadm; then
+    record_verdict images ok "skipped: see the result of the kubeadm check"
+    return 0
+  elif is_control_plane; then
+    record_verdict images ok "skipped because this host is already a control plane"
+    return 0
+  fi
+  while read -r image; do
+    status=0
+    has_runtime_image "${image}" || status=$?
+    # Status 1 means that the image is absent. A higher status means that the runtime could not be queried.
+    if ((status == 1)) && ! has_bundled_image "${image}"; then
+      missing_images+=" ${image}"
+    fi
+  done < <(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
+    2> /dev/null || true)
+  if [[ -n ${missing_images} ]]; then
+    local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
+    hint+=" and build again, or import them: $(import_command)"
+    record_verdict images warning "the container runtime does not have these images:${missing_images}" "${hint}"
+  else
+    record_verdict images ok "the images are present or included in this bundle"
+  fi
+}

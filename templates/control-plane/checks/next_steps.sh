@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# The commands that the operator must run after an install. They depend on the host's state, not on the type of change.
+
+readonly ENCRYPTION_HINT="If Secrets are encrypted, the API server also needs its previous encryption configuration."
+
+IS_UPDATE=no # Whether a bundle of this cluster was installed on this host before this run.
+
+# Prints the commands that make Kubernetes use the installed files, or nothing if it already uses them.
+print_next_step() {
+  local version introduction='Next, run this command on this host (one control plane at a time):'
+  if is_api_server_parked; then
+    log_info "The API server on this host was stopped for a restore. Start it when the steps of that restore say so."
+    return 0
+  elif ! has_api_server_manifest; then
+    print_bootstrap_step
+    return 0
+  fi
+  if ! has_link_flags "${API_SERVER_MANIFEST}" || is_api_server_restart_needed; then
+    log_info "${introduction} ${INSTALLED_COMMAND} link"
+  fi
+  version=$(print_component_version kube-apiserver)
+  if [[ -n ${version} && ${CONF[OPERATION]} == upgrade ]] \
+    && is_older_version "${version#v}" "${CONF[KUBERNETES_VERSION]#v}"; then
+    log_info "${introduction} ${INSTALLED_COMMAND} apply-config --upgrade"
+  elif has_unapplied_settings; then
+    log_info "${introduction} ${INSTALLED_COMMAND} apply-config"
+  fi
+}
+
+# Prints how to make this host a control plane: with `kubeadm init`, or by joining an existing control plane.
+print_bootstrap_step() {
+  local running_host first_host=${CONTROL_PLANES[0]}
+  local init_command="kubeadm init --config ${CONF[KUBEADM_CONFIG]} --upload-certs"
+  local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
+  capture_first_line running_host list_running_control_planes
+  if [[ -n ${running_host} ]]; then
+    log_info "Next, to get this host's join command, run this on ${running_host}: ${join_command}"
+  elif [[ -s ${CONF[PKI_DIR]}/ca.key && -s ${CONF[PKI_DIR]}/sa.key ]]; then
+    log_info "${ENCRYPTION_HINT}"
+    log_info "This host has the keys of a Kubernetes cluster. To start a control plane with them, run: ${init_command}"
+  elif has_kubernetes_data; then
+    local hint="Start another control plane and join this host to it. If all of them are lost, first restore"
+    hint+=" /etc/kubernetes/pki from one of them, because new keys would invalidate all existing credentials."
+    hint+=$'\n'${ENCRYPTION_HINT}
+    warn "etcd contains the data of a Kubernetes cluster, but no other control plane is responding" \
+      "${hint}"
+  elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
+    log_info "Next, run this command on this host: ${init_command}"
+  else
+    log_info "Next, install the bundle for ${first_host}, and then run this on that host: ${init_command}"
+    log_info "Then, to get this host's join command, run this on ${first_host}: ${join_command}"
+  fi
+}
+
+# Prints a command that waits until the API server is ready.
+print_api_server_wait_command() {
+  printf '%s --wait %s' "${CONF[HEALTH_COMMAND]}" "${API_SERVER_START_SECONDS}"
+}
+
+# Prints how to build the first change again from an edited specification.
+print_rebuild_hint() {
+  printf 'Then, on the workstation: %s' "$(print_amend_command "${CONF[CHANGE]}")"
+}
+
+# Prints how to remove Kubernetes from this host. `kubeadm reset` empties the data directory that a local etcd's
+# manifest names, or else /var/lib/etcd (kubernetes cmd/kubeadm/app/cmd/phases/reset/removeetcdmember.go).
+print_reset_hint() {
+  if [[ -e ${CONF[STATIC_POD_MANIFEST]} ]] || compgen -G '/var/lib/etcd/member*' > /dev/null; then
+    printf 'Then stop the API server: mv %s /etc/kubernetes/\n' "${API_SERVER_MANIFEST}"
+    printf 'Do not reset this host with kubeadm, because that would delete the etcd data on it.'
+  else
+    printf 'Then run this command on this host: kubeadm reset'
+  fi
+}

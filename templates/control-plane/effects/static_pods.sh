@@ -1,0 +1,40 @@
+# shellcheck shell=bash
+# The changes that stop and start the static Pods.
+
+# Sends a signal to the processes that list_host_processes finds.
+# Arguments:
+#   The signal's name; the processes' name.
+signal_host_processes() {
+  local signal=$1 name=$2 pid
+  for pid in $(list_host_processes "${name}"); do
+    if kill -s "${signal}" "${pid}" 2> /dev/null; then
+      log_effect "sent SIG${signal} to ${name} (process ${pid})"
+    fi
+  done
+}
+
+# Renames the API server's manifest, so that the change survives a power failure. Exits on failure.
+# Arguments:
+#   The current path and the new path.
+move_api_server_manifest() {
+  local source=$1 destination=$2
+  if ! mv -fT -- "${source}" "${destination}" || ! flush_paths "${source%/*}" "${destination%/*}"; then
+    die "${EXIT_UNHEALTHY}" "cannot move ${source} to ${destination}" \
+      "Make the file system writable, then run this command again."
+  fi
+  log_effect "moved ${source} to ${destination}"
+}
+
+# Removes the manifest of a stacked etcd, which the journal of the switch has saved.
+# Returns:
+#   1 on failure.
+remove_stacked_etcd_manifest() {
+  local manifest=${CONF[STATIC_POD_MANIFEST]}
+  rm -f -- "${manifest}" && flush_paths "${manifest%/*}" || return 1
+  log_effect "removed ${manifest}, which stops the previous etcd; its data stays in place"
+}
+
+# Sets the modification time of the etcd CA file to the present.
+touch_ca_file() {
+  touch -c -- "${CA_FILE}"
+}

@@ -1,0 +1,143 @@
+# shellcheck shell=bash
+# The health checks of the API server's connection to etcd.
+
+HAS_PENDING_STEP=no # Whether the API server must still be reconfigured or restarted to use the installed files.
+
+# Records the `etcd` verdict: ok if all members accept this host's client certificate, failed if none does.
+# Globals:
+#   Sets METRIC_VALUES[members_healthy].
+report_etcd_connectivity() {
+  local name failures=''
+  query_member_versions
+  METRIC_VALUES[members_healthy]=$((${#MEMBERS[@]} - ${#MEMBER_ERRORS[@]}))
+  for name in "${!MEMBER_ERRORS[@]}"; do
+    failures+=" ${name}: ${MEMBER_ERRORS[${name}]};"
+  done
+  if ((METRIC_VALUES[members_healthy] == 0)); then
+    PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd failed \
+      "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
+      "If no other check shows a cause on this host, run this on one of the members: ${CONF[HEALTH_COMMAND]}
+If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIENT_PORT]} from this host to them."
+  elif [[ -n ${failures} ]]; then
+    PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd warning \
+      "no response from${failures%;}" \
+      "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"
+  fi
+  pass_check_by_default etcd "every member accepts this host's client certificate"
+}
+
+# Records the `api-server` verdict: whether the API server is ready, reaches etcd, and uses the installed files.
+# Globals:
+#   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
+report_api_server_readiness() {
+  METRIC_VALUES[api_server_ready]=0
+  HAS_PENDING_STEP=no
+  if is_switch_unfinished; then
+    record_verdict api-server failed "the switch of the API server to ${CONF[CLUSTER]} is unfinished" \
+      "$(print_finish_switch_hint)"
+    return 0
+  elif ! has_api_server_manifest; then
+    record_verdict api-server warning "this host has no manifest for an API server" \
+      "To see the next step, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+    return 0
+  fi
+  api_server_request '/readyz?verbose' || true
+  if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
+    record_verdict api-server failed "the API server's own check of etcd fails" "$(print_api_server_hint)"
+    return 0
+  elif [[ ${HTTP_STATUS} == 403 ]]; then
+    record_verdict api-server failed "the API server forbids the request for its readiness" \
+      "That also happens until it has read its RBAC rules from etcd. $(print_api_server_hint)"
+    return 0
+  elif is_access_denied; then
+    record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \
+      "Unless it has just started, renew its client certificate: kubeadm certs renew apiserver-kubelet-client"
+    return 0
+  elif [[ ${HTTP_STATUS} != 200 ]]; then
+    record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \
+      "$(print_api_server_hint)"
+    return 0
+  fi
+  METRIC_VALUES[api_server_ready]=1
+  report_unused_link
+  pass_check_by_default api-server "the API server is ready and can reach etcd"
+}
+
+# Adds a warning to the `api-server` verdict if the manifest or the process disagrees with the installed link.
+# Globals:
+#   Sets HAS_PENDING_STEP.
+report_unused_link() {
+  local hint="Run this on one control plane at a time: ${INSTALLED_COMMAND} link"
+  if ! has_link_flags "${API_SERVER_MANIFEST}" || has_unlinked_process; then
+    HAS_PENDING_STEP=yes
+    record_verdict api-server warning "the API server is ready, but is not using the installed configuration yet" \
+      "Its etcd endpoints or certificate files differ. ${hint}"
+  elif has_outdated_ca; then
+    if is_api_server_restart_needed; then
+      HAS_PENDING_STEP=yes
+    else
+      hint="The second round of the CA rotation restarts it. To do that now: ${INSTALLED_COMMAND} link"
+    fi
+    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" "${hint}"
+  fi
+}
+
+# Prints what to check if the API server fails. The `etcd` verdict tests only the bundle's settings, so this names the
+# settings with which the API server connects differently.
+print_api_server_hint() {
+  local flag name advice=''
+  if ! is_link_in_effect; then
+    printf 'It does not use the installed etcd members or certificates. Run: %s link\n' "${INSTALLED_COMMAND}"
+  fi
+  while IFS= read -r flag; do
+    name=${flag%%=*}
+    if [[ ${name} =~ ^--etcd-[a-z-]+$ && " ${LINK_FLAGS[*]} " != *" ${name#--} "* ]]; then
+      advice+=" Check that ${name} is intended."
+    fi
+  done < <(list_api_server_flags "${API_SERVER_MANIFEST}")
+  if grep -q -s -i -E 'name: .?https_proxy' -- "${API_SERVER_MANIFEST}"; then
+    advice+=" It sets HTTPS_PROXY, so check that NO_PROXY has the members' addresses."
+  fi
+  if [[ -n ${advice} ]]; then
+    printf 'Review the etcd settings in %s.%s\n' "${API_SERVER_MANIFEST}" "${advice}"
+  fi
+  printf '%s' "${API_SERVER_LOG_HINT}"
+}
+
+# Checks the containerd that the bundles provide, if they do.
+report_managed_containers() {
+  if has_managed_binaries; then
+    report_containers
+  fi
+}
+
+# Records the "runtime" verdict, which appears if the API server fails and the container runtime may be the cause.
+report_runtime_failure() {
+  local error socket=${CONF[RUNTIME_ENDPOINT]#unix://}
+  has_check_problem api-server || return 0
+  if error=$(find_runtime_start_error); then
+    record_verdict runtime warning "the container runtime has logged: ${error}" \
+      "Remove the cause of that error, and run: systemctl restart $(print_runtime_unit)"
+  elif [[ ! -S ${socket} ]]; then
+    record_verdict runtime warning "there is no container runtime socket at ${socket}" \
+      "Start the runtime: systemctl restart $(print_runtime_unit)"
+  fi
+}
+
+# Records the "diagnosis" verdict, which appears if no API server runs and a log shows why.
+report_api_server_error() {
+  local error
+  if ! has_check_problem api-server || has_check_problem runtime || ! has_api_server_ended; then
+    return 0
+  fi
+  if ! systemctl is-active --quiet kubelet 2> /dev/null && error=$(find_kubelet_exit_cause); then
+    record_verdict diagnosis warning "kubelet has failed: ${error:0:400}" \
+      "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
+  elif error=$(find_api_server_exit_cause); then
+    record_verdict diagnosis warning "the API server has exited with: ${error}" \
+      "Remove the cause of that error. The API server's settings are in ${API_SERVER_MANIFEST}."
+  elif error=$(find_pod_start_error kube-apiserver 400); then
+    record_verdict diagnosis warning "kubelet has failed to start the API server's Pod: ${error}" \
+      "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
+  fi
+}

@@ -1,0 +1,96 @@
+# shellcheck shell=bash
+# The steps of `link`.
+#
+# Each step compares what is live, and makes at most one atomic change, so an interrupted run can simply be repeated.
+# A rollback is the same operation for the previous bundle.
+
+# This file in the directory of a journal makes its rollback include the link. An entry would do, but the installers
+# of earlier releases call a journal with an unknown entry damaged.
+readonly LINK_MARKER=linked
+
+# Records that the `link` verb is about to change something for the newest change. Exits on failure.
+journal_link() {
+  local dir
+  capture_first_line dir list_generations
+  if [[ ${VERB} == link && -n ${dir} ]] && ! write_state_file "${dir}/${LINK_MARKER}" ''; then
+    die "${EXIT_UNHEALTHY}" "cannot write to ${dir}" "Free up disk space, then run this command again."
+  fi
+}
+
+# Sets the link in the API server's manifest, which may be parked, and in kubeadm's configuration file.
+# Exits with EXIT_PREFLIGHT if the manifest cannot be edited safely.
+link_files() {
+  local manifest config=${CONF[KUBEADM_CONFIG]}
+  manifest=$(print_api_server_manifest_path)
+  if ! has_link_flags "${manifest}"; then
+    if ! write_private_file linked.yaml print_linked_manifest "${manifest}"; then
+      die "${EXIT_PREFLIGHT}" "cannot edit the etcd flags in ${manifest} safely, so it was not changed" \
+        "$(print_manifest_edit_hint "${manifest}")"
+    fi
+    journal_link
+    replace_site_file "${manifest}" "${PRIVATE_TMP_DIR}/linked.yaml"
+  fi
+  if [[ ! -f ${config} ]] || is_config_linked < "${config}"; then
+    return 0
+  elif write_private_file linked.yaml print_linked_config < "${config}"; then
+    journal_link
+    replace_site_file "${config}" "${PRIVATE_TMP_DIR}/linked.yaml"
+  else
+    warn "cannot edit ${config} safely, so it was not changed" \
+      "Before you use it with kubeadm, set this section:"$'\n'"$(print_etcd_section)"
+  fi
+}
+
+# Waits until an API server with the link and the installed CA is ready. Exits with EXIT_UNHEALTHY if none is in time.
+link_running_api_server() {
+  local stopped_pid=''
+  # kubelet itself restarts an API server whose manifest has changed.
+  if has_outdated_ca && ! has_unlinked_process; then
+    journal_link
+    stopped_pid=$(get_api_server_pid)
+    signal_host_processes TERM kube-apiserver
+  fi
+  HEALTH_REASON='waiting for the API server to become ready with the current members and CA'
+  if ! retry "${API_SERVER_START_SECONDS}" 1 is_linked_api_server_ready "${stopped_pid}"; then
+    die "${EXIT_UNHEALTHY}" "the API server is not ready with the current members and CA" \
+      "For the cause, run: ${CONF[HEALTH_COMMAND]}" "Then, to continue, run: $(print_verb_command link)"
+  fi
+}
+
+# Returns 0 if an API server with the link is ready.
+# Arguments:
+#   The ID of a process that must have ended, or an empty string.
+is_linked_api_server_ready() {
+  local stopped_pid=$1
+  [[ ! -d /proc/${stopped_pid:-none} ]] && ! has_unlinked_process && is_api_server_ready
+}
+
+# Sets the link in the kubeadm-config ConfigMap. Exits with EXIT_UNHEALTHY on failure.
+# Arguments:
+#   Optionally, the hint that says how to try again.
+link_stored_config() {
+  local retry_hint=${1:-"Then, to continue, run: $(print_verb_command link)"}
+  if ! has_cluster_access || ! retry "${STORED_CONFIG_SECONDS}" 2 try_linking_stored_config; then
+    die "${EXIT_UNHEALTHY}" "cannot update the kubeadm-config ConfigMap: ${HEALTH_REASON}" \
+      "Do not run kubeadm upgrade or kubeadm join yet, because they may use other etcd endpoints." \
+      "$(print_cluster_access_hint)" "${retry_hint}"
+  fi
+}
+
+# Makes one attempt to set the link in the ConfigMap. Exits with EXIT_UNHEALTHY if it cannot be edited safely.
+# Returns:
+#   1 if a request fails.
+try_linking_stored_config() {
+  local config
+  load_stored_config || return 1
+  if [[ -z ${STORED_CONFIG} ]] || is_config_linked <<< "${STORED_CONFIG}"; then
+    return 0
+  elif ! config=$(print_linked_config <<< "${STORED_CONFIG}"); then
+    die "${EXIT_UNHEALTHY}" "cannot edit the kubeadm-config ConfigMap safely, so it was not changed" \
+      "Open it: kubectl --kubeconfig ${ADMIN_KUBECONFIG} --namespace kube-system edit configmap kubeadm-config" \
+      "Write its ClusterConfiguration in block style with this section, and then run this command again:" \
+      "$(print_etcd_section)"
+  fi
+  journal_link
+  replace_stored_config "${config}"
+}

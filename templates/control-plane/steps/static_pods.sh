@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# Stopping and starting the static Pods of this control plane.
+
+# Parks the API server's manifest and waits until the process has ended. Exits with EXIT_UNHEALTHY if it does not.
+stop_api_server() {
+  if has_api_server_manifest; then
+    if [[ -f ${PARKED_API_SERVER_MANIFEST} ]]; then
+      save_edited_copy "${PARKED_API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}" || exit "${EXIT_FAILED}"
+    fi
+    move_api_server_manifest "${API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}"
+  fi
+  HEALTH_REASON='waiting for kubelet to stop the API server'
+  if retry "${API_SERVER_STOP_SECONDS}" 0.1 is_api_server_port_closed; then
+    # Open watches would keep the API server alive, and able to write, until kubelet kills it after 30 seconds.
+    signal_host_processes KILL kube-apiserver
+    if retry "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_ended; then
+      return 0
+    fi
+  fi
+  die "${EXIT_UNHEALTHY}" "the API server is still running, although its manifest has been moved" \
+    "Check that kubelet is running: systemctl status kubelet" "Then run this command again."
+}
+
+# Puts a parked manifest back, so that kubelet starts the API server.
+start_api_server() {
+  if is_api_server_parked; then
+    move_api_server_manifest "${PARKED_API_SERVER_MANIFEST}" "${API_SERVER_MANIFEST}"
+  fi
+}
+
+# Waits until the API server on this host is ready.
+# Returns:
+#   1 if it is not ready in time.
+wait_for_api_server() {
+  HEALTH_REASON='waiting for the API server to become ready'
+  # The downtime does not depend on the next attempt, but each one takes CPU time from the starting API server.
+  retry "${API_SERVER_START_SECONDS}" 2 is_api_server_ready
+}
+
+# Waits until kubelet has replaced the API server, and the new one is ready.
+# Arguments:
+#   The ID of the previous process.
+# Returns:
+#   1 if that does not happen in time.
+wait_for_new_api_server() {
+  local previous_pid=$1
+  HEALTH_REASON='waiting for kubelet to stop the API server'
+  retry "${API_SERVER_STOP_SECONDS}" 1 test ! -d "/proc/${previous_pid:-none}" && wait_for_api_server
+}
+
+# Restarts the clients of the API server on this host, which drops their caches. The restart of kubelet also ends the
+# back-off of containers that have failed while the API server was stopped.
+restart_api_clients() {
+  signal_host_processes TERM kube-controller-manager
+  signal_host_processes TERM kube-scheduler
+  control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: systemctl restart kubelet"
+}
