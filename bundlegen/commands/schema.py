@@ -43,12 +43,16 @@ class FailureOutput(TypedDict):
 
 
 class HostCheckOutput(TypedDict):
-    """The result of one check on a host. Since 0.7, a health check also classifies each warning and failure."""
+    """The result of one check on a host. Since 0.7, a health check also classifies each warning and failure.
+
+    Since 0.8, ``state`` says whether the check has run. It has passed only if it is ``ok`` and ``checked``.
+    """
 
     name: str
     verdict: Literal["ok", "warning", "failed"]
     text: str
     hint: str
+    state: NotRequired[Literal["checked", "not-applicable", "not-checked"]]
     code: NotRequired[str]
     kind: NotRequired[Literal["obstacle", "repairable", "data", "symptom", "note"]]
     paths: NotRequired[list[str]]

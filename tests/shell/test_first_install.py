@@ -33,12 +33,13 @@ def run_on_terminal(host, payload, *arguments):
 
 def test_terminal_shows_only_checks_that_need_attention(host):
     host.set_stub("fstype", "nfs")
-    piped = re.findall(r"^  (ok|warning) +(\S+)", host.expect_exit(0, Payload(), "preflight"), re.MULTILINE)
+    output = host.expect_exit(0, Payload(), "preflight")
+    piped = re.findall(r"^  (ok|warning) +(\S+) ++(?!does not apply)", output, re.MULTILINE)
     problems = [verdict for verdict in piped if verdict[0] != "ok"]
     shown = run_on_terminal(host, Payload(), "preflight")
     assert ("warning", "data-dir") in problems
     assert re.findall(r"^  (ok|warning) +(\S+)", shown, re.MULTILINE) == problems
-    assert f"{len(piped) - len(problems)} of {len(piped)} checks are ok" in shown
+    assert f"{len(piped) - len(problems)} of {len(piped)} checks passed" in shown
 
 
 def test_install_on_a_terminal_lists_its_files_only_in_the_receipt(host):

@@ -1,5 +1,11 @@
 # shellcheck shell=bash
 # Recording and printing of check results (verdicts), for both preflight checks and health checks.
+#
+# A verdict is ok, warning or failed, and decides the exit status. Its state says whether the check has run: checked,
+# not-applicable or not-checked. A check has passed only if it is both ok and checked.
+
+# A recap follows the problems if they take more rows than this on a console, which has 25 rows and cannot scroll back.
+readonly CONSOLE_COLUMNS=80 MAX_ROWS_WITHOUT_RECAP=14
 
 CURRENT_CHECK=''       # the name of the check that is running
 FAILURE_VERDICT=failed # the verdict that fail_check records; a caller can override it with a local variable
@@ -8,7 +14,7 @@ FAILURE_VERDICT=failed # the verdict that fail_check records; a caller can overr
 NEXT_START_VERDICT=warning
 
 # These parallel arrays have one element per verdict. A check may record several verdicts.
-CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
+CHECK_NAME=() CHECK_VERDICT=() CHECK_STATE=() CHECK_TEXT=() CHECK_HINT=()
 CHECK_CODE=() CHECK_KIND=() CHECK_PATHS=() CHECK_EDITED_PATHS=()
 FAILED_CHECK_COUNT=0     # the number of `failed` verdicts
 CHECKS_WITH_PROBLEMS=' ' # the checks that have a verdict other than `ok`, each name surrounded by spaces
@@ -16,7 +22,7 @@ CHECKS_WITH_PROBLEMS=' ' # the checks that have a verdict other than `ok`, each 
 # Discards all recorded verdicts.
 # Globals: resets the CHECK_* arrays, FAILED_CHECK_COUNT and CHECKS_WITH_PROBLEMS.
 clear_verdicts() {
-  CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
+  CHECK_NAME=() CHECK_VERDICT=() CHECK_STATE=() CHECK_TEXT=() CHECK_HINT=()
   CHECK_CODE=() CHECK_KIND=() CHECK_PATHS=() CHECK_EDITED_PATHS=()
   FAILED_CHECK_COUNT=0
   CHECKS_WITH_PROBLEMS=' '
@@ -39,6 +45,7 @@ record_verdict() {
   fi
   CHECK_NAME+=("${name}")
   CHECK_VERDICT+=("${verdict}")
+  CHECK_STATE+=(checked)
   CHECK_TEXT+=("${message}")
   CHECK_HINT+=("${hint}")
   CHECK_CODE+=("${code}")
@@ -82,48 +89,171 @@ has_check_problem() {
   [[ ${CHECKS_WITH_PROBLEMS} == *" ${name} "* ]]
 }
 
-# Records `ok` for a check unless it already has a verdict.
-# Arguments: check name, message.
+# Tests whether a check has recorded any verdict.
+# Arguments: check name.
+has_verdict() {
+  local name=$1
+  [[ " ${CHECK_NAME[*]} " == *" ${name} "* ]]
+}
+
+# Records that a check has passed, unless it already has a verdict.
+# Arguments: check name, what it has observed.
 pass_check_by_default() {
   local name=$1 message=$2
-  if [[ " ${CHECK_NAME[*]} " != *" ${name} "* ]]; then
+  if ! has_verdict "${name}"; then
     record_verdict "${name}" ok "${message}"
   fi
 }
 
-# Prints the verdicts as a table, with the hint below each warning and failure.
-# Arguments: optionally, a verdict to leave out.
-print_verdicts() {
-  local omitted=${1-} index line
+# Records that there is nothing to check on this host or in this run, unless the check already has a verdict.
+# Arguments: check name, reason.
+record_not_applicable() {
+  local name=$1 reason=$2
+  if ! has_verdict "${name}"; then
+    record_verdict "${name}" ok "does not apply: ${reason}"
+    CHECK_STATE[-1]=not-applicable
+  fi
+}
+
+# Records that a check applies, but that all or part of it could not run. This changes no exit status.
+# Arguments: check name; reason; one sentence on what would make the check possible.
+record_not_checked() {
+  local name=$1 reason=$2 remedy=$3
+  record_verdict "${name}" ok "not checked: ${reason}" "${remedy}"
+  CHECK_STATE[-1]=not-checked
+}
+
+# Does the same as record_not_checked, with a warning. Use it if the obstacle is itself a sign of trouble.
+# Arguments: check name, message, optional hint.
+warn_not_checked() {
+  local name=$1
+  record_verdict "${name}" warning "${@:2}"
+  CHECK_STATE[-1]=not-checked
+}
+
+# Records that a check could not run because it needs root.
+# Arguments: check name; what only root can do, such as "read the installed files".
+record_needs_root() {
+  local name=$1 action=$2
+  record_not_checked "${name}" "only root can ${action}" "Run the same command with sudo."
+}
+
+# Records that a check could not run because of a problem that another check has reported.
+# Arguments: check name; the name of the other check.
+record_blocked_by() {
+  local name=$1 other_name=$2
+  record_not_checked "${name}" "it depends on the ${other_name} check" "Fix the problem of the ${other_name} check."
+}
+
+# Gets the word that stands for a verdict in text output: ok, unknown, warning or failed.
+# Arguments: the index of the verdict; result variable.
+get_verdict_label() {
+  local _index _result=$2
+  parse_number _index "$1"
+  if [[ ${CHECK_VERDICT[_index]} == ok && ${CHECK_STATE[_index]} == not-checked ]]; then
+    printf -v "${_result}" unknown
+  else
+    printf -v "${_result}" '%s' "${CHECK_VERDICT[_index]}"
+  fi
+}
+
+# Prints rows of the table of verdicts, with the hint below each warning and failure.
+# Arguments: the indentation of the hints; optionally, the only label to print.
+print_verdict_rows() {
+  local indentation=$1 wanted_label=${2-} index label line
   for index in "${!CHECK_NAME[@]}"; do
-    if [[ ${CHECK_VERDICT[index]} == "${omitted}" ]]; then
-      continue
-    fi
-    printf -v line '  %-7s  %-14s %s' "${CHECK_VERDICT[index]}" "${CHECK_NAME[index]}" "${CHECK_TEXT[index]}"
-    log_info "${line}"
+    get_verdict_label "${index}" label
+    [[ ${label} == "${wanted_label:-${label}}" ]] || continue
+    printf -v line '  %-7s  %-14s %s' "${label}" "${CHECK_NAME[index]}" "${CHECK_TEXT[index]}"
+    write_line "${line}"
     if [[ ${CHECK_VERDICT[index]} != ok && -n ${CHECK_HINT[index]} ]]; then
       while IFS= read -r line; do
-        printf -v line '  %24s %s' '' "${line}"
-        log_info "${line}"
+        printf -v line '%*s%s' "${indentation}" '' "${line}"
+        write_line "${line}"
       done <<< "${CHECK_HINT[index]}"
     fi
   done
 }
 
-# Prints the verdicts of a preflight. A terminal gets only those that need attention, and a count of the others.
-print_preflight_verdicts() {
-  local verdict passed_count=0
-  if [[ ! -t 1 ]]; then
-    print_verdicts
-    return 0
+# Prints the verdicts, and then what could not be checked. On a terminal, the checks that are ok are only counted.
+print_verdicts() {
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_verdict_rows 27 >&2
+  elif [[ -t 1 ]]; then
+    print_folded_verdicts
+  else
+    print_verdict_rows 27
   fi
-  print_verdicts ok
-  for verdict in "${CHECK_VERDICT[@]}"; do
-    if [[ ${verdict} == ok ]]; then
+  print_unchecked_summary
+}
+
+# Prints one line for the checks that are ok, and then the other verdicts, the worst last.
+print_folded_verdicts() {
+  local index label line warned failed passed_count=0 inapplicable_count=0 row_count=0
+  for index in "${!CHECK_NAME[@]}"; do
+    if [[ ${CHECK_STATE[index]} == not-applicable ]]; then
+      inapplicable_count=$((inapplicable_count + 1))
+    elif [[ ${CHECK_STATE[index]} == checked && ${CHECK_VERDICT[index]} == ok ]]; then
       passed_count=$((passed_count + 1))
     fi
   done
-  log_info "${passed_count} of ${#CHECK_VERDICT[@]} checks are ok. To list them all, add \"| cat\" to the command."
+  line="${passed_count} of $((${#CHECK_NAME[@]} - inapplicable_count)) checks passed."
+  write_line "${line} To list them all, add \"| cat\" to the command."
+  while IFS= read -r line; do
+    write_line "${line}"
+    row_count=$((row_count + (${#line} + CONSOLE_COLUMNS - 1) / CONSOLE_COLUMNS))
+  done < <(for label in unknown warning failed; do print_verdict_rows 4 "${label}"; done)
+  if ((row_count > MAX_ROWS_WITHOUT_RECAP)); then
+    warned=$(list_checks_with_verdict warning)
+    failed=$(list_checks_with_verdict failed)
+    write_line "${warned:+Warnings: ${warned}. }${failed:+Failed: ${failed}. }To scroll, add \"| more\" to the command."
+  fi
+}
+
+# Prints the names of the checks that have a verdict, separated by commas.
+# Arguments: `warning` or `failed`.
+list_checks_with_verdict() {
+  local verdict=$1 index names=''
+  for index in "${!CHECK_NAME[@]}"; do
+    if [[ ${CHECK_VERDICT[index]} == "${verdict}" && ${names}, != *", ${CHECK_NAME[index]},"* ]]; then
+      names+=", ${CHECK_NAME[index]}"
+    fi
+  done
+  printf '%s' "${names#, }"
+}
+
+# Prints the names of the checks that could not run, separated by commas.
+list_unchecked() {
+  local index names=''
+  for index in "${!CHECK_NAME[@]}"; do
+    if [[ ${CHECK_STATE[index]} == not-checked && ${names}, != *", ${CHECK_NAME[index]},"* ]]; then
+      names+=", ${CHECK_NAME[index]}"
+    fi
+  done
+  printf '%s' "${names#, }"
+}
+
+# Prints the checks that could not run, with one line for each remedy.
+print_unchecked_summary() {
+  local index remedy
+  local -a remedies=()
+  local -A names_by_remedy=()
+  for index in "${!CHECK_NAME[@]}"; do
+    [[ ${CHECK_STATE[index]} == not-checked ]] || continue
+    remedy=${CHECK_HINT[index]}
+    if [[ ${CHECK_VERDICT[index]} != ok || -z ${remedy} ]]; then
+      remedy='See above.'
+    fi
+    if [[ -z ${names_by_remedy[${remedy}]-} ]]; then
+      remedies+=("${remedy}")
+    fi
+    if [[ ${names_by_remedy[${remedy}]-}, != *", ${CHECK_NAME[index]},"* ]]; then
+      names_by_remedy[${remedy}]+=", ${CHECK_NAME[index]}"
+    fi
+  done
+  for remedy in "${remedies[@]}"; do
+    log_info "Not checked: ${names_by_remedy[${remedy}]#, }. ${remedy}"
+  done
 }
 
 # Prints only the warnings and failures, on standard error.
@@ -145,8 +275,9 @@ verdicts_json() {
   local index separator=''
   printf '['
   for index in "${!CHECK_NAME[@]}"; do
-    json_printf "${separator}"'{"name": %s, "verdict": %s, "text": %s, "hint": %s' \
-      "${CHECK_NAME[index]}" "${CHECK_VERDICT[index]}" "${CHECK_TEXT[index]}" "${CHECK_HINT[index]}"
+    json_printf "${separator}"'{"name": %s, "verdict": %s, "text": %s, "hint": %s, "state": %s' \
+      "${CHECK_NAME[index]}" "${CHECK_VERDICT[index]}" "${CHECK_TEXT[index]}" "${CHECK_HINT[index]}" \
+      "${CHECK_STATE[index]}"
     if [[ ${VERB} == health && ${CHECK_VERDICT[index]} != ok ]]; then
       print_classification_fields "${index}"
     fi
@@ -185,7 +316,7 @@ report_preflight() {
   if [[ ${JSON_OUTPUT} == yes ]]; then
     print_output_of print_preflight_json "${exit_status}"
   else
-    print_preflight_verdicts
+    print_verdicts
     if ((FAILED_CHECK_COUNT > 0)); then
       log_info "This host is not ready for this bundle. Nothing was changed."
     else
@@ -193,4 +324,9 @@ report_preflight() {
     fi
   fi
   exit "${exit_status}"
+}
+
+# Prints the verdicts of an enrollment.
+print_preflight_verdicts() {
+  print_verdicts
 }

@@ -114,9 +114,13 @@ report_quorum_during_reboot() {
 
 # Prints the last line of the report for --before-reboot.
 print_reboot_result() {
-  if has_passed_health_checks; then
-    printf 'This host is ready to reboot.'
+  local unchecked
+  unchecked=$(list_unchecked)
+  if ! has_passed_health_checks; then
+    printf 'Do not reboot this host: these checks failed: %s' "$(list_checks_with_verdict failed)"
+  elif [[ -n ${unchecked} ]]; then
+    printf 'No check forbids a reboot, but these could not run: %s' "${unchecked}"
   else
-    printf 'Do not reboot this host: these checks failed: %s' "$(list_failed_checks)"
+    printf 'This host is ready to reboot.'
   fi
 }

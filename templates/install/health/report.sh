@@ -202,17 +202,6 @@ has_passed_health_checks() {
   ((FAILED_CHECK_COUNT == 0)) && [[ ${REQUIRE_ALL_MEMBERS} == no || ${HEALTH_LEVEL} == cluster ]]
 }
 
-# Prints the names of the failed checks, separated by commas.
-list_failed_checks() {
-  local index failed_names=''
-  for index in "${!CHECK_NAME[@]}"; do
-    if [[ ${CHECK_VERDICT[index]} == failed && ${failed_names}, != *", ${CHECK_NAME[index]},"* ]]; then
-      failed_names+=", ${CHECK_NAME[index]}"
-    fi
-  done
-  printf '%s' "${failed_names#, }"
-}
-
 # Prints the last line of the health report, which calls nothing healthy unless the exit status is 0.
 print_health_result() {
   if [[ ${NEXT_START_VERDICT} == failed ]]; then
@@ -223,7 +212,7 @@ print_health_result() {
     printf 'The cluster %s is not healthy: %d of %d members are serving, as seen from this host. %s' \
       "${CONF[CLUSTER]}" "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" "${NEXT_STEP_HINT}"
   else
-    printf 'This member is not healthy: these checks failed: %s' "$(list_failed_checks)"
+    printf 'This member is not healthy: these checks failed: %s' "$(list_checks_with_verdict failed)"
   fi
 }
 
