@@ -10,7 +10,7 @@ from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.procedure.control_planes import wait_for_api_servers
 from bundlegen.procedure.outline import BundleHost, Outline
 from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
-from bundlegen.procedure.restore import prepare_members
+from bundlegen.procedure.restore import prepare_members, restart_watchers
 from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, expect_line, run_bundles, wait_for_members
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Procedure, Step
@@ -207,17 +207,15 @@ def _roll_back(change: Outline) -> list[Step]:
         steps = [
             *_stop_api_servers(change, planes, f"Stop every API server, {reason}"),
             *start_old_etcd,
-            *do_at("control-planes", "Put back the previous certificates and manifests, and restart kubelet."),
+            *do_at(
+                "control-planes",
+                "Put back the previous certificates and manifests, which starts the API servers.",
+                note="Then restart kube-controller-manager, kube-scheduler and kubelet.",
+            ),
         ]
     return [
         *steps,
-        *do_at(
-            "nodes",
-            "Restart kubelet, because its cache may be newer than the old etcd.",
-            "systemctl restart kubelet",
-            kind="restart-kubelet",
-            parallel=True,
-        ),
+        *restart_watchers("the old etcd"),
         *run_bundles(
             change,
             change.member_hosts[::-1],

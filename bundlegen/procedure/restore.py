@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.addresses import format_url_host
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
@@ -41,13 +42,7 @@ def list_restore_steps(change: Outline) -> Procedure:
             *prepare_members(change),
         ),
         implementation=(
-            *do_on_control_planes(
-                change,
-                "Stop the API servers, if there are any, because their caches would not match the restored data.",
-                STOP_API_SERVER_COMMAND,
-                kind="stop-api-server",
-                parallel=True,
-            ),
+            *_stop_api_servers(change, "the restored data"),
             *run_bundles(
                 change,
                 [host for host in members if host.name in previous_names],
@@ -77,7 +72,7 @@ def list_restore_steps(change: Outline) -> Procedure:
             *_reconnect_kubernetes(change),
         ),
         verification=tuple(control_planes.wait_for_api_servers(change.control_planes)),
-        rollback=tuple(roll_back_with_bundles(change)),
+        rollback=tuple(_roll_back(change)),
     )
 
 
@@ -104,21 +99,68 @@ def _reconnect_kubernetes(change: Outline) -> list[Step]:
         *control_planes.install_files(change),
         *control_planes.link(change, "set-endpoints", "Give the stopped API servers the members' addresses."),
         *unlisted_control_planes.edit_manifest(change, PARKED_MANIFEST),
-        *do_on_control_planes(
-            change,
-            "Start the API servers, and restart the components that cache their data.",
-            START_API_SERVER_COMMAND,
-            kind="start-api-server",
-        ),
+        *_start_api_servers(change),
         # The ConfigMap is part of the restored data, so it may be outdated even if the members have not changed.
         *control_planes.link(change, "upload-config", "Wait for the API servers, and update kubeadm's configuration."),
         *unlisted_control_planes.edit_stored_config(change),
         *control_planes.restart_runtime(change),
+        *_restart_kubelets("the restored data"),
+    ]
+
+
+def _roll_back(change: Outline) -> list[Step]:
+    """Return the steps that put the old data back. Like the restore, they replace the data under Kubernetes."""
+    old_members = [host for host in change.member_hosts if change.was_member(host)] or change.members_before
+    old_endpoints = ",".join(
+        f"https://{format_url_host(member.address)}:{change.client_port}" for member in change.members_before
+    )
+    set_old_endpoints = do_at(
+        "control-planes",
+        "Point the API servers at the old members' addresses again.",
+        kind="set-endpoints",
+        note=f"Set `--etcd-servers={old_endpoints}` in `{PARKED_MANIFEST}`.",
+    )
+    return [
+        *_stop_api_servers(change, "the old data"),
+        *roll_back_with_bundles(change),
+        *do_on_hosts(change.removed_members, "Run the last bundle that the host had, which puts its old data back."),
+        *wait_for_members(change, old_members[:1], "Wait until the old members are healthy."),
+        *(set_old_endpoints if change.has_new_endpoints and not change.control_planes else ()),
+        *_start_api_servers(change),
+        # A control plane whose first bundle was rolled back has no health command.
+        *control_planes.wait_for_api_servers([host for host in change.control_plane_hosts if host.after]),
+        *restart_watchers("the old data"),
+    ]
+
+
+def restart_watchers(data: str) -> list[Step]:
+    """Return the steps that follow the start of the API servers on ``data``, whose revision is lower than before.
+
+    A client that resumes its watch at the higher revision gets no events and no error (etcd.io, Disaster recovery).
+    """
+    return [
+        *_restart_kubelets(data),
         *do_at(
-            "nodes",
-            "Restart kubelet, because its cache may be newer than the restored data.",
-            "systemctl restart kubelet",
-            kind="restart-kubelet",
-            parallel=True,
+            "control-planes",
+            "Restart every other client that watches the API, because the revision has fallen.",
+            note="Until then, they see no changes and report no error. On one control plane, run `kubectl -n NAMESPACE "
+            "rollout restart daemonset,deployment,statefulset` for `kube-system`, which has kube-proxy and CoreDNS, "
+            "and for the namespace of each network plugin, ingress controller and operator. Also restart the "
+            "controllers that run outside the cluster, and any direct client of etcd.",
         ),
     ]
+
+
+def _stop_api_servers(change: Outline, data: str) -> list[Step]:
+    description = f"Stop the API servers, if there are any, because their caches would not match {data}."
+    return do_on_control_planes(change, description, STOP_API_SERVER_COMMAND, kind="stop-api-server", parallel=True)
+
+
+def _start_api_servers(change: Outline) -> list[Step]:
+    description = "Start the API servers, and restart the components that cache their data."
+    return do_on_control_planes(change, description, START_API_SERVER_COMMAND, kind="start-api-server")
+
+
+def _restart_kubelets(data: str) -> list[Step]:
+    description = f"Restart kubelet, because its cache may be newer than {data}."
+    return do_at("nodes", description, "systemctl restart kubelet", kind="restart-kubelet", parallel=True)

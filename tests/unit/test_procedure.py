@@ -49,6 +49,22 @@ def test_restore_links_before_and_after_an_api_server_starts(previous: Any) -> N
     assert [kind for kind in kinds if kind in expected] == expected
 
 
+@pytest.mark.parametrize("moves_in", [False, True])
+@pytest.mark.parametrize("planes", [[], RECONFIGURED], ids=["unlisted", "listed"])
+def test_rollback_of_a_restore_starts_the_api_servers_and_then_restarts_their_clients(
+    planes: Any, moves_in: bool
+) -> None:
+    change = make_change(*planes, operation="restore", moves_in=moves_in, members_before=MOVED_MEMBERS)
+    plan = "\n".join(step.description for step in build_procedure(change).rollback)
+    order = (
+        "[Ss]top (the|every) API server",
+        "([Ss]tarts?|Return) the API servers",
+        "Restart kubelet",
+        "client that watches",
+    )
+    assert re.search(".*".join(order), plan, re.DOTALL), plan
+
+
 @pytest.mark.parametrize("has_moved", [False, True])
 def test_restore_updates_unlisted_api_servers_only_if_the_members_have_moved(has_moved: bool) -> None:
     kinds = list_kinds(
