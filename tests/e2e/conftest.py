@@ -17,6 +17,7 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
+from tests.support.e2e.data_comparison import assert_same_data
 from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
 
 BootHosts = Callable[..., list[Host]]
@@ -68,6 +69,15 @@ def session(worker_session: Session) -> Iterator[Session]:
     """
     yield worker_session
     worker_session.discard(worker_session.hosts)
+
+
+@pytest.fixture(autouse=True)
+def _compare_members(request: pytest.FixtureRequest) -> Iterator[None]:
+    """End each test by comparing the hashes of the members that it leaves serving."""
+    session = request.getfixturevalue("session") if "session" in request.fixturenames else None
+    yield
+    if session is not None:
+        assert_same_data(session)
 
 
 @pytest.fixture(scope="session")

@@ -13,6 +13,7 @@ from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support.e2e.clusters import BuiltCluster, etcdctl
+from tests.support.e2e.data_comparison import assert_same_data
 from tests.support.e2e.running_cluster import install_all
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
@@ -205,3 +206,6 @@ def test_health_names_the_member_whose_database_was_modified(seeded: SeededClust
     assert match, result.stdout
     assert sorted(re.findall(r"\((.*?)\)", match[1])) == ["infra0 infra1", "infra2"]
     assert "DIVERGED: the members of guarded do not hold the same data" in result.stdout
+    with pytest.raises(AssertionError, match="different data"):
+        assert_same_data(seeded.session)
+    edited.power_off()

@@ -99,6 +99,11 @@ class Host:
         run([*self._keeper.enter(), "ip", "link", "delete", f"vb-{self.name}"], check=False)
         cgroups.remove(self._groups, POWER_OFF_PATIENCE)
 
+    @property
+    def is_up(self) -> bool:
+        """Whether the host is running."""
+        return self._container is not None and not self._container.has_exited()
+
     def has_shut_down(self) -> bool:
         """Return whether the host has ended by itself. To complete a reboot, call ``power_off`` and ``boot``."""
         return self._container is not None and self._container.has_exited()
