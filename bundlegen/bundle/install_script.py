@@ -87,6 +87,7 @@ SHARED_PARTS: Final = (
     "facts/installed.sh",
     "facts/journal.sh",
     "facts/json.sh",
+    "facts/member_status.sh",
     "facts/network.sh",
     "facts/open_files.sh",
     "facts/path_safety.sh",

@@ -22,10 +22,11 @@ def choose_restore_revision(transition: Transition, now: datetime) -> int:
     """Return the revision for a restore, or 0 if it is rebuilt from a release that chose none.
 
     It follows the clock, so that it also exceeds the revisions of restores that a lost store has built. The other terms
-    separate restores that were built in quick succession, or with a wrong clock.
+    separate restores that were built in quick succession, or with a wrong clock. A withdrawn restore counts too,
+    because a host may have run it, and the revision is what tells the data of two builds of a move-in apart.
     """
     if transition.existing_entry is not None:
         return transition.existing_entry.restore_revision
     by_clock = int((now - _EPOCH).total_seconds()) * _REVISIONS_PER_SECOND
-    previous = max((change.restore_revision for change in transition.prior_history.changes), default=0)
+    previous = max((change.restore_revision for change in transition.prior_history.builds), default=0)
     return max(by_clock + transition.number * _MIN_STEP, previous + _MIN_STEP)

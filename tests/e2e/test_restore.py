@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen.snapshot.validation import check_snapshot_file
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.writer import keys_of
 from tests.support import fault_injection
@@ -27,6 +28,7 @@ from tests.support.e2e.restore import (
     take_snapshot,
 )
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
+from tests.support.e2e.shutdown import shut_down, stop_network_at_shutdown
 
 NEW_HOST_COUNT = 2
 
@@ -157,3 +159,23 @@ def test_restore_to_new_hosts_keeps_all_keys(
     restored = replace(running, cluster=cluster, hosts=hosts)
     assert [read_all_keys(restored, index) for index in range(NEW_HOST_COUNT)] == [before] * NEW_HOST_COUNT
     assert set(read_member_ids(restored)) == set(hosts)
+
+
+@pytest.mark.long("tests/shell/test_open_database.py covers the rescue, and every verb that needs it")
+@pytest.mark.parametrize("stop", ["bundle", "shutdown"])
+def test_deleted_database_is_saved_before_its_etcd_stops(
+    make_cluster: Callable[..., BuiltCluster], boot: Callable[[BuiltCluster], list[Host]], stop: str
+) -> None:
+    cluster = make_cluster("deleted", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
+    (host,) = boot(cluster)
+    run_bundle(host, cluster.bundle(0))
+    host.exec(["sh", "-c", "rm -r /var/lib/etcd/member && bundlegen-etcdctl put orders the-only-copy"])
+    if stop == "bundle":
+        run_bundle(host, cluster.restore(f"sha256:{'0' * 64}").bundle(0), "stop")
+    else:
+        stop_network_at_shutdown(host)
+        shut_down(host)
+        host.boot()
+    (snapshot,) = host.path("/var/lib/bundlegen/deleted/snapshots").iterdir()
+    check_snapshot_file(snapshot, cluster.directory / "cluster.yaml")
+    assert b"the-only-copy" in snapshot.read_bytes()

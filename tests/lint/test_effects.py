@@ -49,6 +49,7 @@ OPTIONAL_COMMANDS = {
     "ssh-keygen": "-Y check-novalidate .*",
     "systemctl": r"(show|is-active|is-system-running|--version)\b.*|is-\$ kubelet\.service",
     "systemd-analyze": "calendar .*",
+    "systemd-notify": NOTHING,
     "tar": r"(-xOi?f|-t[iv]f) -( \./.*)?",
 }
 """The read-only arguments of commands that only some hosts have or only some bundles need."""

@@ -9,7 +9,7 @@ CONF+=([CLUSTER]=prod [INITIAL_CLUSTER_TOKEN]=token [CHANGE]=3-configure [CHANGE
 """
 RESTORING = """
 CONF[OPERATION]=restore CONF[SNAPSHOT_SHA256]=good SNAPSHOT_CHECKSUM=good CALLER_PWD=${PWD}
-without has_restored_data has_data_from_other_snapshot print_origin_snapshot_checksum
+STARTING_DATA=restore; without has_restored_data has_other_move_in print_recorded_token
 prints initial_cluster_id a1
 prints print_stream_checksum good
 """
@@ -28,9 +28,9 @@ def test_data_directory_must_hold_the_data_of_this_member_or_none():
         "without has_wal read_member_record": "ok",
         "wal_of 77 2": "refused",
         "wal_of 78 1": "refused",
-        "without has_wal; CONF[OPERATION]=replace": "ok",
-        "without has_wal; CONF[OPERATION]=restore": "ok",
-        "without has_wal; CONF[OPERATION]=restore; given has_restored_member_started": "refused",
+        "without has_wal; CONF[OPERATION]=replace TASK=replace": "ok",
+        "without has_wal; CONF[OPERATION]=restore TASK=restore": "ok",
+        "without has_wal; CONF[OPERATION]=restore TASK=restore; given has_restored_member_started": "refused",
         "CONF[DATA_DIR]=file": "refused",
         "given has_missing_mount": "refused",
         "CONF[WAL_DIR]=/wal; given is_mounted has_task_property": "refused",
@@ -42,8 +42,8 @@ def test_data_directory_must_hold_the_data_of_this_member_or_none():
         "CONF[OPERATION]=add; given is_joining_host": "refused",
         "CONF[OPERATION]=add; given is_joining_host has_interrupted_transaction": "ok",
         "CONF[OPERATION]=add; without is_joining_host": "ok",
-        "SET_ASIDE_DIRS=(old); without can_move_data_back": "refused",
-        "SET_ASIDE_DIRS=(old); given can_move_data_back": "ok",
+        "without has_wal read_member_record can_move_data_back; given has_set_aside_data": "refused",
+        "without has_wal read_member_record; given has_set_aside_data can_move_data_back": "ok",
         "on_host=(); without has_wal read_member_record": "ok",
         "on_host=(); without has_wal read_member_record; CONF[DATA_DIR]=other": "refused",
         "CONF[DATA_DIR]=link": "refused",
@@ -111,7 +111,7 @@ def test_changes_run_only_in_their_order():
 
 def test_restore_needs_every_old_member_to_be_stopped():
     setup = f"""{RESTORING}
-    given list_etcd_pids wait_for_cluster_id_at
+    given list_etcd_pids wait_for_cluster_id_at; without has_known_leader; CONF[CHANGE_NUMBER]=1
     running() {{ stub wait_for_cluster_id_at "[[ \\$1 != 10.0.0.${{1#m}} ]] || printf $2"; }}
     """
     refusals = (
@@ -121,14 +121,17 @@ def test_restore_needs_every_old_member_to_be_stopped():
         "running m3 unknown; given has_restored_data",
         "running m3 unknown; given is_change_complete",
         "running m3 b2; given has_restored_data is_change_complete",
-        "running m3 b2; given is_moving_in print_origin_snapshot_checksum; SNAPSHOT_CHECKSUM=",
+        "running m3 b2; given is_moving_in print_recorded_token; SNAPSHOT_CHECKSUM=",
         "prints list_etcd_pids 100",
         "set_member m4 m4 10.0.0.4; PREVIOUS_MEMBERS=(m4); running m4 b2",
         "given is_moving_in; running m3 b2",
+        "given is_moving_in has_known_leader; running m3 b2; CONF[CHANGE_NUMBER]=2",
+        "running m3 b2; CONF[CHANGE_NUMBER]=2",
     )
+    amended = "given is_moving_in; running m3 b2; CONF[CHANGE_NUMBER]=2"
     table = {"": "ok", "running m3 a1": "ok", "prints list_etcd_pids 100; given has_restored_data": "ok"}
-    assert_decisions("check stopped", setup, table | dict.fromkeys(refusals, "refused"))
-    assert_decisions("require_old_cluster_stopped", setup, table | dict.fromkeys(refusals, "failed"))
+    assert_decisions("check stopped", setup, table | {amended: "warning"} | dict.fromkeys(refusals, "refused"))
+    assert_decisions("require_old_cluster_stopped", setup, table | {amended: "ok"} | dict.fromkeys(refusals, "failed"))
 
 
 def test_restore_needs_the_snapshot_that_the_bundle_names():
@@ -138,7 +141,7 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
     CONF[QUOTA_BYTES]=100 CONF[ETCD_IMAGE]=etcd:3.5.21-0
     sed() {{ :; }}
     given print_snapshot_pages print_embedded_checksum
-    given is_snapshot_intact; prints print_database_version 3.5.0
+    given is_snapshot_intact print_database_revision; prints print_database_version 3.5.0
     stub get_etcd_image 'printf -v "$1" %s "${{CONF[ETCD_IMAGE]}}"'
     """
     table = {
@@ -146,8 +149,9 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
         "prints print_stream_checksum other": "refused",
         "prints print_stream_checksum other; SNAPSHOT_OPTION=snapshot.db": "refused",
         "prints print_stream_checksum other; VERB=stop": "ok",
-        "prints print_stream_checksum other; given has_restored_data": "ok",
-        "given has_restored_data has_data_from_other_snapshot print_origin_snapshot_checksum": "refused",
+        "prints print_stream_checksum other; STARTING_DATA=keep": "ok",
+        "STARTING_DATA=other-restore": "refused",
+        "without print_database_revision": "refused",
         "SNAPSHOT_CHECKSUM=''": "refused",
         "prints print_database_version 3.6.0": "refused",
         "prints print_database_version 3.4.0": "ok",
@@ -155,7 +159,7 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
         "given is_moving_in; without is_snapshot_intact": "refused",
         "given is_moving_in; CONF[QUOTA_BYTES]=99": "refused",
         "prints print_stream_checksum other; CONF[SNAPSHOT_SHA256]=": "refused",
-        "prints print_stream_checksum other; SET_ASIDE_DIRS=(restored)": "ok",
+        "prints print_stream_checksum other; STARTING_DATA=move-back": "ok",
         "CONF[QUOTA_BYTES]=99": "ok",
     }
     assert_decisions("check snapshot", setup, table)
@@ -173,8 +177,8 @@ def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
     """
     table = {
         "": "move_data_aside place_restored_data",
-        "given has_restored_data": "ok",
-        "SET_ASIDE_DIRS=(restored)": "move_data_aside move_data_back",
+        "STARTING_DATA=keep": "ok",
+        "STARTING_DATA=move-back": "move_data_aside move_data_back",
         "prints print_embedded_checksum other": "failed",
         "without has_restored_data": "failed",
         "stub require_restore_space 'fail full'": "failed",

@@ -103,7 +103,7 @@ def test_journal_records_what_a_rerun_or_a_rollback_must_know():
         "IS_REVIVING=yes; begin_install_transaction": "units",
         "CONF[REMOVES]=m3; begin_install_transaction": "ok",
         "IS_RETURNING_MEMBER=yes CONF[REMOVES]=m3; begin_install_transaction": "out",
-        "SET_ASIDE_DIRS=(old/member); move_data_back": "aside old/member data/member move_data",
+        "STARTING_DATA=move-back SET_ASIDE_DIRS=(old/member); move_data_back": "aside old/member data/member move_data",
         "MEMBER_VERSIONS[m1]=3.5.26; record_previous_etcd_version": "version 3.5.26",
         "MEMBER_VERSIONS[m1]=3.6.5; journal 'version 3.5.26'; record_previous_etcd_version": "ok",
         "commit_transaction; show ${TRANSACTION_STATE}": "commit committed",

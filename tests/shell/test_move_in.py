@@ -1,10 +1,11 @@
 """A restore as a cluster's first change: the snapshot is chosen at run time, and members never mix snapshots."""
 
 import hashlib
+import re
 
 import pytest
 
-from tests.support.etcd_database import make_database, make_snapshot
+from tests.support.etcd_database import SNAPSHOT_REVISION, make_database, make_snapshot
 from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
@@ -15,12 +16,12 @@ from tests.support.shell.restore import DATA_MARKER, MEMBER_DIR, put_snapshot, s
 OTHER_SNAPSHOT = make_snapshot("3.5.0")
 
 
-def move_in_payload(**conf):
-    return restore_payload(b"", "1-restore", before={}, token="token-1", conf={"SNAPSHOT_SHA256": "", **conf})
+def move_in_payload(name="1-restore", **conf):
+    return restore_payload(b"", name, before={}, token="token-1", conf={"SNAPSHOT_SHA256": "", **conf})
 
 
 def compute_token(snapshot):
-    return f"token-1-{hashlib.sha256(snapshot).hexdigest()}"
+    return f"token-1-{snapshot[-32:].hex()}-0"
 
 
 def start_restored_peer(host, name, snapshot):
@@ -54,11 +55,23 @@ def test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back(host):
     assert not host.path(DATA_MARKER).exists()
 
 
+def test_amended_move_refuses_the_data_of_the_earlier_build_until_it_is_rolled_back(host):
+    snapshot, amended = put_snapshot(host), move_in_payload("2-restore", RESTORE_REVISION=str(4 * 10**9))
+    host.expect_exit(0, move_in_payload(RESTORE_REVISION=str(2 * 10**9)), "--snapshot", snapshot)
+    host.write(DATA_MARKER)
+    assert host.expect_refusal(amended, "--snapshot", snapshot) == {"snapshot"}
+    remedy = re.search("deletes nothing: (.*)", host.expect_exit(11, amended))[1]
+    assert host.execute("/bin/bash", "-c", remedy).returncode == 0
+    host.expect_exit(0, amended, "--snapshot", snapshot)
+    assert host.path(f"{MEMBER_DIR}/bump").read_text() == str(4 * 10**9 - SNAPSHOT_REVISION)
+    assert list(host.path("/var/lib").glob("etcd*/**/snap/mine"))
+
+
 @pytest.mark.long("a regression would cause a refusal, or fail without a change to the host")
 def test_only_the_install_needs_an_intact_snapshot(host):
     host.expect_exit(0, move_in_payload(), "preflight")
     assert host.expect_refusal(move_in_payload()) == {"snapshot"}
-    for content in (DATABASE, VALID_SNAPSHOT[:-1], make_snapshot("3.9.0")):
+    for content in (DATABASE, VALID_SNAPSHOT[:-1], make_snapshot("3.9.0"), make_snapshot("3.5.0", key={b"x": b""})):
         assert host.expect_refusal(move_in_payload(), "--snapshot", put_snapshot(host, content)) == {"snapshot"}
     assert "quota" in host.expect_exit(11, move_in_payload(QUOTA_BYTES="512"), "--snapshot", put_snapshot(host))
     host.expect_exit(2, move_in_payload(), "stop")
@@ -120,7 +133,7 @@ def test_uninstalled_member_returns_with_its_data_and_needs_no_snapshot(host, ne
     host.write(DATA_MARKER)
     # The stub of the restore tool does not list the new member in the database.
     member_id = int(compute_member_id("https://10.0.0.6:2380", compute_token(VALID_SNAPSHOT)))
-    entry = b'{"peerURLs":["https://10.0.0.6:2380"],"name":"infra0"}'
+    entry = b'{"peerURLs":["https://10.0.0.6:2380"],"name":"infra0","clientURLs":[]}'
     host.path(f"{MEMBER_DIR}/snap/db").write_bytes(make_database(members={b"%x" % member_id: entry}))
     later = configure_payload("2-configure", after="1-restore", required="1-restore", members=THREE_MEMBERS)
     assert "Already installed" in host.expect_exit(0, move_in_payload())

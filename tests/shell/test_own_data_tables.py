@@ -31,7 +31,8 @@ def test_wal_is_recognized_by_both_ids_or_by_the_marker_of_this_cluster():
 def test_data_is_moved_back_only_if_it_is_the_single_copy_of_this_member():
     setup = """
     files {data,twice}/member.bundlegen-1/wal/ twice/member.bundlegen-2/wal/ retired/member.bundlegen-1-retired/wal/
-    given first_wal_file read_wal_identity is_local_member_wal; without has_wal; given_programs grep stat
+    given first_wal_file read_wal_identity is_local_member_wal; without has_wal print_database_value
+    given_programs grep stat
     """
     table = {
         "": "yes yes",
@@ -50,11 +51,11 @@ def test_data_is_moved_back_only_if_it_is_the_single_copy_of_this_member():
 def test_uninstalled_member_returns_only_with_its_own_data_and_a_current_bundle():
     setup = """
     isolate can_reinstate_member; given is_own_wal; TASK=configure; CONF+=([CHANGE]=3-configure [CHANGE_NUMBER]=3)
-    files etcd.yaml
+    files etcd.yaml; STARTING_DATA=keep
     """
     refusals = (
         "without is_own_wal",
-        "without has_wal",
+        *(f"STARTING_DATA={decision}" for decision in ("new", "lost", "foreign")),
         "CONF[OPERATION]=restore",
         "TASK=leave",
         "prints list_generations journal",
@@ -65,7 +66,7 @@ def test_uninstalled_member_returns_only_with_its_own_data_and_a_current_bundle(
         "TASK=join; journal joins",
         "TASK=upgrade",
     )
-    table = {"": "yes", "without has_wal; given has_set_aside_data": "yes", "LAST_UNINSTALLED_CHANGE=2-renew": "yes"}
+    table = {"": "yes", "STARTING_DATA=move-back": "yes", "LAST_UNINSTALLED_CHANGE=2-renew": "yes"}
     assert_decisions("ask can_reinstate_member", setup, table | dict.fromkeys(refusals, "no"))
 
 

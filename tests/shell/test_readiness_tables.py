@@ -140,8 +140,8 @@ def test_rerun_is_skipped_only_if_nothing_is_left_to_do():
         "without is_kubelet_using_bundle_config",
         "given has_managed_binaries",
         "TASK=renew; given has_members_to_remove",
-        "TASK=restore",
-        "TASK=restore; given has_restored_data has_data_from_other_snapshot",
+        "TASK=restore STARTING_DATA=restore",
+        "TASK=restore STARTING_DATA=other-restore",
     )
     assert_decisions("ask is_already_installed", setup, {"": "yes"} | dict.fromkeys(unfinished, "no"))
 

@@ -10,7 +10,7 @@ import pytest
 
 from bundlegen.recovery.assessment.problems import list_foreign_certificates
 from bundlegen.recovery.inputs.report import Report
-from tests.support.etcd_database import make_database
+from tests.support.etcd_database import make_database, make_revision
 from tests.support.shell.control_plane import ControlPlanePayload
 from tests.support.shell.member_data import write_member_data
 from tests.support.shell.members import stop_local_member
@@ -41,10 +41,6 @@ def list_items(host, function):
 
 def read_facts(report):
     return json.loads(report.read_text().split("===== ")[1].removeprefix("Facts =====\n"))
-
-
-def make_revision(number):
-    return struct.pack(">Q", number) + b"_" + bytes(8)
 
 
 def write_database(host, path, revision, modified_at, *, is_snapshot=False, member_id=b"7"):

@@ -70,10 +70,22 @@ def test_restore_needs_space_for_two_copies_and_a_wal():
 
 def test_restore_moves_the_revision_past_every_revision_that_clients_have_seen():
     setup = """
-    prints print_database_revision 500; given print_cluster_token; stub get_etcd_image 'printf -v $1 etcd'
+    prints print_database_revision 500; stub get_etcd_image 'printf -v $1 etcd'
     stub run_in_image '[[ $* =~ --bump-revision\\ ([0-9]+)\\ --mark-compacted ]] && show ${BASH_REMATCH[1]}'
+    old_tool() {
+      stub get_etcd_image "printf -v \\$1 etcd:$1"
+      stub run_in_image '[[ $* != *--bump-revision* ]] || { echo unknown flag; false; }'
+    }
+    CONF[RESTORE_REVISION]=0
     """
-    table = {"": "1000000000", "CONF[RESTORE_REVISION]=3000000500": "3000000000", "without run_in_image": "failed"}
+    table = {
+        "": "1000000000",
+        "CONF[RESTORE_REVISION]=3000000500": "3000000000",
+        "without run_in_image": "failed",
+        "without print_database_revision": "failed",
+        "old_tool 3.5.9-0": "warning",
+        "old_tool 3.5.10-0": "failed",
+    }
     assert_decisions("restore_snapshot work", setup, table)
 
 
@@ -93,33 +105,41 @@ def test_etcd_that_kubelet_is_about_to_start_does_not_count_as_stopped():
     assert_decisions("stop_etcd ${written}", setup, {"written=41": "running stopped", "written=40": "ok"})
 
 
-def test_data_from_a_rehearsal_is_told_apart_by_its_snapshot():
-    setup = r"""
-    files data/member/; printf 'token-%064d\n' 1 > data/member/${TOKEN_MARKER}; given is_moving_in
-    CONF[INITIAL_CLUSTER_TOKEN]=token; printf -v SNAPSHOT_CHECKSUM %064d 2
-    """
-    others = ("printf -v SNAPSHOT_CHECKSUM %064d 1", "SNAPSHOT_CHECKSUM=", "CONF[INITIAL_CLUSTER_TOKEN]=other")
-    assert_decisions("ask has_data_from_other_snapshot", setup, {"": "yes"} | dict.fromkeys(others, "no"))
-
-
 def test_restore_tool_verifies_the_copy_of_the_snapshot():
     setup = "isolate restore_snapshot; stub get_etcd_image 'printf -v $1 etcd'"
     assert_decisions("restore_snapshot work", setup, {"stub run_in_image '[[ $* != *--skip-hash-check* ]]'": "ok"})
 
 
 def test_snapshot_that_cannot_be_read_to_its_end_is_not_moved_in():
-    setup = """
-    SNAPSHOT_OPTION=file; given_programs sed; given is_moving_in print_embedded_checksum print_snapshot_pages
-    prints print_stream_checksum computed
-    """
+    setup = "SNAPSHOT_OPTION=file; given is_moving_in; prints print_embedded_checksum embedded"
     table = {
-        "": "computed",
+        "": "embedded",
         "CONF[SNAPSHOT_SHA256]=named": "named",
         "without is_moving_in": "ok",
         "without print_embedded_checksum": "usage",
-        "without print_snapshot_pages": "usage",
     }
     assert_decisions("load_snapshot_checksum; show ${SNAPSHOT_CHECKSUM}", setup, table)
+
+
+def test_restore_fails_if_the_members_that_serve_have_different_revisions():
+    setup = """
+    given etcd_request_all; HEALTH_LEVEL=cluster
+    status() {
+      printf -v "HTTP_BODY_BY_MEMBER[$1]" '{"header":{"cluster_id":"77","revision":"%s"},"raftAppliedIndex":"%s"}' $2 $3
+    }
+    status m1 5000 9; status m2 5000 9; status m3 5000 9
+    """
+    table = {
+        "": "ok",
+        "status m3 2000005000 9": "failed",
+        "status m1 2000005000 9; HTTP_BODY_BY_MEMBER[m3]=": "failed",
+        "status m3 9000 4009": "ok",
+        "HTTP_BODY_BY_MEMBER+=([m2]= [m3]=)": "warning",
+        "status m3 2000005000 9; HEALTH_LEVEL=waiting": "ok",
+    }
+    assert_decisions("require_same_revisions", setup, table)
+    setup = "isolate wait_for_task_health; refusing require_same_revisions"
+    assert_decisions("wait_for_task_health waiting", setup, {"TASK=restore": "refused", "TASK=create": "ok"})
 
 
 def test_every_etcd_process_is_killed_if_it_ignores_the_request_to_stop():

@@ -310,6 +310,29 @@ def test_data_is_moved_aside_only_if_the_member_has_left_for_good():
     assert_decisions("move_removed_member_data_aside journal", setup, table)
 
 
+def test_member_record_is_deleted_only_after_all_data_has_been_moved():
+    table = {
+        "": "remove_member_record",
+        "only_for data move_directory_aside": "error",
+        "only_for wal move_directory_aside": "error",
+        "ROLLBACK_ERROR_COUNT=1": "ok",
+    }
+    setup = """
+    given move_directory_aside; spy remove_member_record
+    stub report_rollback_error 'ROLLBACK_ERROR_COUNT=1; show error'
+    """
+    assert_decisions("move_aside_and_forget_member data wal", setup, table, real_effects=True)
+    setup = """
+    isolate roll_back_journals; given can_roll_back_with_quorum; spy_arguments restore_original_file
+    ORIGINAL_FILES[${PWD}/state/member]=absent UNDO_LINES=("absent ${PWD}/state/member" "data ${PWD}/data")
+    """
+    table = {
+        "stub undo_entry 'show $1'": "data state/member yes",
+        "stub undo_entry 'show $1; ROLLBACK_ERROR_COUNT=1'": "data no",
+    }
+    assert_decisions("ask roll_back_journals journal", setup, table)
+
+
 def test_interrupted_rollback_resumes_with_only_the_journals_that_it_had_selected():
     setup = r"""
     prints list_undoable_journals $'new\nmiddle\nold'; declare -A undo=()

@@ -86,15 +86,6 @@ def test_snapshot_checksum_covers_the_embedded_checksum_that_is_kept(tmp_path):
     assert run_with_functions(build_install_script(), swapped_end + script, file)[0] != checksum
 
 
-def test_only_an_intact_snapshot_is_spared_the_preflight_verification(tmp_path):
-    snapshot, file = make_snapshot("3.5.0"), tmp_path / "final.db"
-    script = "CONF=([MOVES_IN]=yes [SNAPSHOT_SHA256]=) SNAPSHOT_OPTION=$1; load_snapshot_checksum\n"
-    script += 'echo "${INTACT_SNAPSHOT}"'
-    for content, expected in ((snapshot, str(file)), (b"x" + snapshot[1:], "")):
-        file.write_bytes(content)
-        assert run_with_functions(build_install_script(), script, file) == [expected]
-
-
 EDITED_MANIFEST = """
 MANIFEST=$1
 print_api_server_manifest_path() { printf %s "${MANIFEST}"; }

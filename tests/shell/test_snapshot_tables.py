@@ -201,20 +201,6 @@ def test_copy_of_the_data_fails_if_a_file_is_left_out_or_changes_meanwhile():
     assert_decisions(call, setup, table, real_effects=True)
 
 
-def test_deleted_database_is_saved_when_its_etcd_is_stopped():
-    setup = """
-    isolate stop_member_and_keep_data; files db; prints find_open_database db; stat() { echo 1; }
-    stub choose_snapshot_file 'printf -v $2 ./new.db'; spy stop_member_processes write_snapshot
-    """
-    table = {
-        "": "warning stop_member_processes write_snapshot",
-        "without find_replaced_data_file": "stop_member_processes",
-        "refusing require_snapshot_space": "warning refused",
-        "without write_snapshot": "warning stop_member_processes failed",
-    }
-    assert_decisions("stop_member_and_keep_data", setup, table)
-
-
 def test_snapshot_is_requested_from_etcd_only_while_this_member_has_a_leader():
     table = {
         "given has_known_leader": "yes",

@@ -235,27 +235,54 @@ def test_rollback_needs_no_consent_only_if_nothing_but_the_stop_has_happened():
 def test_without_a_client_key_a_running_peer_must_be_listed_in_the_previous_etcd():
     setup = """
     prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2
-    without has_bundle_keys; given find_old_etcd; real_programs grep
+    without has_bundle_keys is_switch_needed; given find_old_etcd; real_programs grep
     """
     table = {"prints list_old_etcd_api_servers 10.0.0.2": "ok", "prints list_old_etcd_api_servers 10.0.0.22": "refused"}
     assert_decisions("require_no_switched_peer", setup, table, control_plane=True)
 
 
-def test_silence_of_the_members_does_not_prove_that_a_peer_uses_the_previous_etcd():
+def test_peer_that_the_members_do_not_list_yet_may_still_use_them():
     setup = """
-    prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2 HTTP_STATUS_BY_MEMBER=([m1]= [m2]=503)
+    prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2
     given has_bundle_keys is_switch_needed find_old_etcd print_old_revision list_old_etcd_api_servers
-    without is_announced_in_new_etcd; real_programs grep
+    given has_api_server_announcements; without is_announced_in_new_etcd; real_programs grep
+    stub retry '"${@:3}" || { (($1 > 0)) && "${@:3}"; }'
     """
     table = {
         "": "refused",
-        "HTTP_STATUS_BY_MEMBER[m2]=200": "ok",
         "prints list_old_etcd_api_servers 10.0.0.2": "ok",
+        "returns is_announced_in_old_etcd 1 0": "ok",
         "prints list_old_etcd_api_servers 10.0.0.2; given is_announced_in_new_etcd": "refused",
+        "without has_api_server_announcements": "warning",
         "only_for true find_old_etcd": "warning",
-        "without is_switch_needed": "warning",
+        "only_for true find_old_etcd; returns is_announced_in_new_etcd 1 0": "refused",
+        # A switched host can ask the previous etcd only after its files have been rolled back.
+        "without is_switch_needed": "ok",
+        "without is_switch_needed; returns is_announced_in_new_etcd 1 0": "refused",
+        "without is_switch_needed; require_no_switched_peer; given is_switch_needed": "refused",
+        "without is_switch_needed; require_no_switched_peer; given is_switch_needed; without find_old_etcd": "warning",
     }
     assert_decisions("require_no_switched_peer", setup, table, control_plane=True)
+
+
+def test_kubernetes_is_not_connected_to_restored_members_whose_revisions_differ():
+    setup = """
+    given etcd_request_all; without is_stop_ahead; CONF[OPERATION]=restore MEMBERS=(m1 m2)
+    status() {
+      printf -v "HTTP_BODY_BY_MEMBER[$1]" '{"header":{"cluster_id":"77","revision":"%s"},"raftAppliedIndex":"9"}' $2
+    }
+    status m1 5000; status m2 5000
+    """
+    table = {
+        "": "ok",
+        "status m2 2000005000": "refused",
+        "HTTP_BODY_BY_MEMBER[m2]=": "warning",
+        "status m2 2000005000; given is_stop_ahead": "ok",
+        "status m2 2000005000; CONF[OPERATION]=renew": "ok",
+    }
+    for task in ("install", "switch"):
+        call = f"check $(compgen -W '${{CHECKS[{task}]}}' revisions)"
+        assert_decisions(call, setup, table, control_plane=True)
 
 
 def test_switch_is_unfinished_until_its_marker_is_written():

@@ -7,6 +7,7 @@ import struct
 from collections.abc import Mapping
 
 PAGE_SIZE = 4096
+SNAPSHOT_REVISION = 7
 _BRANCH, _LEAF, _META = 1, 2, 4
 
 
@@ -22,6 +23,11 @@ def _make_page(flags: int, items: Mapping[bytes, bytes | int]) -> bytes:
     return struct.pack("<QHHI", 0, flags, len(items), 0) + elements + data
 
 
+def make_revision(number: int) -> bytes:
+    """Return a key of the bucket ``key``."""
+    return struct.pack(">Q", number) + b"_" + bytes(8)
+
+
 def make_database(version: str = "3.5.0", **buckets: Mapping[bytes, bytes]) -> bytes:
     """Return a database of etcd ``version`` that also has the given buckets.
 
@@ -35,7 +41,8 @@ def make_database(version: str = "3.5.0", **buckets: Mapping[bytes, bytes]) -> b
         return struct.pack("<QHHI4I5Q", 0, _META, 0, 0, 0xED0CDAED, 2, PAGE_SIZE, 0, root, 0, 0, 7, transaction)
 
     decoy = {b"clusterVersion": b"3.99.0"}
-    later_buckets = {name.encode(): make_inline_bucket(items) for name, items in {"key": decoy, **buckets}.items()}
+    keys = {make_revision(SNAPSHOT_REVISION): b"clusterVersion3.99.0"}
+    later_buckets = {name.encode(): make_inline_bucket(items) for name, items in {"key": keys, **buckets}.items()}
     pages = (
         make_meta(root=2, transaction=255),
         make_meta(root=3, transaction=256),
@@ -48,7 +55,7 @@ def make_database(version: str = "3.5.0", **buckets: Mapping[bytes, bytes]) -> b
     return b"".join(page.ljust(PAGE_SIZE, b"\0") for page in pages)
 
 
-def make_snapshot(version: str) -> bytes:
+def make_snapshot(version: str, **buckets: Mapping[bytes, bytes]) -> bytes:
     """Return an intact snapshot of etcd ``version``."""
-    database = make_database(version)
+    database = make_database(version, **buckets)
     return database + hashlib.sha256(database).digest()

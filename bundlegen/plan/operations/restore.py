@@ -22,7 +22,7 @@ class Restore(FoundingOperation):
     """The re-creation of the whole cluster from a snapshot, possibly on other hosts.
 
     As the first change, it moves the data of another cluster in. The members can then be given the snapshot when they
-    run their bundles, and they derive the cluster token from its checksum.
+    run their bundles, and they derive the cluster token from its checksum and the revision.
     """
 
     name = "restore"

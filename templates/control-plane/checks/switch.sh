@@ -32,8 +32,10 @@ $(list_process_flags "$(get_api_server_pid)" | sed -n 's/^--etcd-/    - &/p')"
 
 # Checks that the switch can edit the etcd section of the kubeadm-config ConfigMap. It changes no other setting.
 check_settings() {
-  if ((EUID != 0)) || ! has_api_server_manifest; then
-    pass_check_by_default settings "skipped: it needs root and a running API server"
+  if ((EUID != 0)); then
+    record_needs_root settings "read the kubeadm-config ConfigMap"
+  elif ! has_api_server_manifest; then
+    record_not_applicable settings "the API server is stopped"
   elif ! is_api_server_ready; then
     warn_check "the kubeadm-config ConfigMap was not read, because the API server is not ready" \
       "Run the preflight again when the API server is ready."
@@ -49,15 +51,18 @@ check_settings() {
 # Checks that `snapshot` can read the old etcd, and that the specification lists every API server that uses it.
 check_old_etcd() {
   local address unlisted='' hint
-  if ! has_api_server_manifest || ((EUID != 0)); then
-    pass_check_by_default old-etcd "skipped: it needs root and a running API server"
+  if ((EUID != 0)); then
+    record_needs_root old-etcd "ask the previous etcd"
+    return 0
+  elif ! has_api_server_manifest; then
+    record_not_applicable old-etcd "the API server is stopped"
     return 0
   elif ! find_old_etcd false; then
     warn_check "$(describe_silent_old_etcd)" \
       "$(print_etcdctl_hint final.db)"$'\n'"Without the gateway, the switch also needs: --ignore snapshot"
     return 0
   fi
-  if [[ $(read_api_server_flag endpoint-reconciler-type) == @(none|master-count) ]]; then
+  if ! has_api_server_announcements; then
     hint="Check that controlPlane.hosts lists all of them. After the first switch, the others need: --ignore snapshot"
     warn_check "with this --endpoint-reconciler-type, API servers do not announce themselves in etcd" "${hint}"
   fi
@@ -81,7 +86,8 @@ check_snapshot() {
   fi
   # A switch that would go ahead is always checked, also with `--ignore etcd`.
   if [[ ${is_deferred} == yes ]] && [[ ${VERB} != install || ${FAILED_CHECK_COUNT} != 0 ]]; then
-    pass_check_by_default snapshot "deferred until the API server is stopped and all members respond"
+    record_not_checked snapshot "deferred until the API server is stopped and all members respond" \
+      "The switch runs this check."
     return 0
   fi
   if find_old_etcd true; then

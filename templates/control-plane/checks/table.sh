@@ -45,4 +45,5 @@ settings          -                            preflight before-stop
 old-etcd          -                            preflight
 etcd-settings     -                            preflight before-stop
 snapshot          -                            preflight
+revisions         -                            preflight mandatory keys
 '

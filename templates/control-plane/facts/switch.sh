@@ -45,3 +45,8 @@ is_switch_unfinished() {
 print_finish_switch_hint() {
   printf 'To finish it, run the bundle of the first change again: %s %s.run' "${RUN}" "${CONF[HOST]}"
 }
+
+# Returns 0 if the API servers announce themselves in their etcd, as they do by default.
+has_api_server_announcements() {
+  [[ $(read_api_server_flag endpoint-reconciler-type) != @(none|master-count) ]]
+}

@@ -4,7 +4,7 @@
 # The journal of the switch restores the parked manifest with the previous flags. The API server starts after that.
 
 ROLLBACK_HEALTH_ERROR='' # Set if the API server is not ready after a rollback.
-HAS_CHECKED_PEERS=no     # Whether require_no_switched_peer has passed in this run.
+HAS_ASKED_MEMBERS=no     # Whether require_no_switched_peer has looked for the other API servers in the new etcd.
 
 # Exits unless the operator has stopped the switched API servers and accepts the loss of their writes.
 # Arguments:
@@ -35,42 +35,52 @@ require_safe_switch_rollback() {
   fi
 }
 
-# Exits if the API server of another control plane serves from the new etcd, because clients would then see two
-# different clusters.
+# Exits if the API server of another control plane may serve from the new etcd, because clients would then see two
+# different clusters. The rollback of a switch calls this twice: before it gives up the key for the members, and again
+# when it has the credentials for the previous etcd back.
 # Globals:
-#   Sets HAS_CHECKED_PEERS.
+#   Sets HAS_ASKED_MEMBERS.
 require_no_switched_peer() {
   local name
-  # The rollback may have removed the key that the check needs.
-  if [[ ${HAS_CHECKED_PEERS} == yes ]]; then
-    return 0
-  fi
   for name in $(list_running_control_planes); do
     require_unswitched_peer "${name}"
   done
-  HAS_CHECKED_PEERS=yes
+  HAS_ASKED_MEMBERS=yes
 }
 
-# Exits if a running API server uses the new etcd. If no member can be asked, the previous etcd must list it instead.
+# Exits unless a running API server uses the previous etcd, as far as that can be known. One that is starting or not
+# ready announces itself nowhere, so its absence from the new etcd proves nothing.
 # Arguments:
 #   The control plane's name.
 require_unswitched_peer() {
-  local name=$1
-  if has_bundle_keys; then
-    if is_announced_in_new_etcd "${name}" "$(print_old_revision)"; then
+  local name=$1 seconds=${ANNOUNCEMENT_SECONDS} must_be_listed=no HEALTH_REASON
+  HEALTH_REASON="waiting for the API server on ${name} to announce itself"
+  if is_switch_needed && has_api_server_announcements && find_old_etcd false; then
+    must_be_listed=yes seconds=0
+  fi
+  if [[ ${HAS_ASKED_MEMBERS} == no ]]; then
+    if ! has_bundle_keys; then
+      must_be_listed=yes
+    elif retry "${seconds}" 1 is_announced_in_new_etcd "${name}" "$(print_old_revision)"; then
       refuse_to_start_beside "${name}" "uses ${CONF[CLUSTER]}"
-    elif [[ " ${HTTP_STATUS_BY_MEMBER[*]} " == *' 200 '* ]]; then
-      return 0
-    elif ! is_switch_needed || ! find_old_etcd false; then
-      # A stacked etcd regains its quorum only through this rollback, so a refusal would prolong the outage.
-      warn "cannot tell which etcd the API server on ${name} uses, because no member of ${CONF[CLUSTER]} responds" \
-        "If it has been switched and not rolled back, run this there now: ${RUN} ${name}.run -- stop --accept-downtime"
-      return 0
     fi
   fi
-  if ! find_old_etcd true || ! grep -qxF -e "${CONTROL_PLANE_ADDRESS[${name}]}" < <(list_old_etcd_api_servers); then
-    refuse_to_start_beside "${name}" "was not found in the previous etcd and may use ${CONF[CLUSTER]}"
+  if [[ ${must_be_listed} == yes ]]; then
+    retry "${ANNOUNCEMENT_SECONDS}" 1 is_announced_in_old_etcd "${name}" \
+      || refuse_to_start_beside "${name}" "was not found in the previous etcd and may use ${CONF[CLUSTER]}"
+  elif is_switch_needed; then
+    # A stacked etcd regains its quorum only through this rollback, so a refusal would prolong the outage.
+    warn "cannot tell which etcd the API server on ${name} uses, because neither cluster lists it" \
+      "If it has been switched and not rolled back, run this there now: ${RUN} ${name}.run -- stop --accept-downtime"
   fi
+}
+
+# Returns 0 if the API server of a control plane announces itself in the previous etcd.
+# Arguments:
+#   The control plane's name.
+is_announced_in_old_etcd() {
+  local name=$1
+  find_old_etcd true && grep -qxF -e "${CONTROL_PLANE_ADDRESS[${name}]}" < <(list_old_etcd_api_servers)
 }
 
 # Exits because of the API server of another control plane.
@@ -145,7 +155,7 @@ start_api_server_after_rollback() {
   fi
   restart_api_clients
   if [[ ${DISCARDS_WRITES} == yes ]]; then
-    log_info "Restart kubelet on every node, and all other controllers, because they have cached the discarded writes."
+    log_info "Restart kubelet on every node, and every other client that watches, because the revision has fallen."
   fi
   log_info "The API server uses the previous etcd again."
 }

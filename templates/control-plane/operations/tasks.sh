@@ -10,8 +10,8 @@ readonly HOST_CHECKS='root tools architecture systemd clock hostname member hist
 
 # The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
 declare -rA CHECKS=(
-  [install]=${HOST_CHECKS}
-  [switch]="${HOST_CHECKS} settings old-etcd etcd-settings snapshot"
+  [install]="${HOST_CHECKS} revisions"
+  [switch]="${HOST_CHECKS} settings old-etcd etcd-settings snapshot revisions"
 )
 
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which

@@ -26,3 +26,8 @@ import_images() {
     pin_image "${image}"
   done < <(list_bundled_images)
 }
+
+# Does nothing, because a control plane has no member whose database a rollback could lose.
+keep_open_database() {
+  return 0
+}

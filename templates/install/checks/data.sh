@@ -6,25 +6,25 @@ readonly UNSAFE_FILESYSTEM_PATTERN='(tmpfs|ramfs|nfs|cifs|smb3|9p|ceph|glusterfs
 
 # Checks that etcd can safely use the data directory: it is mounted, and holds this member's data or none at all.
 # Warns if other users can access the directory, or if its file system is volatile or remote.
-# Globals: sets SET_ASIDE_DIRS, which later checks and steps use.
+# Globals: sets STARTING_DATA and SET_ASIDE_DIRS, which later checks and steps use.
 check_data_dir() {
-  local data_dir=${CONF[DATA_DIR]} data_loss hint mount_point
-  has_set_aside_data || true
+  local data_dir=${CONF[DATA_DIR]} hint mount_point
+  select_starting_data
   if [[ ! -d ${ROOT}${data_dir} && (-e ${ROOT}${data_dir} || -L ${ROOT}${data_dir}) ]]; then
     fail_check "${data_dir} is not a directory, or is a broken symbolic link" \
       "If it is a link, mount the file system that it points to. Otherwise, move it elsewhere."
-  elif data_loss=$(describe_data_loss) && ! is_replacing_member_data; then
-    fail_check "${data_loss}" "$(print_data_loss_hint)"
+  elif [[ ${STARTING_DATA} == lost ]]; then
+    fail_check "$(describe_data_loss)" "$(print_data_loss_hint)"
   elif is_live_system && has_missing_mount "${data_dir}"; then
     fail_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
       "Remove it from /etc/fstab, or mount it: mount ${MISSING_MOUNT}"
   elif { has_task_property moves-data || ! has_wal; } && mount_point=$(find_mount_in_data "${CONF[WAL_DIR]}"); then
     fail_check "${mount_point} is a mount point, so it cannot be moved aside" "$(print_unmount_hint "${mount_point}")"
-  elif has_foreign_data && is_enrolling; then
+  elif [[ ${STARTING_DATA} == foreign ]] && is_enrolling; then
     # Only the bundle knows the cluster token, which tells this member's data from another's.
     warn_check "${data_dir} holds etcd data, which the bundle refuses unless it is this member's own" \
       "If it is from another cluster and no longer needed, move it elsewhere."
-  elif has_foreign_data; then
+  elif [[ ${STARTING_DATA} == foreign ]]; then
     if is_same_member_installed; then
       hint="Uninstall that member first: ${INSTALLED_COMMAND} uninstall"
     else
@@ -32,12 +32,14 @@ check_data_dir() {
     fi
     fail_check "${data_dir} holds another etcd member's data${FOREIGN_WAL_REASON:+: ${FOREIGN_WAL_REASON}}" \
       "${hint}"
-  elif ((${#SET_ASIDE_DIRS[@]} > 0)) && ! can_move_data_back; then
+  elif [[ ${STARTING_DATA} == stranded ]]; then
     fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" \
       "Move the newest copy back to its original location, and move any other copies elsewhere."
   elif warn_about_unsafe_data_dir; then
     return 0
-  elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
+  elif [[ ${STARTING_DATA} == other-restore ]]; then
+    record_blocked_by data-dir snapshot
+  elif [[ ${STARTING_DATA} == move-back ]]; then
     pass_check_by_default data-dir "this member's data in ${SET_ASIDE_DIRS[*]} will be moved back to ${data_dir}"
   elif has_wal; then
     pass_check_by_default data-dir "${data_dir} holds this member's data"
@@ -63,15 +65,6 @@ warn_about_unsafe_data_dir() {
   else
     return 1
   fi
-}
-
-# Succeeds if this run gives the member new data, so that a loss of its previous data does not matter.
-is_replacing_member_data() {
-  case ${CONF[OPERATION]} in
-    replace) return 0 ;;
-    restore) ! has_restored_member_started ;;
-    *) return 1 ;;
-  esac
 }
 
 # Prints a mount point in the member's data. Moving the data aside would fail, or take that file system along.
@@ -105,23 +98,6 @@ require_movable_data() {
   local mount_point
   if mount_point=$(find_mount_in_data ''); then
     refuse "${mount_point} is a mount point, so it cannot be moved aside" "$(print_unmount_hint "${mount_point}")"
-  fi
-}
-
-# Succeeds if this host has etcd data that does not belong to this bundle's member.
-has_foreign_data() {
-  if [[ ! -e ${ROOT}${CONF[DATA_DIR]}/member ]] && ! has_wal; then
-    return 1
-  fi
-  ! is_existing_member && ! is_own_wal
-}
-
-# Succeeds if the installed member is the one that this bundle manages.
-# `add` creates a new member even if one with the same name is still installed, unless it resumes an interrupted run.
-is_existing_member() {
-  is_same_member_installed || return 1
-  if [[ ${CONF[OPERATION]} == add ]] && is_joining_host; then
-    has_interrupted_transaction
   fi
 }
 

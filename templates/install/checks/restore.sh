@@ -72,15 +72,30 @@ print_stop_hints() {
 # Arguments: the output of list_running_old_members.
 describe_other_snapshot() {
   local running_members=$1
-  printf 'these members were restored from a different snapshot than %s, or belong to another cluster:%s' \
-    "${CONF[HOST]}" "${running_members}"
+  printf 'these members were restored from a different snapshot than %s, or by another build,' "${CONF[HOST]}"
+  printf ' or belong to another cluster:%s' "${running_members}"
 }
 
-# Prints how to give all members the same snapshot.
+# Tests whether running members with another cluster ID may be left from a withdrawn build of this move-in, and none of
+# them reports a leader. They then take no writes, so the others need not wait for them.
+# Arguments: the output of list_running_old_members.
+may_be_from_withdrawn_build() {
+  local running_members=$1 member KEY_SOURCE=bundle
+  is_moving_in && [[ ${CONF[CHANGE_NUMBER]} != 1 ]] || return 1
+  for member in "${MEMBERS[@]}"; do
+    if [[ ${running_members} == *"(${MEMBER_ADDRESS[${member}]})"* ]] \
+      && has_known_leader "${MEMBER_ADDRESS[${member}]}"; then
+      return 1
+    fi
+  done
+}
+
+# Prints how to give all members the same data.
 print_other_snapshot_hint() {
-  printf 'Every member needs the same file. The SHA-256 of the one on this host is %s.\n' \
-    "$(print_origin_snapshot_checksum || printf '%s' "${SNAPSHOT_CHECKSUM}")"
-  printf 'Roll back each member that got another one, such as that of a rehearsal: %s HOST.run -- rollback' "${RUN}"
+  printf 'Every member needs the same snapshot, and a bundle from the same build of change %s.\n' "${CONF[CHANGE]}"
+  printf 'To keep the running members, use the snapshot and the bundles that they were restored with.\n'
+  printf 'To start over, as after a rehearsal, run this on each of them. It deletes no data: %s rollback' \
+    "${INSTALLED_COMMAND}"
 }
 
 # Checks that no member runs with other data than the snapshot.
@@ -88,7 +103,10 @@ print_other_snapshot_hint() {
 check_stopped() {
   local running_members
   if [[ ${VERB} == prepare ]]; then
-    pass_check_by_default stopped "skipped: the preparation comes before the members are stopped"
+    record_not_applicable stopped "the preparation comes before the members are stopped"
+    return 0
+  elif has_other_move_in; then
+    record_blocked_by stopped snapshot
     return 0
   fi
   running_members=$(list_running_old_members)
@@ -96,16 +114,14 @@ check_stopped() {
     fail_check "these members of the old cluster are still running:${running_members}" \
       "$(print_stop_hints "${running_members}")"
   elif [[ -n ${running_members} ]] && is_snapshot_undecided; then
-    pass_check_by_default stopped "skipped: the running members can only be compared with a snapshot"
+    record_not_checked stopped "the running members can only be compared with a snapshot" "Add --snapshot FILE."
+  elif [[ -n ${running_members} ]] && may_be_from_withdrawn_build "${running_members}"; then
+    warn_check "$(describe_other_snapshot "${running_members}")" \
+      "They do not serve, and cannot join. Run their bundles of ${CONF[CHANGE]}, which print what to do."
   elif [[ -n ${running_members} ]]; then
     fail_check "$(describe_other_snapshot "${running_members}")" "$(print_other_snapshot_hint)"
   fi
   pass_check_by_default stopped "no member of another cluster is responding"
-}
-
-# Succeeds if neither the bundle, nor --snapshot, nor the data on this host names the snapshot.
-is_snapshot_undecided() {
-  [[ -z ${SNAPSHOT_CHECKSUM} ]] && ! print_origin_snapshot_checksum > /dev/null
 }
 
 # Checks that ctr or podman is installed if this run needs to execute a binary from the etcd image.
@@ -116,7 +132,9 @@ check_restorer() {
   if has_command "${tool}"; then
     pass_check_by_default restorer "${tool} is available"
   elif [[ ${CONF[OPERATION]} != restore ]] && has_wal; then
-    pass_check_by_default restorer "${tool} is not needed, because this member is already initialized"
+    record_not_applicable restorer "${tool} is not needed, because this member is already initialized"
+  elif has_check_problem runtime; then
+    record_blocked_by restorer runtime
   else
     fail_check "${tool} is not installed, but it is needed to run the tools in the etcd image" "Install ${tool}."
   fi
@@ -128,10 +146,10 @@ check_restorer() {
 check_snapshot() {
   local candidate checksum mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
   local -a candidates=()
-  if has_data_from_other_snapshot; then
+  if [[ ${STARTING_DATA} == other-restore ]]; then
     report_data_from_other_snapshot
     return 0
-  elif has_restored_data || ((${#SET_ASIDE_DIRS[@]} > 0)); then
+  elif [[ ${STARTING_DATA} == @(keep|move-back|stranded) ]]; then
     pass_check_by_default snapshot "this member has already been restored from the snapshot"
     return 0
   elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
@@ -139,7 +157,7 @@ check_snapshot() {
       "Give every member the same file: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
     return 0
   elif is_snapshot_undecided; then
-    pass_check_by_default snapshot "the snapshot is needed only when the bundle runs"
+    record_not_checked snapshot "the snapshot is needed only when the bundle runs" "To check one, add --snapshot FILE."
     return 0
   fi
   if [[ -n ${SNAPSHOT_OPTION} ]]; then
@@ -156,7 +174,7 @@ check_snapshot() {
   for candidate in "${candidates[@]}"; do
     [[ -f ${candidate} ]] || continue
     sanitize_line "${candidate}"
-    # Without a checksum in the bundle, SNAPSHOT_CHECKSUM was computed from this very file.
+    # Without a checksum in the bundle, SNAPSHOT_CHECKSUM was read from this very file.
     if [[ -z ${CONF[SNAPSHOT_SHA256]} && -n ${SNAPSHOT_OPTION} ]] \
       || { hash_snapshot "${candidate}" checksum && [[ ${checksum} == "${SNAPSHOT_CHECKSUM}" ]]; }; then
       SNAPSHOT_FILE=${candidate}
@@ -166,7 +184,7 @@ check_snapshot() {
     mismatches+=" ${SANITIZED_LINE}"
   done
   if [[ ${VERB} == stop ]]; then
-    pass_check_by_default snapshot "the snapshot is needed only after all members have stopped"
+    record_not_checked snapshot "the snapshot is needed only after all members have stopped" "Copy it to this host."
     return 0
   elif [[ ${VERB} == prepare ]]; then
     FAILURE_VERDICT=warning
@@ -176,14 +194,24 @@ check_snapshot() {
     "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
 }
 
-# Fails the current check because this member's data was moved in from another snapshot than the given one.
+# Fails the current check because this member's data was moved in from another snapshot or by another build.
 report_data_from_other_snapshot() {
-  local hint="If that was a rehearsal or a mistake, roll back every member first."
-  hint+=" On this host, run: ${RUN} ${CONF[HOST]}.run -- rollback"
-  if ((${#SET_ASIDE_DIRS[@]} > 0)); then
-    hint="To use that data, omit --snapshot. To start from the snapshot, move ${SET_ASIDE_DIRS[*]} elsewhere."
+  local change hint
+  if has_other_move_in; then
+    change=$(installed_conf_value CHANGE) || change='an earlier change'
+    hint="To keep that data, use the bundles and the snapshot of ${change} on all members."
+    hint+=$'\n'"To start over, as after a rehearsal, run this on every member that was restored, and then this bundle."
+    if is_same_host_installed; then
+      hint+=" It moves the data aside and deletes nothing: ${INSTALLED_COMMAND} rollback"
+    else
+      hint+=" It moves the data aside and deletes nothing: $(print_verb_command uninstall --local)"
+    fi
+  else
+    hint="To keep that data, run the bundle that restored it, without --snapshot."
+    hint+=$'\n'"To start from the snapshot, move ${SET_ASIDE_DIRS[*]} elsewhere."
   fi
-  fail_check "this member has data from a different snapshot (SHA-256 $(print_origin_snapshot_checksum))" "${hint}"
+  fail_check "this member has data from a different snapshot or build, so it could not join the other members" \
+    "${hint}"$'\n'"$(print_diagnose_hint 'If Kubernetes has already used it')"
 }
 
 # Fails the current check if the bundle's etcd cannot run on a snapshot, and passes it otherwise.
@@ -192,10 +220,12 @@ report_unusable_snapshot() {
   local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
   rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
   get_etcd_image image
-  parse_number size "$(stat -L -c %s -- "${file}")" || true
-  if is_moving_in && [[ ${file} != "${INTACT_SNAPSHOT}" ]] && ! is_snapshot_intact "${file}"; then
+  if ! parse_number size "$(stat -L -c %s -- "${file}")" || { is_moving_in && ! is_snapshot_intact "${file}"; }; then
     fail_check "${name} is not an intact snapshot: the checksum at its end is missing or incorrect" \
       "Copy it again, and decompress it if necessary. A copy of etcd's database file (member/snap/db) is no snapshot."
+  elif ! print_database_revision "${file}" > /dev/null; then
+    fail_check "cannot read the revision of ${name}, so its database is damaged or has an unknown format" \
+      "Use another snapshot."
   elif is_moving_in && ((size > CONF[QUOTA_BYTES])); then
     fail_check "${name} has $((size / 1024 / 1024)) MiB, which exceeds the quota, so etcd would reject all writes" \
       "${rebuild} with a larger quota-backend-bytes in etcd.extraArgs."
@@ -205,5 +235,5 @@ report_unusable_snapshot() {
     fail_check "${name} is from etcd ${version%.*}, and etcd ${bundle_version} cannot run on its data" \
       "${rebuild} with etcd ${version%.*} in the specification, or use a snapshot from before the upgrade."
   fi
-  pass_check_by_default snapshot "${name} is the snapshot to restore (SHA-256 ${SNAPSHOT_CHECKSUM})"
+  pass_check_by_default snapshot "${name} is the snapshot to restore (checksum ${SNAPSHOT_CHECKSUM})"
 }

@@ -188,3 +188,25 @@ append_database_checksum() {
   checksum=$(print_stream_checksum < "${file}" | sed -E 's/../\\x&/g') || return 1
   printf '%b' "${checksum}" >> "${file}" && chmod 0600 -- "${file}"
 }
+
+# Saves a database that a running etcd may be changing as a snapshot.
+# Arguments: the database file; the path of the new snapshot.
+# Globals: those of publish_snapshot
+# Returns: 1 if the snapshot was not saved.
+write_database_as_snapshot() {
+  local database=$1 file=$2
+  name_partial_snapshot "${file}"
+  if copy_consistent_database "${database}" "${PARTIAL_SNAPSHOT}" && append_database_checksum "${PARTIAL_SNAPSHOT}" \
+    && publish_snapshot "${PARTIAL_SNAPSHOT}" "${file}"; then
+    return 0
+  fi
+  remove_partial_snapshot
+  return 1
+}
+
+# Atomically replaces a snapshot that this run has saved with a later state of the same database.
+# Arguments: the same as for write_database_as_snapshot.
+replace_snapshot_with_database() {
+  local database=$1 file=$2 update=${2%.db}-later.db
+  write_database_as_snapshot "${database}" "${update}" && mv -fT -- "${update}" "${file}" && flush_paths "${file%/*}/"
+}

@@ -43,11 +43,16 @@ move_new_data_aside() {
   fi
 }
 
-# Moves the given data directory aside and deletes the member record. A failed move counts as a rollback error.
+# Moves the given data directories aside, and then deletes the member record. A failed move counts as a rollback error.
+# After any such error the record stays, because it may still describe the data in place.
 move_aside_and_forget_member() {
-  local path=$1
-  move_directory_aside "${path}" || report_rollback_error "cannot move ${path} aside"
-  remove_member_record
+  local path
+  for path in "$@"; do
+    move_directory_aside "${path}" || report_rollback_error "cannot move ${path} aside"
+  done
+  if ((ROLLBACK_ERROR_COUNT == 0)); then
+    remove_member_record
+  fi
 }
 
 # Reverses the creation of the given data directory: removes it if it is empty, and otherwise moves it aside.
@@ -59,10 +64,7 @@ undo_data_dir_creation() {
     path+=/member
   fi
   remove_empty_dir "${path}"
-  move_aside_and_forget_member "${path}"
-  if [[ -n ${CONF[WAL_DIR]} ]]; then
-    move_aside_and_forget_member "${CONF[WAL_DIR]}"
-  fi
+  move_aside_and_forget_member "${path}" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
 }
 
 # Moves a data directory that was moved aside back to its original path.

@@ -29,6 +29,14 @@ reload_systemd() {
   systemctl daemon-reload
 }
 
+# Asks systemd for more time to stop the unit in which this script runs. A failure is ignored.
+# Arguments: the number of seconds from now.
+extend_stop_timeout() {
+  local seconds=$1
+  # clean_environment has only stopped exporting the variable.
+  NOTIFY_SOCKET=${NOTIFY_SOCKET-} systemd-notify "EXTEND_TIMEOUT_USEC=${seconds}000000" 2> /dev/null || true
+}
+
 # Enables or disables the health timer and the maintenance timer, if the installed unit file says that the specification
 # decides. Otherwise, a timer stays as the operator set it. A failure only prints a warning.
 apply_timer_settings() {

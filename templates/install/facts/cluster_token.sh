@@ -1,35 +1,33 @@
 # shellcheck shell=bash
 # The cluster token, from which etcd derives the member IDs and the cluster ID.
 #
-# A restore that is the cluster's first change moves another cluster's data in. Its bundles can be built before the
-# snapshot exists, so each member appends the snapshot's checksum to the token in bundle.conf. Members that were given
-# different snapshots then have different cluster IDs, and etcd keeps them from forming a cluster.
+# etcd trusts that the members of one cluster have started with the same data, so the token must cover everything that
+# determines restored data: the snapshot, and the revision to which it is raised. An ordinary restore fixes both when it
+# is built, and gets a new random token. A restore that is the cluster's first change moves another cluster's data in.
+# Its bundles can be built before the snapshot exists, so each member appends both values to the token in bundle.conf.
 
-readonly TOKEN_MARKER=bundlegen-token # The file in a member's data that holds a token with such a checksum.
+readonly TOKEN_MARKER=bundlegen-token # The file in a member's data that holds the token of a move-in.
+
+# The revision rises by at least this much, so that watchers notice the restore (etcd.io, Disaster recovery).
+readonly MIN_REVISION_BUMP=1000000000
 
 SNAPSHOT_OPTION=''   # The value of --snapshot.
-SNAPSHOT_CHECKSUM='' # The checksum of the snapshot that this run restores. Empty if it is unknown.
-EMBEDDED_CHECKSUM='' # The checksum at the end of the file that hash_snapshot read last.
-INTACT_SNAPSHOT=''   # The file whose embedded checksum load_snapshot_checksum has verified, if any.
+SNAPSHOT_CHECKSUM='' # The checksum that names the snapshot of this run. Empty if it is unknown.
+EMBEDDED_CHECKSUM='' # The checksum at the end of the file that this run restores.
 
 # Succeeds if this bundle starts a new cluster from a snapshot.
 is_moving_in() {
   [[ ${CONF[MOVES_IN]} == yes ]]
 }
 
-# Determines which snapshot this run restores: the one that the bundle was built for, or else the one given to it.
-# Globals: sets SNAPSHOT_CHECKSUM, EMBEDDED_CHECKSUM and INTACT_SNAPSHOT.
+# Determines which snapshot this run restores. A bundle that was built for one names it by the SHA-256 of the file. Any
+# other uses the checksum that etcd has embedded in the given file, which can be read without a pass over the data.
+# Globals: sets SNAPSHOT_CHECKSUM and EMBEDDED_CHECKSUM.
 load_snapshot_checksum() {
-  local result_fd
   SNAPSHOT_CHECKSUM=${CONF[SNAPSHOT_SHA256]}
   if is_moving_in && [[ -z ${SNAPSHOT_CHECKSUM} && -n ${SNAPSHOT_OPTION} ]]; then
-    # The preflight also needs the embedded checksum verified, so both are computed at the same time.
-    exec {result_fd}< <(is_snapshot_intact "${SNAPSHOT_OPTION}" 2> /dev/null 9>&- && printf 'intact\n')
-    hash_snapshot "${SNAPSHOT_OPTION}" SNAPSHOT_CHECKSUM || die_usage "--snapshot: cannot read the file"
-    if read -r -u "${result_fd}" _; then
-      INTACT_SNAPSHOT=${SNAPSHOT_OPTION}
-    fi
-    exec {result_fd}<&-
+    SNAPSHOT_CHECKSUM=$(print_embedded_checksum "${SNAPSHOT_OPTION}") || die_usage "--snapshot: cannot read the file"
+    EMBEDDED_CHECKSUM=${SNAPSHOT_CHECKSUM}
   fi
 }
 
@@ -47,34 +45,71 @@ hash_snapshot() {
   printf -v "${_result}" '%s' "${_checksum}"
 }
 
-# Prints the checksum of the snapshot that this member's data was moved in from. That data may have been set aside.
-# Returns: 1 if the host has no such data.
-print_origin_snapshot_checksum() {
-  local dir token
+# Reads the token marker of data that was moved in. Releases up to 0.7 recorded the SHA-256 of the file and no revision.
+# Arguments: the `member` directory; result variables for the snapshot's checksum, and for the revision.
+# Returns: 1 unless the directory has a marker of this cluster.
+read_token_marker() {
+  local _file=${ROOT}$1/${TOKEN_MARKER} _checksum_result=$2 _revision_result=$3 _token
+  [[ -f ${_file} ]] || return 1
+  read_text "${_file}" _token
+  [[ ${_token} =~ ^"${CONF[INITIAL_CLUSTER_TOKEN]}"-([0-9a-f]{64})(-([0-9]+))?$'\n'$ ]] || return 1
+  printf -v "${_checksum_result}" '%s' "${BASH_REMATCH[1]}"
+  printf -v "${_revision_result}" '%s' "${BASH_REMATCH[3]}"
+}
+
+# Prints the token in the marker of this member's data, which may have been set aside.
+# Returns: 1 if the host has no data that was moved in.
+print_recorded_token() {
+  local dir checksum revision
   for dir in "${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]}"; do
-    [[ -f ${ROOT}${dir}/${TOKEN_MARKER} ]] || continue
-    read_text "${ROOT}${dir}/${TOKEN_MARKER}" token
-    if [[ ${token} =~ ^"${CONF[INITIAL_CLUSTER_TOKEN]}"-([0-9a-f]{64})$'\n'$ ]]; then
-      printf '%s' "${BASH_REMATCH[1]}"
+    if read_token_marker "${dir}" checksum revision; then
+      printf '%s' "${CONF[INITIAL_CLUSTER_TOKEN]}-${checksum}${revision:+-${revision}}"
       return 0
     fi
   done
   return 1
 }
 
-# Prints the token with which this member's cluster was started, or will be.
-print_cluster_token() {
-  local checksum=''
-  if ! checksum=$(print_origin_snapshot_checksum) && is_moving_in; then
-    checksum=${SNAPSHOT_CHECKSUM}
+# Prints the token for data that this run creates.
+print_new_cluster_token() {
+  printf '%s' "${CONF[INITIAL_CLUSTER_TOKEN]}"
+  if is_moving_in && [[ -n ${SNAPSHOT_CHECKSUM} ]]; then
+    printf -- '-%s-%s' "${SNAPSHOT_CHECKSUM}" "${CONF[RESTORE_REVISION]}"
   fi
-  printf '%s' "${CONF[INITIAL_CLUSTER_TOKEN]}${checksum:+-${checksum}}"
 }
 
-# Succeeds if this run was given another snapshot than the one that this member's data was moved in from.
-has_data_from_other_snapshot() {
-  local checksum
-  is_moving_in && [[ -n ${SNAPSHOT_CHECKSUM} ]] || return 1
-  checksum=$(print_origin_snapshot_checksum) || return 1
-  [[ ${checksum} != "${SNAPSHOT_CHECKSUM}" ]]
+# Prints the token with which this member's cluster was started, or will be.
+print_cluster_token() {
+  print_recorded_token || print_new_cluster_token
+}
+
+# Succeeds if neither the bundle, nor --snapshot, nor the data on this host names the snapshot.
+is_snapshot_undecided() {
+  [[ -z ${SNAPSHOT_CHECKSUM} ]] && ! print_recorded_token > /dev/null
+}
+
+# Tests whether data was moved in from another snapshot than that of this run, or at another revision.
+# Arguments: the `member` directory.
+is_from_other_move_in() {
+  local dir=$1 checksum revision expected_checksum=${SNAPSHOT_CHECKSUM}
+  read_token_marker "${dir}" checksum revision || return 1
+  if [[ -n ${revision} ]]; then
+    [[ ${revision} == "${CONF[RESTORE_REVISION]}" ]] || return 0
+  elif ! has_reached_restore_revision "${ROOT}${dir}/snap/db"; then
+    # Without a recorded revision, the database shows that it is from an earlier build, which chose a lower one.
+    return 0
+  elif [[ -z ${CONF[SNAPSHOT_SHA256]} && -n ${SNAPSHOT_OPTION} ]]; then
+    expected_checksum=$(print_stream_checksum < "${SNAPSHOT_OPTION}") || return 0
+  fi
+  [[ -n ${expected_checksum} && ${checksum} != "${expected_checksum}" ]]
+}
+
+# Tests whether a database has about the revision at which this bundle starts the cluster, or a later one. The revisions
+# of two builds are at least twice MIN_REVISION_BUMP apart.
+# Arguments: the file.
+has_reached_restore_revision() {
+  local file=$1 revision target
+  can_bump_revision "${CONF[ETCD_IMAGE]}" || return 0
+  parse_number revision "$(print_database_revision "${file}")" || return 1
+  parse_number target "${CONF[RESTORE_REVISION]}" && ((revision > target - MIN_REVISION_BUMP))
 }

@@ -152,13 +152,17 @@ print_database_value() {
 
 # Prints the offset of the last key in a bucket.
 # Arguments: file, bucket.
-# Returns: 1 if the bucket is missing, empty or damaged.
+# Outputs: nothing if the bucket is empty.
+# Returns: 1 if the bucket is missing or damaged.
 find_last_database_key() {
   local file=$1 bucket=$2 tree page_size page depth flags count element child distance
   tree=$(find_database_bucket "${file}" "${bucket}") || return 1
   parse_number page_size "${tree% *}" && parse_number page "${tree#* }" || return 1
   for ((depth = 0; depth < 8; depth++)); do
     read_file_integers "${file}" "$((page + 8))" 2 flags count || return 1
+    if ((depth == 0 && flags == 2 && count == 0)); then
+      return 0
+    fi
     ((count > 0 && (flags == 1 || flags == 2))) || return 1
     element=$((page + 16 * count))
     if ((flags == 2)); then
@@ -172,17 +176,18 @@ find_last_database_key() {
   return 1
 }
 
-# Prints the revision of a database or snapshot, or 0 if it cannot be read.
+# Prints the revision of a database or snapshot, which is 0 if it has never had a key.
 # The keys of the bucket `key` are revisions: 8 bytes in big-endian order, and an underscore. A compaction may have
 # removed the last of them (etcd server/storage/mvcc/revision.go and kvstore.go, restore).
 # Arguments: file.
+# Returns: 1, without any output, if it cannot be read.
 print_database_revision() {
-  local file=$1 location bytes revision newest=0
-  for location in "$(find_last_database_key "${file}" key || true)" \
-    "$(find_database_value "${file}" meta finishedCompactRev || true)"; do
+  local file=$1 last_key location bytes revision newest=0
+  last_key=$(find_last_database_key "${file}" key) || return 1
+  for location in "${last_key}" "$(find_database_value "${file}" meta finishedCompactRev || true)"; do
     [[ -n ${location} ]] || continue
-    bytes=$(print_file_bytes "${file}" "${location% *}" 9 | od -An -v -tx1) || continue
-    [[ ${bytes// /} =~ ^(0[0-9a-f]{15})5f$ ]] || continue
+    bytes=$(print_file_bytes "${file}" "${location% *}" 9 | od -An -v -tx1) || return 1
+    [[ ${bytes// /} =~ ^(0[0-9a-f]{15})5f$ ]] || return 1
     printf -v revision '%d' "0x${BASH_REMATCH[1]}"
     newest=$((revision > newest ? revision : newest))
   done

@@ -41,3 +41,10 @@ get_installed_etcd_version() {
   image=$(manifest_image "${POD_MANIFEST}" 2> /dev/null) || return 1
   get_image_version "${image}"
 }
+
+# Tests whether an image's tag names an etcd whose restore can raise the revision: 3.5.10 or later (etcd CHANGELOG).
+# Arguments: an image reference.
+can_bump_revision() {
+  local image=$1 version
+  version=$(get_image_version "${image%@*}") && [[ ${version} != 3.@([0-4].*|5.[0-9]) ]]
+}

@@ -4,6 +4,23 @@
 IS_OWN_WAL=''         # The cached result of is_own_wal: yes, no, or empty while it is undecided.
 FOREIGN_WAL_REASON='' # Cached with it: the evidence that the WAL belongs to a different member, if there is any.
 
+# Succeeds if this host has etcd data that does not belong to this bundle's member.
+has_foreign_data() {
+  if [[ ! -e ${ROOT}${CONF[DATA_DIR]}/member ]] && ! has_wal; then
+    return 1
+  fi
+  ! is_existing_member && ! is_own_wal
+}
+
+# Succeeds if the installed member is the one that this bundle manages.
+# `add` creates a new member even if one with the same name is still installed, unless it resumes an interrupted run.
+is_existing_member() {
+  is_same_member_installed || return 1
+  if [[ ${CONF[OPERATION]} == add ]] && is_joining_host; then
+    has_interrupted_transaction
+  fi
+}
+
 # Succeeds if the IDs in the local WAL are those of this bundle's member. Does not rely on an existing installation.
 # Globals: caches the result in IS_OWN_WAL and FOREIGN_WAL_REASON, once the keys for asking other members are unsealed.
 is_own_wal() {

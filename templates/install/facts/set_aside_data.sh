@@ -52,7 +52,7 @@ is_local_member_wal() {
 
 # Tests whether this bundle may reinstall a member on a host that has the member's data but no installation. Fails for
 # `create` and `restore` bundles, which handle that case in their normal steps.
-# Globals: may set LAST_UNINSTALLED_CHANGE and SET_ASIDE_DIRS.
+# Globals: may set LAST_UNINSTALLED_CHANGE, and those of select_starting_data.
 can_reinstate_member() {
   local uninstalled_number
   [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave ]] || return 1
@@ -69,11 +69,13 @@ can_reinstate_member() {
     return 1
   fi
   find_last_uninstalled_change
-  if has_wal; then
-    is_own_wal || return 1
-  else
-    has_set_aside_data || return 1
-  fi
+  select_starting_data continue
+  case ${STARTING_DATA} in
+    # The files of an interrupted install do not prove whose data this is.
+    keep) is_own_wal || return 1 ;;
+    move-back | stranded) ;;
+    *) return 1 ;;
+  esac
   if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]]; then
     return 0
   fi
@@ -130,13 +132,28 @@ find_set_aside_data() {
     wal_file=$(first_wal_file '' "${dir}") || continue
     read_wal_identity "${wal_file}" || continue
     is_local_member_wal "${related_dirs[@]}" || continue
-    # A member stores its client URLs as soon as it serves. Data without them contains no acknowledged write.
-    grep -r -q -a -F clientURLs -- "${related_dirs[@]}" 2> /dev/null || continue
+    may_have_served "${related_dirs[@]}" || continue
     SET_ASIDE_DIRS+=("${related_dirs[@]}")
     SET_ASIDE_MEMBER_ID=${WAL_MEMBER_ID}
   done
   SET_ASIDE_DIRS=("${SET_ASIDE_DIRS[@]#"${ROOT}"}")
   ((${#SET_ASIDE_DIRS[@]} > 0))
+}
+
+# Tests whether the member of the last WAL that was read may have acknowledged a write. A member stores its client URLs
+# as soon as it serves. The free pages of a restored database still have those of the old members, so a database that
+# lists this member counts only by that entry.
+# Arguments: the directories with the member's data.
+may_have_served() {
+  local dir entry
+  local -a options=()
+  for dir in "$@"; do
+    if entry=$(print_database_value "${dir}/snap/db" members "$(printf '%x' "${WAL_MEMBER_ID}")"); then
+      [[ ${entry} != *clientURLs* ]] || return 0
+      options=(--exclude=db)
+    fi
+  done
+  grep -r -q -a -F "${options[@]}" clientURLs -- "$@" 2> /dev/null
 }
 
 # Tests whether this member's data is absent from the data directory but exists in a directory that was moved aside.

@@ -1,23 +1,6 @@
 # shellcheck shell=bash
 # Consistency checks. After a cluster has split or a member has lost data, every member still reports itself healthy.
 
-readonly STATUS_SKEW_ENTRIES=1000 # etcd keeps applying entries while it collects the fields of a status response.
-
-# Requests the status of all members in parallel. Use parse_member_status to read each response.
-fetch_member_statuses() {
-  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/status '{}' "${MEMBERS[@]}"
-}
-
-# Parses the named member's response to fetch_member_statuses.
-# Globals: JSON_FIELDS
-# Returns: 1 if the response is missing or has no valid cluster ID and leader.
-parse_member_status() {
-  local name=$1
-  parse_json "${HTTP_BODY_BY_MEMBER[${name}]}" \
-    && is_uint64 "${JSON_FIELDS[header.cluster_id]-}" \
-    && is_uint64 "${JSON_FIELDS[leader]-0}"
-}
-
 # Finds the lowest revision in the responses to fetch_member_statuses.
 # Arguments: the name of the variable that receives the revision, or an empty string if no member reported one.
 get_lowest_revision() {
@@ -56,7 +39,11 @@ record_divergence() {
 # Records the "past" verdict, which fails if this member's revision or Raft index is lower than last recorded.
 report_revision_regression() {
   local regression=''
-  if ! fetch_local_status || ! read_member_record "${HOST_STATE_DIR}/member"; then
+  if ! read_member_record "${HOST_STATE_DIR}/member"; then
+    record_not_applicable past "no revision has been recorded on this host yet"
+    return 0
+  elif ! fetch_local_status; then
+    record_not_checked past "this member does not report its status" "Run this again when it is serving."
     return 0
   fi
   if is_greater_decimal "${MEMBER_RECORD[REVISION]-0}" "${STATUS_REVISION}"; then
@@ -107,7 +94,7 @@ report_cluster_consistency() {
   get_lowest_revision revision
   if ((${#members_by_leader[@]} == 0)); then
     for name in one-leader cluster-id voters; do
-      record_verdict "${name}" warning "not checked, because no member reported its status"
+      warn_not_checked "${name}" "not checked, because no member reported its status"
     done
     return 0
   fi
@@ -138,6 +125,8 @@ report_voters() {
         inactive_members+=" $(describe_member "${member_id}") is still a learner;"
       fi
     done
+  else
+    record_not_checked voters "this member does not return the member list" "Run this on a member that is serving."
   fi
   if [[ -n ${inactive_members} ]]; then
     record_verdict voters failed "not all members are active voting members:${inactive_members%;}" \
@@ -149,7 +138,7 @@ report_voters() {
 # Records the "hash" verdict: whether all members hold the same data, according to their hashes at one revision.
 # If the hashes cannot be compared, it still fails when the revisions differ by more than a lag explains.
 # etcd 3.4 and 3.5.1 cannot provide the hash, which results in a warning.
-# Arguments: a revision that all members have reached. If it is empty, no verdict is recorded.
+# Arguments: a revision that all members have reached. It is empty if none is known.
 report_data_hashes() {
   local revision=$1 attempt name compact_revision members_without_hash mismatch=''
   local -A members_by_hash compact_revisions
@@ -160,7 +149,10 @@ report_data_hashes() {
       fetch_member_statuses
       get_lowest_revision revision
     fi
-    [[ -n ${revision} ]] || return 0
+    if [[ -z ${revision} ]]; then
+      warn_not_checked hash "cannot compare the data: no member reports its revision"
+      return 0
+    fi
     etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"
     members_without_hash='' members_by_hash=() compact_revisions=()
     for name in "${MEMBERS[@]}"; do
@@ -183,39 +175,24 @@ report_data_hashes() {
   if [[ -n ${mismatch} ]]; then
     record_divergence hash "THE MEMBERS HOLD DIFFERENT DATA: ${mismatch}"
   elif ((${#members_by_hash[@]} > 1 && ${#compact_revisions[@]} > 1)); then
-    record_verdict hash warning "cannot compare the data: the members have compacted to different revisions" \
+    warn_not_checked hash "cannot compare the data: the members have compacted to different revisions" \
       "Try again in a minute: ${CONF[HEALTH_COMMAND]} --cluster"
   elif ((${#members_by_hash[@]} > 1)); then
     record_divergence hash \
       "THE MEMBERS HOLD DIFFERENT DATA at revision ${revision}:$(format_member_groups members_by_hash)"
   elif [[ -n ${members_without_hash} ]]; then
-    record_verdict hash warning "cannot compare the data of these members:${members_without_hash%;}" \
+    warn_not_checked hash "cannot compare the data of these members:${members_without_hash%;}" \
       "Compare the hashes manually: $(print_tool_command etcdctl endpoint hashkv --cluster)"
   fi
   pass_check_by_default hash "all responding members hold the same data (revision ${revision})"
 }
 
-# Prints two members whose revisions differ by more than a lag explains, or nothing. Each Raft entry raises the revision
-# by at most one. Such members may have no revision in common at which their hashes could be compared.
+# Prints two members whose revisions differ by more than a lag explains, or nothing.
 describe_revision_mismatch() {
-  local name revision index behind='' ahead='' low_revision=0 low_index=0 high_revision=0 high_index=0 lag
-  fetch_member_statuses
-  for name in "${MEMBERS[@]}"; do
-    parse_member_status "${name}" || continue
-    parse_number revision "${JSON_FIELDS[header.revision]-}" || continue
-    parse_number index "${JSON_FIELDS[raftappliedindex]-}" || continue
-    if [[ -z ${behind} ]] || ((revision < low_revision)); then
-      behind=${name} low_revision=$((revision)) low_index=$((index))
-    fi
-    if ((revision > high_revision)); then
-      ahead=${name} high_revision=$((revision)) high_index=$((index))
-    fi
-  done
-  lag=$((high_index > low_index ? high_index - low_index : 0))
-  if ((high_revision - low_revision > lag + STATUS_SKEW_ENTRIES)); then
-    printf '%s has revision %d at Raft index %d, but %s has revision %d at index %d' \
-      "${behind}" "${low_revision}" "${low_index}" "${ahead}" "${high_revision}" "${high_index}"
-  fi
+  local mismatch
+  local -a compared
+  compare_revisions mismatch compared
+  printf '%s' "${mismatch}"
 }
 
 # Parses the given body of a HashKV response.

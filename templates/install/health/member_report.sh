@@ -99,7 +99,7 @@ print_database_facts() {
   parse_number modified_at "$(stat -L -c %Y -- "${file}")" || true
   commit_mark=$(print_database_commit_mark "${file}")
   index=$(print_database_index "${file}")
-  revision=$(print_database_revision "${file}")
+  revision=$(print_database_revision "${file}") || revision=0
   if [[ $(print_database_commit_mark "${file}") != "${commit_mark}" ]]; then
     index=0 revision=0 was_changing=true
   fi

@@ -59,6 +59,7 @@ remove_this_member() {
   if ((${#journal_dirs[@]} > 0)) || [[ -n $(list_etcd_pids) ]]; then
     begin_phase preflight
     require_preflight_pass
+    keep_open_database
     begin_phase place
     log_info "Removing ${CONF[HOST]} from ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     take_pre_change_snapshot
@@ -183,8 +184,5 @@ move_removed_member_data_aside() {
       return 0
     fi
   fi
-  move_aside_and_forget_member "${CONF[DATA_DIR]}/member"
-  if [[ -n ${CONF[WAL_DIR]} ]]; then
-    move_aside_and_forget_member "${CONF[WAL_DIR]}"
-  fi
+  move_aside_and_forget_member "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
 }

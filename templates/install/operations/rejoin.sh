@@ -21,9 +21,9 @@ begin_rejoin() {
   REJOIN_STATE[expected_data]=${EXPECTED_DATA:--}
   REJOIN_STATE[cluster_id]=${MEMBER_LIST_CLUSTER_ID}
   REJOIN_STATE[new_member_id]=-
-  if print_origin_snapshot_checksum > /dev/null \
+  if print_recorded_token > /dev/null \
     && [[ ${DATA_POSITION[cluster_id]-} == "$(printf '%x' "${MEMBER_LIST_CLUSTER_ID}")" ]]; then
-    REJOIN_STATE[token]=$(print_cluster_token)
+    REJOIN_STATE[token]=$(print_recorded_token)
   fi
   write_rejoin_state
 }

@@ -2,15 +2,13 @@
 # The restore operation, which re-creates the cluster from a snapshot after `stop` has run on every host.
 # The previous data is moved aside, not deleted. As a cluster's first change, it needs no `stop` (see is_moving_in).
 
-# The revision rises by at least this much, so that watchers notice the restore (etcd.io, Disaster recovery).
-readonly MIN_REVISION_BUMP=1000000000
-
 # Prints by how much to raise the revision of a snapshot. The result is the same on all members.
 # Arguments: the snapshot file.
+# Returns: 1 if its revision cannot be read.
 print_revision_bump() {
   local snapshot=$1 revision target
-  parse_number revision "$(print_database_revision "${snapshot}")" || true
-  parse_number target "${CONF[RESTORE_REVISION]}" || true
+  parse_number revision "$(print_database_revision "${snapshot}")" || return 1
+  parse_number target "${CONF[RESTORE_REVISION]}" || return 1
   printf '%d' "$((target - revision > MIN_REVISION_BUMP ? target - revision : MIN_REVISION_BUMP))"
 }
 
@@ -18,15 +16,16 @@ print_revision_bump() {
 # Exits with EXIT_FAILED if the restore fails.
 # Arguments: the work directory.
 restore_snapshot() {
-  local work_dir=$1 image tool output last_line has_unknown_flag=no
-  # Both tools support these flags since 3.5.10 (etcd CHANGELOG).
-  local -a bump_flags=(--bump-revision "$(print_revision_bump "${work_dir}/snapshot.db")" --mark-compacted)
+  local work_dir=$1 image tool output last_line bump has_unknown_flag=no
+  bump=$(print_revision_bump "${work_dir}/snapshot.db") \
+    || fail "cannot read the revision of the snapshot" "The existing data was not modified."
+  local -a bump_flags=(--bump-revision "${bump}" --mark-compacted)
   get_etcd_image image
   while true; do
     for tool in etcdutl etcdctl; do
       if output=$(run_in_image "${image}" none "${work_dir}:rw" "${tool}" snapshot restore "${work_dir}/snapshot.db" \
         --data-dir "${work_dir}/data" --name "${CONF[HOST]}" --initial-cluster "${CONF[INITIAL_CLUSTER]}" \
-        --initial-cluster-token "$(print_cluster_token)" --initial-advertise-peer-urls "${LOCAL_PEER_URL}" \
+        --initial-cluster-token "$(print_new_cluster_token)" --initial-advertise-peer-urls "${LOCAL_PEER_URL}" \
         "${bump_flags[@]}" 2>&1); then
         return 0
       fi
@@ -36,7 +35,8 @@ restore_snapshot() {
         has_unknown_flag=yes
       fi
     done
-    if [[ ${has_unknown_flag} == no ]] || ((${#bump_flags[@]} == 0)); then
+    # If the image is older than its tag says, the other members may have raised their revision.
+    if [[ ${has_unknown_flag} == no ]] || ((${#bump_flags[@]} == 0)) || can_bump_revision "${image}"; then
       break
     fi
     bump_flags=()
@@ -52,7 +52,7 @@ restore_snapshot() {
 # Arguments: the snapshot file.
 require_restore_space() {
   local snapshot=$1 snapshot_bytes free_kib required_kib
-  parse_number snapshot_bytes "$(stat -L -c %s -- "${snapshot}")" || true
+  parse_number snapshot_bytes "$(stat -L -c %s -- "${snapshot}")" || fail "cannot read the snapshot"
   parse_number free_kib "$(df --block-size=1K --output=avail -- "${CONF[DATA_DIR]}" | tail -n 1 | tr -d ' ')" || true
   # Allow for a copy of the snapshot, the restored database, and 128 MiB for the new WAL and a reserve.
   required_kib=$((2 * snapshot_bytes / 1024 + 128 * 1024))
@@ -68,14 +68,13 @@ restore_data() {
   local work_dir=${CONF[DATA_DIR]}/.bundlegen-restore
   # A killed run may have left the work directory behind.
   remove_restore_work_dir "${work_dir}"
-  if has_restored_data; then
+  if [[ ${STARTING_DATA} == keep ]]; then
     return 0
   fi
   if [[ ! -d ${CONF[DATA_DIR]} ]]; then
     create_data_dir
   fi
-  # Data that was restored earlier and then moved aside may contain newer writes, so it takes precedence.
-  if ((${#SET_ASIDE_DIRS[@]} > 0)); then
+  if [[ ${STARTING_DATA} == move-back ]]; then
     move_data_aside
     move_data_back
     log_info "  ${CONF[HOST]} is reusing its previously restored data, including everything written since that restore"
@@ -97,7 +96,7 @@ restore_data() {
     fail "the restored data is incomplete or has an unexpected cluster ID" "The existing data was not modified."
   fi
   if is_moving_in; then
-    write_token_marker "${work_dir}" "$(print_cluster_token)"
+    write_token_marker "${work_dir}" "$(print_new_cluster_token)"
   fi
   move_data_aside
   create_data_dir
@@ -109,10 +108,31 @@ restore_data() {
 require_old_cluster_stopped() {
   local running_members
   running_members=$(list_running_old_members)
-  if [[ -n ${running_members} ]] && is_moving_in; then
+  if [[ -z ${running_members} ]] || may_be_from_withdrawn_build "${running_members}"; then
+    return 0
+  elif is_moving_in; then
     fail "$(describe_other_snapshot "${running_members}")" "$(print_other_snapshot_hint)"
-  elif [[ -n ${running_members} ]]; then
+  else
     fail "these members of the old cluster have started again:${running_members}" \
       "$(print_stop_hints "${running_members}")"
+  fi
+}
+
+# Exits with EXIT_FAILED if the members that serve so far have started from different data. Each member compares itself
+# with those that came before it, so that the last one sees all of them before Kubernetes is connected.
+require_same_revisions() {
+  local mismatch
+  local -a compared
+  if [[ ${HEALTH_LEVEL} != @(member|cluster) ]] || ((${#MEMBERS[@]} == 1)); then
+    return 0
+  fi
+  compare_revisions mismatch compared
+  if [[ -n ${mismatch} ]]; then
+    fail "THE MEMBERS HOLD DIFFERENT DATA: ${mismatch}" "Keep the API servers away from them. $(print_diagnose_hint)"
+  elif ((${#compared[@]} > 1)); then
+    log_info "  the revisions of these members agree: ${compared[*]}"
+  else
+    warn "the members' revisions could not be compared, because fewer than two report theirs" \
+      "Before you start the API servers, run: ${CONF[HEALTH_COMMAND]} --cluster"
   fi
 }

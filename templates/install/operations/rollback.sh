@@ -70,6 +70,7 @@ run_rollback() {
     return 0
   fi
   require_intact_journals "$@"
+  keep_open_database
   # When only repairs are rolled back, their change remains installed.
   if [[ ${outcome} != repair-undone ]]; then
     ROLLED_BACK_CHANGES=("${JOURNALED_CHANGES[@]}")

@@ -138,7 +138,7 @@ has_runtime_to_restore() {
 }
 
 # Succeeds if this bundle is completely installed, so that running it would change nothing.
-# Globals: sets DESIRED_FILES and MISSING_FILES.
+# Globals: sets DESIRED_FILES and MISSING_FILES, and for a restore those of select_starting_data.
 is_already_installed() {
   collect_desired_files
   # has_missing_files must come first, because `plan` prints MISSING_FILES after an interrupted run too.
@@ -166,7 +166,8 @@ is_already_installed() {
     return 1
   fi
   if [[ ${TASK} == restore ]]; then
-    has_restored_data && ! has_data_from_other_snapshot
+    select_starting_data
+    [[ ${STARTING_DATA} == keep ]]
   fi
 }
 
@@ -200,6 +201,9 @@ wait_for_task_health() {
   # Members that ran their bundles at the same time have not seen each other during preflight.
   if is_moving_in; then
     require_old_cluster_stopped
+  fi
+  if [[ ${TASK} == restore ]]; then
+    require_same_revisions
   fi
   if [[ ${TASK} == upgrade ]] && query_etcd_version "${CONF[ADDRESS]}" version; then
     log_info "  this member now runs etcd ${version}"

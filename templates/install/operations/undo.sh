@@ -8,7 +8,7 @@
 # Globals: ROLLBACK_ERROR_COUNT, and those of load_rollback_state and prepare_rollback_wait
 # Returns: 1 if any step fails.
 roll_back_journals() {
-  local newest_journal=$1 oldest_journal=${!#} original_manifest entry
+  local newest_journal=$1 oldest_journal=${!#} original_manifest entry record=${CONF[STATE_DIR]}/member
   ROLLBACK_ERROR_COUNT=0
   load_rollback_state "$@"
   if [[ -n ${DAMAGED_JOURNAL} ]]; then
@@ -42,10 +42,14 @@ roll_back_journals() {
   while ((${#UNDO_LINES[@]} > 0)); do
     entry=${UNDO_LINES[0]}
     UNDO_LINES=("${UNDO_LINES[@]:1}")
-    if [[ ${entry##* } != "${POD_MANIFEST}" ]]; then
+    if [[ ${entry##* } != "${POD_MANIFEST}" && ${entry} != "absent ${record}" ]]; then
       undo_entry "${entry%% *}" "${entry#* }"
     fi
   done
+  # The member record describes the data in place, so it is deleted only after that data has been moved.
+  if [[ ${ORIGINAL_FILES[${record}]-} == absent ]] && ((ROLLBACK_ERROR_COUNT == 0)); then
+    restore_original_file "${record}"
+  fi
   if ((ROLLBACK_ERROR_COUNT == 0)); then
     reload_restored_runtime
   fi

@@ -30,10 +30,10 @@ move_data_aside() {
   remove_member_record
 }
 
-# Moves the set-aside data, if any was found, back into the data directory and records the move in the journal.
+# Moves the set-aside data back into the data directory if the member starts with it, and journals the move.
 move_data_back() {
   local source_dir=${SET_ASIDE_DIRS[0]-} target_dir=${CONF[DATA_DIR]}/member
-  [[ -n ${source_dir} ]] || return 0
+  [[ ${STARTING_DATA} == move-back ]] || return 0
   # An etcd that refused to start leaves a `member` directory without a WAL.
   move_directory_aside "${target_dir}"
   journal_append aside "${source_dir}" "${target_dir}"

@@ -69,6 +69,7 @@ stop_pods_for_repair() {
   if [[ -n $(list_etcd_pids) ]] && ! lock_and_check_quorum; then
     refuse "the repair restarts etcd, but ${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
+  keep_open_database
   mark_store_reset "${kubelet_activity}" || refuse "cannot write to ${CONF[CONTAINERD_ROOT]}"
   stop_kubelet_and_etcd || fail "etcd did not stop" "Reboot this host, then run the bundle again."
 }

@@ -1,32 +1,63 @@
 # shellcheck shell=bash
 # The rescue of a database that exists only as long as etcd has it open, because its files were deleted or replaced.
+#
+# Whatever may stop or restart etcd calls keep_open_database first. The database is saved at once, so that a killed run
+# cannot lose it. If etcd has written more by the time that it exits, the snapshot is replaced at the end of the run.
 
-# Stops kubelet and etcd. If etcd's data files were deleted or replaced, also saves its database as a snapshot.
-# Unlike a snapshot of the running member, that needs no leader, and includes the writes up to the stop.
-stop_member_and_keep_data() {
-  local path descriptor database_fd file size
-  if ! path=$(find_replaced_data_file) || ! descriptor=$(find_open_database); then
-    stop_member_processes
-    return 0
+OPEN_DATABASE=''          # The path of this run's descriptor for the database. It keeps the file in existence.
+OPEN_DATABASE_SNAPSHOT='' # The file in which this run has saved it.
+OPEN_DATABASE_HOLDER=''   # The path of etcd's own descriptor.
+OPEN_DATABASE_MARK=''     # The commit mark of the database before it was saved.
+
+# Saves etcd's database as a snapshot if its files were deleted or replaced. Exits with EXIT_PREFLIGHT if that fails.
+keep_open_database() {
+  if has_unsaved_open_database; then
+    save_open_database || exit "${EXIT_PREFLIGHT}"
   fi
-  # This descriptor keeps the file in existence after etcd has exited.
-  exec {database_fd}< "${descriptor}"
-  parse_number size "$(stat -L -c %s -- "/dev/fd/${database_fd}")" || true
-  warn "${path} was deleted or replaced while etcd is running, so its database will be saved as a snapshot"
-  choose_snapshot_file '' file
-  require_snapshot_space "${file%/*}/" _ "$((size / 1024))"
-  stop_member_processes
-  if ! write_snapshot "${file}" print_database_as_snapshot "/dev/fd/${database_fd}"; then
-    fail "etcd is stopped, but its database could not be written to ${file}" \
-      "Do not stop another member yet. First, run this on one that is serving: $(print_verb_command snapshot)"
-  fi
-  exec {database_fd}<&-
-  report_snapshot "${file}"
 }
 
-# Prints a database file that no longer changes, followed by the checksum that makes it a snapshot.
-# Arguments: the file.
-print_database_as_snapshot() {
-  local database=$1
-  cat -- "${database}" && openssl dgst -sha256 -binary < "${database}"
+# Tests whether the running etcd's data files were deleted or replaced, and this run has not saved its database yet.
+has_unsaved_open_database() {
+  [[ -z ${OPEN_DATABASE_SNAPSHOT} ]] && is_live_system && find_replaced_data_file > /dev/null \
+    && find_open_database > /dev/null
+}
+
+# Saves the database that etcd has open. Unlike a snapshot of the running member, that needs no leader.
+# Globals: sets the OPEN_DATABASE variables.
+# Returns: 1, after printing an error, on failure.
+save_open_database() {
+  local descriptor size dir=${HOST_STATE_DIR}/snapshots file
+  file=${dir}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-rescued.db
+  warn "$(find_replaced_data_file) was deleted or replaced while etcd is running, so its database is saved first"
+  OPEN_DATABASE_HOLDER=$(find_open_database) && exec {descriptor}< "${OPEN_DATABASE_HOLDER}" || return 1
+  OPEN_DATABASE=/dev/fd/${descriptor}
+  OPEN_DATABASE_MARK=$(print_database_commit_mark "${OPEN_DATABASE}")
+  parse_number size "$(stat -L -c %s -- "${OPEN_DATABASE}")" || true
+  if create_snapshot_dir "${dir}"; then
+    remove_stale_partial_snapshots "${dir}"
+    (require_snapshot_space "${dir}/" _ "$((size / 1024))") || return 1
+  fi
+  if ! write_database_as_snapshot "${OPEN_DATABASE}" "${file}"; then
+    log_error "etcd's database could not be written to ${file}" "$(print_snapshot_alternatives)"
+    return 1
+  fi
+  OPEN_DATABASE_SNAPSHOT=${file}
+  report_snapshot "${file}"
+  at_exit update_open_database_snapshot
+}
+
+# Replaces the snapshot that save_open_database has written, if etcd has written more and then exited.
+update_open_database_snapshot() {
+  local file=${OPEN_DATABASE_SNAPSHOT}
+  if [[ ${OPEN_DATABASE_HOLDER} -ef ${OPEN_DATABASE} ]] \
+    || [[ $(print_database_commit_mark "${OPEN_DATABASE}") == "${OPEN_DATABASE_MARK}" ]]; then
+    return 0
+  fi
+  if replace_snapshot_with_database "${OPEN_DATABASE}" "${file}"; then
+    log_info "The snapshot of the deleted database now includes etcd's last writes."
+    report_snapshot "${file}"
+  else
+    warn "${file} could not be updated, so it may lack etcd's last writes" \
+      "Before you stop another member, run this on one that is serving: $(print_verb_command snapshot)"
+  fi
 }

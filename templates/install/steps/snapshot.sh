@@ -42,7 +42,7 @@ print_snapshot_command() {
 
 # Prints the alternatives to a snapshot that has failed.
 print_snapshot_alternatives() {
-  if [[ ${VERB} == stop ]]; then
+  if [[ -n ${OPEN_DATABASE} && -z ${OPEN_DATABASE_SNAPSHOT} ]]; then
     printf 'Do not stop or restart etcd in any other way. Free up space there, and run the same command again.\n'
     return 0
   fi

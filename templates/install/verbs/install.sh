@@ -26,6 +26,9 @@ do_install() {
 
   begin_phase preflight
   require_preflight_pass
+  if ! has_task_property no-restart; then
+    keep_open_database
+  fi
   # A member that is serving now must be serving again afterward. Any other may still be waiting for its peers.
   if is_live_system && probe_installed_member; then
     required_health=member

@@ -29,6 +29,7 @@ uninstall_locally() {
     outcome=''
     log_info "This machine does not have the address of ${CONF[HOST]} (${CONF[ADDRESS]}), so it is treated as a copy."
   fi
+  keep_open_database
   log_info "Uninstalling from this machine only. The cluster's member list is not changed."
   # Without the marker, no later bundle mistakes this data for that of a member that is returning.
   remove_origin_marker

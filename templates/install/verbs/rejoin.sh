@@ -31,6 +31,7 @@ recreate_member() {
   require_capable_peers "${is_serving}"
   require_peers_up_to_date
   require_rejoin_space
+  keep_open_database
 
   log_info "Re-creating ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) from the other members ..."
   if [[ ${is_serving} == yes ]]; then

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # The "shutdown" verb, which bundlegen-shutdown.service runs when systemd stops it.
 
+readonly SHUTDOWN_RESCUE_SECONDS=300 # How long a shutdown waits for the snapshot of a deleted database.
+
 # Implements the "shutdown" verb: hands over leadership and stops etcd while the network is still up.
 # Nothing else stops a static Pod until the end of a shutdown. The unit's time limit bounds the whole run.
 do_shutdown() {
@@ -14,6 +16,11 @@ do_shutdown() {
   # etcd hands over by itself when it stops, but only after it has waited for its clients to disconnect.
   if has_address "${CONF[ADDRESS]}"; then
     hand_over_leadership || true
+  fi
+  # A shutdown cannot be refused, but it can wait for the only copy of the data.
+  if has_unsaved_open_database; then
+    extend_stop_timeout "${SHUTDOWN_RESCUE_SECONDS}"
+    save_open_database || true
   fi
   # Clients that see their connections close switch to another member at once, instead of waiting for a timeout.
   for pid in $(list_etcd_pids); do

@@ -30,9 +30,10 @@ stop_locally() {
   elif [[ -n $(list_etcd_pids) ]]; then
     is_stuck=yes
   fi
-  log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
   watch_run stop
-  stop_member_and_keep_data
+  keep_open_database
+  log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  stop_member_processes
   if [[ ${is_stuck} == yes ]]; then
     note_restart
   fi
@@ -86,6 +87,7 @@ stop_for_restore() {
         ask_for_confirmation
       fi
     fi
+    keep_open_database
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     save_discarded_edits

@@ -1,6 +1,7 @@
 """Stub for the etcdutl and etcdctl binaries of an etcd image. Arguments: the binary's name, then its arguments.
 
-A restore writes the snapshot, the member list and a WAL header with the IDs that etcd would compute.
+A restore writes the snapshot, the member list and a WAL header with the IDs that etcd would compute. The file
+`bump` records by how much the revision was to be raised.
 
 Control files in /var/stub:
     etcdutl-version, etcdctl-version: The binary's version, or `none` if the image lacks it.
@@ -52,3 +53,4 @@ wal.write_header(data_dir / "member/wal", members[flags["--name"]], cluster)
 (data_dir / "member/snap/db").write_bytes(snapshot[:-32])
 (data_dir / "member/members").write_text(flags["--initial-cluster"])
 (data_dir / "member/cluster").write_text(f"{cluster:x}")
+(data_dir / "member/bump").write_text(flags.get("--bump-revision", "0"))

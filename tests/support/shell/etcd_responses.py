@@ -5,7 +5,9 @@ import hashlib
 import json
 import random
 
-DATABASE = random.Random(17).randbytes(200 * 512)
+from tests.support.etcd_database import make_database
+
+DATABASE = make_database("3.4.0") + random.Random(17).randbytes(144 * 512)
 VALID_SNAPSHOT = DATABASE + hashlib.sha256(DATABASE).digest()
 CHUNK = 32 << 10
 

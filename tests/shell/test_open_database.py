@@ -1,0 +1,76 @@
+"""The rescue of a deleted database before etcd is stopped or restarted."""
+
+import hashlib
+
+import pytest
+
+from bundlegen.bundle.install_script import build_install_script
+from tests.support.etcd_database import make_database
+from tests.support.shell.decision_tables import assert_decisions
+from tests.support.shell.functions import run_with_functions
+
+# For each function that leads to a stop of etcd: the first call with which it may do so, and its scenario.
+STOPPING_FUNCTIONS = {
+    "do_install": ("run_task_steps", ""),
+    "remove_this_member": ("leave_cluster", "prints list_etcd_pids 100"),
+    "stop_locally": ("stop_member_processes", "prints list_etcd_pids 100"),
+    "stop_for_restore": ("remove_files", "files etcd.yaml; given run_checks"),
+    "recreate_member": ("remove_own_member", ""),
+    "run_rollback": ("roll_back_and_discard_journals", ""),
+    "uninstall_locally": ("clear_remaining_data", ""),
+    "stop_pods_for_repair": ("stop_kubelet_and_etcd", ""),
+}
+
+
+@pytest.mark.parametrize("function", STOPPING_FUNCTIONS)
+def test_etcd_is_not_stopped_unless_its_deleted_database_was_saved(function):
+    stop, scenario = STOPPING_FUNCTIONS[function]
+    setup = f"""
+    isolate {function} keep_open_database; stub {stop} 'show stopped; exit 0'; given has_unsaved_open_database
+    {scenario}
+    """
+    table = {
+        "spy save_open_database": "save_open_database stopped",
+        "without save_open_database": "refused",
+        "without save_open_database has_unsaved_open_database": "stopped",
+    }
+    assert_decisions(f"{function} first second third", setup, table)
+
+
+def test_shutdown_saves_a_deleted_database_but_cannot_refuse():
+    setup = """
+    isolate do_shutdown; systemctl() { echo stopping; }; prints list_etcd_pids 100
+    spy terminate_etcd_process extend_stop_timeout save_open_database
+    """
+    table = {
+        "": "terminate_etcd_process",
+        "given has_unsaved_open_database": "extend_stop_timeout save_open_database terminate_etcd_process",
+        "given has_unsaved_open_database; without save_open_database": "extend_stop_timeout terminate_etcd_process",
+    }
+    assert_decisions("do_shutdown", setup, table)
+
+
+# Descriptor 7 stands for that of etcd, which writes once more before it exits.
+RESCUE = """
+cd "$1"
+HOST_STATE_DIR=${PWD} CONF=([CLUSTER]=prod [HOST]=m1)
+exec 7<> db && rm db
+find_replaced_data_file() { printf db; }
+find_open_database() { printf /dev/fd/7; }
+require_snapshot_space() { :; }
+keep_open_database > /dev/null
+cp snapshots/*.db first
+cat later >&7 && exec 7>&-
+update_open_database_snapshot > /dev/null
+"""
+
+
+def test_deleted_database_is_saved_at_once_and_again_with_the_last_writes(tmp_path):
+    database, later = make_database("3.5.0"), make_database("3.6.0")
+    (tmp_path / "db").write_bytes(database)
+    (tmp_path / "later").write_bytes(later)
+    run_with_functions(build_install_script(), RESCUE, tmp_path)
+    assert (tmp_path / "first").read_bytes() == database + hashlib.sha256(database).digest()
+    assert [file.read_bytes() for file in (tmp_path / "snapshots").iterdir()] == [
+        later + hashlib.sha256(later).digest()
+    ]
