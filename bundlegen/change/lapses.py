@@ -73,10 +73,13 @@ def warn_about_lapses(
             ("the private keys are not sealed, because the change was built before pki.seal was set", "--seal")
         )
     is_urgent = bool(omissions)
-    if plan.outcome.name != "keep":
-        omissions.append(find_omitted_options(plan.request, plan.prior_history.latest, replaced_build))
+    # --change accepts no output options, and --new does not accept --replace.
+    if plan.outcome.name != "keep" and not plan.outcome.reason.startswith("--change"):
+        omissions.append(find_omitted_options(plan.request, plan.cluster, plan.prior_history.latest, replaced_build))
     if problems := "; ".join(problem for problem, _ in omissions if problem):
         options = " ".join(options for _, options in omissions if options)
+        if plan.outcome.reason.startswith("--new"):
+            options += ", and without --new"
         text = (
             f"{problems}. If that is a mistake and no host has run this change, repeat the command with "
             f"--replace {options}"

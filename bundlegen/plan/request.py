@@ -10,6 +10,7 @@ import shlex
 from typing import Any, Final
 
 from bundlegen.errors import UsageError
+from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.system.text import strip_invisible_characters
 
@@ -17,6 +18,10 @@ DIGEST_PREFIX: Final = "sha256:"
 """What precedes the checksum when ``--snapshot`` names a snapshot that is already on the hosts."""
 _SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
 _PROTECTION_FIELDS: Final = ("seal", "signed", "signer", "signers")
+_PLACEMENT_FIELDS: Final = ("thin", "shared_images", "embed_payload")
+"""The options that decide where the binaries and images go. They exclude each other."""
+_BASE_OPERATIONS: Final = ("", "restore")
+"""The values of ``Request.operation`` whose commands accept ``--base`` and ``--require-signer``."""
 
 
 def merge_with_recorded_request(request: Request, recorded: Request) -> Request:
@@ -68,32 +73,48 @@ def _get_selection(request: Request) -> dict[str, Any]:
 
 
 def find_omitted_options(
-    request: Request, previous_change: HistoryEntry | None, replaced_build: HistoryEntry | None
+    request: Request, cluster: Cluster, previous_change: HistoryEntry | None, replaced_build: HistoryEntry | None
 ) -> tuple[str, str]:
     """Return a description and the output options, such as ``--base``, that only an earlier build used, if any.
 
     Args:
         request: The options of this build.
+        cluster: Its specification.
         previous_change: The change before this one, if any.
         replaced_build: The earlier build of this same change that this build replaces, if any.
     """
-    if replaced_build and (options := _format_omitted_options(request, replaced_build.request)):
+    if replaced_build and (options := _format_omitted_options(request, cluster, replaced_build.request)):
         problem = f"the replaced build of {replaced_build.name} used {options}, but this build did not"
-    elif previous_change and (options := _format_omitted_options(request, previous_change.request)):
+    elif previous_change and (options := _format_omitted_options(request, cluster, previous_change.request)):
         problem = f"{previous_change.name} was built with {options}, but this change was not"
     else:
         return "", ""
     return problem, options
 
 
-def _format_omitted_options(request: Request, earlier_request: Request) -> str:
-    """Return the output options that ``earlier_request`` has and ``request`` lacks, or "" if there are none."""
+def _format_omitted_options(request: Request, cluster: Cluster, earlier_request: Request) -> str:
+    """Return the output options of ``earlier_request`` that ``request`` lacks and could have, or ""."""
+    ignored = [*_PROTECTION_FIELDS, "ticket", "thin"]
+    if any(getattr(request, name) for name in _PLACEMENT_FIELDS) or not (cluster.images or cluster.binaries):
+        ignored += _PLACEMENT_FIELDS
+    elif not cluster.images:
+        ignored.append("shared_images")
     omitted = {
         name: value
-        for name, value in strip_change_selection(earlier_request)
-        if name not in (*_PROTECTION_FIELDS, "ticket", "thin") and value and not getattr(request, name)
+        for name, value in strip_change_selection(restrict_to_operation(earlier_request, request.operation))
+        if name not in ignored and value and not getattr(request, name)
     }
     return format_options(Request(**omitted))
+
+
+def restrict_to_operation(request: Request, operation: str) -> Request:
+    """Return ``request`` without the options that the command of ``operation`` does not accept.
+
+    A recorded request can have them, because ``build`` can add a base bundle to the latest change of any operation.
+    """
+    if operation in _BASE_OPERATIONS:
+        return request
+    return request.model_copy(update={"base": False, "signer": "", "signers": ()})
 
 
 def format_options(request: Request) -> str:
