@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from bundlegen import layout
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import BundleHost, Outline
 from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight
@@ -18,6 +19,11 @@ _RUN: Final = "Run the members' bundles."
 _ANY_ORDER: Final = "Any order works."
 _ROTATION_OPTIONS: Final = {"2": ("--control-planes-ready",), "now": ("--accept-downtime",)}
 """The option with which the operator confirms a round of a CA rotation on each member."""
+
+
+def format_stop_command(cluster: str) -> str:
+    """Return the command that stops a member on its host, unless the cluster cannot spare it."""
+    return f"bash {layout.state_dir(cluster)}/bundle/{layout.INSTALLER} stop --local"
 
 
 def list_create_steps(change: Outline) -> Procedure:
@@ -67,7 +73,14 @@ def list_upgrade_steps(change: Outline) -> Procedure:
 
 def list_renew_steps(change: Outline) -> Procedure:
     """Return the procedure that installs new certificates."""
-    steps = run_bundles(change, change.member_hosts, _RUN, note=f"{_ANY_ORDER} Nothing restarts.")
+    note = f"{_ANY_ORDER} Nothing restarts."
+    if len(change.member_hosts) == 1:
+        note = (
+            "Nothing restarts. If a new machine takes over the host's address and data disk, first stop the member "
+            f"with `{format_stop_command(change.cluster)}` and switch the old machine off. The bundle then starts the "
+            "member on the new machine."
+        )
+    steps = run_bundles(change, change.member_hosts, _RUN, note=note)
     return _assemble(change, [*steps, *unlisted_control_planes.renew_credentials(change)])
 
 
@@ -125,10 +138,11 @@ def list_replace_steps(change: Outline) -> Procedure:
     replaced, *others = change.member_hosts
     confirmation = do_on_hosts(
         [replaced],
-        f"Confirm that the member on {replaced.name} is really lost.",
+        f"Make sure that the old member on {replaced.name} is lost or stopped.",
         kind="confirm",
-        note="If its disk is merely unmounted, mount the disk and do not run this change. If the member is running "
-        "with bad data, stop it with `systemctl stop kubelet` and then `pkill -x etcd`.",
+        note=f"If it is running, stop it with `{format_stop_command(change.cluster)}`, which refuses if the cluster "
+        "cannot spare it. If a new machine takes its place, then switch the old one off for good. If it is down only "
+        "because its disk is not mounted, mount the disk and do not run this change.",
     )
     steps = [
         *run_bundles(change, [replaced], "Replace the member, which copies any data that it lacks from the others."),

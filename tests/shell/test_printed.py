@@ -76,7 +76,7 @@ def test_inline_commands_succeed(host, tmp_path):
         run_command(host, command.replace("--before-reboot", "--before-reboot --accept-downtime"))
         if re.search("rollback|uninstall", command):
             run_command(host, "sh infra0.run")
-        elif "pkill" in command:
+        elif re.search("pkill|stop --local", command):
             run_command(host, "systemctl start kubelet")
 
 
@@ -98,7 +98,8 @@ def test_commands_for_signed_and_sealed_bundles_succeed(host, keys, tmp_path):
 @pytest.mark.long("test_bake.py runs the same command")
 def test_golden_image_commands_succeed(host, tmp_path):
     build_onto_usb_drive(host, tmp_path / "here", "--base")
-    (bake,) = read_host_blocks("golden-images.md")
+    # tests/e2e/test_next_image.py runs the other blocks.
+    bake, *_ = read_host_blocks("golden-images.md")
     host.write("/etc/machine-id")
     host.unmount_interpreter()
     for command in (bake, *inline_commands_for("host", "golden-images.md")):

@@ -32,7 +32,7 @@ check_replaceable() {
     record_verdict replaceable ok "the lost member has already been removed from the cluster"
   elif [[ ${is_responding} == yes ]]; then
     fail_check "${CONF[HOST]} (${previous_address}) still responds, so it is not considered lost" \
-      "If its data is corrupt, stop it first by running this on its host: systemctl stop kubelet; pkill -x etcd"
+      "To replace it anyway, first stop it by running this on its host: ${INSTALLED_COMMAND} stop --local"
   fi
   pass_check_by_default replaceable "${CONF[HOST]} is not responding, and all other members are healthy"
 }
