@@ -1,4 +1,8 @@
-"""Validation of the generated templates by the real Packer, for every builder and without a network."""
+"""Validation of the generated templates by the real Packer, for every builder and without a network.
+
+A current Packer loads every builder but ``null`` as a plugin, which the tests cannot download. It therefore checks only
+the syntax of those templates, and Debian's Packer 1.6.6, whose builders are built in, validates them.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ import pytest
 
 from bundlegen.packer import BUILDERS
 from tests.support import builds, image_archives, prerequisites
-from tests.support.packer_templates import generate_packer_templates, run_check_script
+from tests.support.packer_templates import generate_packer_templates, require_current_packer, run_check_script
 
 pytestmark = pytest.mark.long("tests/unit/test_packer.py checks the templates without Packer")
 
@@ -23,6 +27,7 @@ prerequisites.no_network_prefix()
 NAMES = [builder.name for builder in BUILDERS]
 
 PASSWORD = "correct horse battery staple"
+VALID = ((0, ""), (0, "The configuration is valid."))
 
 SPECS: dict[str, dict[str, Any]] = {
     "guide": {},
@@ -31,10 +36,13 @@ SPECS: dict[str, dict[str, Any]] = {
 }
 
 
-def run_packer(directory: Path, *args: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+def run_packer(
+    directory: Path, *args: str, stdin: str = "", needs_plugin: bool = False
+) -> subprocess.CompletedProcess[str]:
     """Run Packer in a network namespace, with the template directory as its home."""
+    packer = "packer" if needs_plugin else require_current_packer()
     return subprocess.run(
-        [*prerequisites.no_network_prefix(), "packer", *args],
+        [*prerequisites.no_network_prefix(), packer, *args],
         cwd=directory,
         env={
             "PATH": os.environ["PATH"],
@@ -57,7 +65,8 @@ def validate(directory: Path, *args: str) -> subprocess.CompletedProcess[str]:
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "builder"], check=True)
     if (directory / "scripts/seed.sh").exists() and not (directory / "seed").exists():
         subprocess.run(["bash", "scripts/seed.sh", "seed"], cwd=directory, check=True)
-    return run_packer(directory, "validate", "-var-file=example.pkrvars.hcl", *args, ".")
+    needs_plugin = (directory / "plugins").exists()
+    return run_packer(directory, "validate", "-var-file=example.pkrvars.hcl", *args, ".", needs_plugin=needs_plugin)
 
 
 @pytest.fixture(scope="module")
@@ -68,7 +77,7 @@ def templates_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize(("spec", "name"), list(product(SPECS, NAMES)))
 def test_packer_validates_templates_of_each_builder(tmp_path: Path, spec: str, name: str) -> None:
     result = validate(generate_packer_templates(tmp_path, **SPECS[spec]) / name)
-    assert (result.returncode, result.stdout.strip() + result.stderr) == (0, "")
+    assert (result.returncode, result.stdout.strip() + result.stderr) in VALID
 
 
 def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path: Path) -> None:
@@ -78,7 +87,7 @@ def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path
     assert builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml").returncode == 0
     directory = tmp_path / "out/prod/packer/null"
     result = validate(directory)
-    assert (result.returncode, result.stdout.strip() + result.stderr) == (0, "")
+    assert (result.returncode, result.stdout.strip() + result.stderr) in VALID
     assert run_check_script(directory.parent, tmp_path / "out/prod/create").returncode == 0
     # Let Packer evaluate the list of files to upload.
     result = run_packer(directory, "console", "-var-file=example.pkrvars.hcl", ".", stdin='join(" ", local.files)\n')
@@ -93,7 +102,9 @@ def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_templates_pass_packer_fmt(templates_dir: Path, name: str) -> None:
+def test_current_packer_accepts_the_syntax_and_the_format(templates_dir: Path, name: str) -> None:
+    for target in (".", *(path.name for path in (templates_dir / name).glob("plugins"))):
+        assert run_packer(templates_dir / name, "validate", "-syntax-only", target).returncode == 0
     for target in (".", "example.pkrvars.hcl"):
         assert run_packer(templates_dir / name, "fmt", "-check", "-diff", target).returncode == 0
 
@@ -115,7 +126,8 @@ def test_invalid_variable_fails_validation(templates_dir: Path, name: str, varia
 
 
 def test_packer_inspect_hides_password(templates_dir: Path) -> None:
-    result = run_packer(templates_dir / "vsphere-iso", "inspect", "-var-file=example.pkrvars.hcl", ".")
+    options = ("-var-file=example.pkrvars.hcl", ".")
+    result = run_packer(templates_dir / "vsphere-iso", "inspect", *options, needs_plugin=True)
     assert "vcenter_server" in result.stdout
     assert PASSWORD not in result.stdout + result.stderr
 
@@ -139,5 +151,5 @@ def test_check_script_runs_in_directory_with_shell_metacharacters(tmp_path: Path
 def test_qemu_builder_accepts_cpu_model_and_extra_arguments(templates_dir: Path) -> None:
     directory = templates_dir / "qemu"
     result = validate(directory, "-var", "cpu_model=host", "-var", 'qemu_args=[["-serial", "file:console.log"]]')
-    assert (result.returncode, result.stdout.strip() + result.stderr) == (0, "")
+    assert (result.returncode, result.stdout.strip() + result.stderr) in VALID
     assert '["-cpu", var.cpu_model]], var.qemu_args' in (directory / "source.pkr.hcl").read_text()

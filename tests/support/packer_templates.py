@@ -9,7 +9,18 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.support import builds
+from tests.e2e.rig import conda_forge
+from tests.support import builds, prerequisites
+
+CURRENT_PACKER = "1.15.1"
+
+
+def require_current_packer() -> Path:
+    """Return a current Packer, or skip the test. Unlike Debian's 1.6.6, it has no builder but ``null`` built in."""
+    try:
+        return conda_forge.obtain_programs("packer", CURRENT_PACKER, ("packer",)) / "packer"
+    except conda_forge.UnavailableError as reason:
+        prerequisites.skip_or_fail_in_ci(str(reason))
 
 
 def generate_packer_templates(directory: Path, *args: str, **changes: Any) -> Path:
