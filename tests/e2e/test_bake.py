@@ -27,6 +27,7 @@ from tests.support.e2e.image_baking import (
     put_firstboot_bundles,
     read_firstboot_journal,
 )
+from tests.support.e2e.running_cluster import wait_until
 
 pytestmark = pytest.mark.long("tests/shell/test_bake.py and test_firstboot.py cover golden images with stubs")
 
@@ -115,17 +116,14 @@ def test_first_boot_unseals_keys_and_deletes_the_unlock_code(
     assert code not in read_firstboot_journal(host) + host.console()
 
 
-def test_first_boot_waits_for_the_bundle_and_delays_only_kubelet(golden: BuiltCluster, host: Host) -> None:
+def test_first_boot_waits_for_the_bundle_without_delaying_the_boot(golden: BuiltCluster, host: Host) -> None:
     bake_host(host, golden.change_dir / "base.run", wait="forever")
     host.exec(["sync"])
     host.power_off()
-    with BackgroundBoot(host) as booting:
-        booting.wait_until(
-            lambda: "no bundle for" not in host.console() and "Looking for this machine" in host.console()
-        )
-        assert host.exec(["systemctl", "is-active", FIRSTBOOT_UNIT], check=False).stdout == "activating\n"
-        assert host.exec(["systemctl", "is-active", "kubelet"], check=False).stdout == "inactive\n"
-        put_firstboot_bundles(host, golden.bundle(0))
+    host.boot()
+    wait_until(lambda: "Looking for this machine" in read_firstboot_journal(host))
+    assert host.exec(["systemctl", "is-active", FIRSTBOOT_UNIT], check=False).stdout == "activating\n"
+    put_firstboot_bundles(host, golden.bundle(0))
     assert_is_member(host)
 
 

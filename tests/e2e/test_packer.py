@@ -10,21 +10,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.e2e.rig.commands import SYSTEM_PATH
 from tests.e2e.rig.host import RESTLESS, Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference, take
-from tests.support import prerequisites
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle, run_bundlegen
+from tests.support.e2e.image_baking import FIRSTBOOT_DIR, wait_for_firstboot
+from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key, run_packer_build
 
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py covers the same bake")
 
-BUILDER = HostSpec("builder", ("10.0.0.20/24",))
-BUILDER_ADDRESS = "10.0.0.20"
-ADMIN = "admin"
 STRAY_KEY = "/etc/forgotten.key"
-FIRSTBOOT_DIR = "/var/lib/bundlegen-firstboot"
+NETPLAN_FILE = "/etc/netplan/50-cloud-init.yaml"
 UPLOADS = "/var/tmp"
 
 # The rig writes these for each host, in place of DHCP. They are not part of the image.
@@ -36,7 +34,6 @@ def cluster(
     make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
 ) -> BuiltCluster:
     """Build a cluster with a base bundle, a shared images file and the Packer templates."""
-    prerequisites.require_command("packer")
     directory = tmp_path_factory.mktemp("images")
     for archive in archives:
         (directory / f"{archive.parent.name}.tar").symlink_to(archive)
@@ -47,9 +44,7 @@ def cluster(
 
 @pytest.fixture(scope="module")
 def key(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    path = tmp_path_factory.mktemp("ssh") / "key"
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", path], check=True)
-    return path
+    return generate_ssh_key(tmp_path_factory.mktemp("ssh") / "key")
 
 
 Build = Callable[..., subprocess.CompletedProcess[str]]
@@ -61,19 +56,8 @@ def packer_build(session: Session, cluster: BuiltCluster, key: Path) -> Build:
 
     def build(*variables: str) -> subprocess.CompletedProcess[str]:
         assignments = [f"ssh_host={BUILDER_ADDRESS}", f"ssh_private_key_file={key}", *variables]
-        argv = [
-            "packer",
-            "build",
-            "-color=false",
-            *(word for assignment in assignments for word in ("-var", assignment)),
-            ".",
-        ]
-        return session.run(
-            ["env", f"--chdir={cluster.directory}/out/{cluster.name}/packer/null", *argv],
-            env={"PATH": SYSTEM_PATH, "HOME": str(key.parent), "CHECKPOINT_DISABLE": "1"},
-            check=False,
-            timeout=200,
-        )
+        options = [f"-var={assignment}" for assignment in assignments]
+        return run_packer_build(session, cluster.directory / f"out/{cluster.name}/packer/null", *options, ".")
 
     return build
 
@@ -85,18 +69,10 @@ def boot_builder(session: Session, layers: tuple[Path, ...], key: Path) -> Itera
 
     def boot(login: str) -> Host:
         session.discard(booted)
-        booted[:] = session.boot([BUILDER], layers)
-        [host] = booted
-        # An unconfigured kubelet restarts every ten seconds, which would look like an effect of the build.
-        host.exec(["systemctl", "stop", "kubelet"])
-        host.exec(["ssh-keygen", "-A"])
-        host.exec(["useradd", "--create-home", "--shell", "/bin/bash", ADMIN])
-        host.write(f"/etc/sudoers.d/{ADMIN}", f"{ADMIN} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
-        home = "/root" if login == "root" else f"/home/{login}"
-        host.write(f"{home}/.ssh/authorized_keys", key.with_suffix(".pub").read_text(), 0o600)
-        host.path(f"{home}/.ssh").chmod(0o700)
-        host.exec(["chown", "-R", f"{login}:", f"{home}/.ssh"])
-        host.exec(["systemctl", "start", "ssh"])
+        booted[:] = [host := boot_ssh_builder(session, layers, key, login)]
+        # cloud-init writes such a file for the builder's interface.
+        match = f"match: {{macaddress: '{host.read('/sys/class/net/host0/address').strip()}'}}"
+        host.write(NETPLAN_FILE, f"network: {{version: 2, ethernets: {{host0: {{{match}, dhcp4: true}}}}}}\n", 0o600)
         return host
 
     yield boot
@@ -175,6 +151,11 @@ def test_image_has_no_ssh_keys_or_machine_id(baked: Baked) -> None:
         assert list((image / UPLOADS.lstrip("/")).glob("bundlegen*")) == []
 
 
+def test_network_configuration_of_the_builder_is_replaced_with_dhcp_on_any_interface(baked: Baked) -> None:
+    network = yaml.safe_load((baked.image / NETPLAN_FILE[1:]).read_text())["network"]
+    assert list(network["ethernets"].values()) == [{"match": {"name": "e*"}, "dhcp4": True}]
+
+
 def test_an_image_built_again_differs_only_as_documented(baked: Baked) -> None:
     assert difference(_read_image_tree(baked.image), _read_image_tree(baked.again)) == []
 
@@ -201,7 +182,9 @@ def clones(baked: Baked, cluster: BuiltCluster, session: Session, layers: tuple[
         user_data = session.folder / f"user-data-{index}"
         (user_data / FIRSTBOOT_DIR.lstrip("/")).mkdir(parents=True, mode=0o700)
         shutil.copy(cluster.bundle(index), user_data / FIRSTBOOT_DIR.lstrip("/"))
-        return session.boot([specs[index]], (user_data, baked.image, *layers))[0]
+        [host] = session.boot([specs[index]], (user_data, baked.image, *layers))
+        wait_for_firstboot(host)
+        return host
 
     def plain(index: int) -> Host:
         [host] = session.boot([specs[index]], layers)
@@ -231,6 +214,7 @@ def test_etcdctl_lists_three_started_members(clones: Clones, cluster: BuiltClust
 def test_clones_share_neither_machine_id_nor_keys(clones: Clones) -> None:
     one, other = clones.hosts[:2]
     assert one.read("/etc/machine-id") != other.read("/etc/machine-id")
+    assert one.read("/etc/ssh/ssh_host_ecdsa_key.pub") != other.read("/etc/ssh/ssh_host_ecdsa_key.pub")
     assert one.read("/etc/kubernetes/pki/etcd/server.key") != other.read("/etc/kubernetes/pki/etcd/server.key")
 
 

@@ -23,6 +23,8 @@ from tests.support.shell.payload import (
 )
 
 UNIT = "/etc/systemd/system/bundlegen-firstboot.service"
+SSH_UNIT = "/etc/systemd/system/bundlegen-ssh-host-keys.service"
+DROP_DIR = "/var/lib/bundlegen-firstboot"
 SETTINGS = "/etc/bundlegen/firstboot.conf"
 TIMERS = {f"/etc/systemd/system/bundlegen-health.{kind}" for kind in ("service", "timer")}
 BUNDLE_COPY_FILES = {"install.sh", "image.sh", "bundle.conf", "MANIFEST"}
@@ -52,7 +54,7 @@ def test_base_bundle_installs_only_shared_files(root, tmp_path):
     new = {path for path in after.keys() - before.keys() if not (root / path[1:]).is_dir()}
     copies = {f"{GOLDEN_STATE_DIR}/bundle/{name}" for name in BUNDLE_COPY_FILES}
     links = {f"{MULTI_USER_WANTS}/bundlegen-firstboot.service", f"{MULTI_USER_WANTS}/kubelet.service"}
-    assert new == {KUBELET_CONFIG, DROP_IN, HEALTH, GUARD, UNIT, SETTINGS, *TIMERS, *copies, *links}
+    assert new == {KUBELET_CONFIG, DROP_IN, HEALTH, GUARD, UNIT, SSH_UNIT, SETTINGS, *TIMERS, *copies, *links}
     assert {path: attributes for path, attributes in after.items() if path in before} == before
     for path, (mode, data) in payload.files.items():
         if path.startswith("/"):
@@ -65,9 +67,9 @@ def test_base_bundle_installs_only_shared_files(root, tmp_path):
     }
     modes = {
         path: (root / path[1:]).stat().st_mode & 0o7777
-        for path in (GOLDEN_STATE_DIR, f"{GOLDEN_STATE_DIR}/bundle/bundle.conf", MULTI_USER_WANTS)
+        for path in (GOLDEN_STATE_DIR, f"{GOLDEN_STATE_DIR}/bundle/bundle.conf", MULTI_USER_WANTS, DROP_DIR)
     }
-    assert list(modes.values()) == [0o700, 0o600, 0o755]
+    assert list(modes.values()) == [0o700, 0o600, 0o755, 0o700]
 
 
 @pytest.mark.parametrize("mode", ["kubeadm", "rendered"])

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from bundlegen.bundle.stub import format_bundle_label
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import configure_payload
 from tests.support.shell.first_boot import (
@@ -45,6 +46,60 @@ def test_firstboot_waits_for_clock_until_timeout(image, clock_catches_up):
         assert_firstboot_succeeds(image)
     else:
         assert_firstboot_refused(image, 11)
+
+
+MOUNT_DATA_DISK = "mount -t tmpfs -o mode=0700 tmpfs /var/lib/etcd"
+
+
+def list_data_disk(host):
+    host.write("/etc/fstab", "/dev/vdb /var/lib/etcd ext4 nofail 0 2\n")
+    host.path("/var/lib/etcd").mkdir(mode=0o700)
+
+
+@pytest.mark.parametrize("is_baked", [False, pytest.param(True, marks=LONG)], ids=["delivered", "baked"])
+def test_refused_install_is_repeated_until_the_data_disk_arrives(host, stub, is_baked):
+    image = BakedHost(host, stub, Payload() if is_baked else None)
+    if not is_baked:
+        image.write_bundle("infra0.run", Payload())
+    list_data_disk(host)
+    image.write_settings(WAIT="60")
+    host.set_stub("while-it-sleeps-3", MOUNT_DATA_DISK)
+    result = image.boot()
+    assert (result.returncode, result.stdout.count("Trying again")) == (0, 1), result.stdout + result.stderr
+    assert image.is_member()
+
+
+@pytest.mark.long("a variation of test_refused_install_is_repeated_until_the_data_disk_arrives")
+def test_refusals_end_with_the_waiting_time(image):
+    image.write_bundle("infra0.run", Payload())
+    list_data_disk(image.host)
+    image.write_settings(WAIT="2")
+    assert_firstboot_refused(image, 11)
+
+
+@pytest.mark.parametrize(
+    ("status", "unlock_file", "is_repeated"),
+    [
+        (10, "", True), (11, "", True), (15, "", True), (2, "code", True),
+        (2, "", False), (12, "", False), (13, "", False), (14, "", False),
+    ],
+)  # fmt: skip
+def test_install_is_repeated_only_if_it_was_refused(image, status, unlock_file, is_repeated):
+    """A fake bundle exits with ``status`` the first time, and with 0 afterward."""
+    script = f"""label="{format_bundle_label("test", "create", "infra0")}"
+    if [ "$2" = identify ]; then echo digest {"0" * 64}; elif mkdir /var/attempted; then exit {status}; fi
+    """
+    image.host.write(f"{FIRSTBOOT_DIR}/infra0.run", script).chmod(0o600)
+    image.write_settings(WAIT="60", UNLOCK_FILE=unlock_file)
+    assert image.boot().returncode == (0 if is_repeated else status)
+
+
+@pytest.mark.long("a variation of test_firstboot_waits_until_bundle_arrives_or_is_run_manually")
+def test_firstboot_waits_until_only_one_bundle_is_left(image):
+    _write_conflicting_bundles(image)
+    image.write_settings(WAIT="60")
+    image.host.set_stub("while-it-sleeps-3", f"rm {FIRSTBOOT_DIR}/two.run")
+    assert_firstboot_succeeds(image)
 
 
 def _write_damaged_bundle(image):

@@ -10,7 +10,7 @@ import pytest
 
 from bundlegen.bundle import stub
 from bundlegen.pki import sealing
-from tests.support.parametrization import mark_long_except_sample
+from tests.support.parametrization import LONG, mark_long_except_sample
 from tests.support.shell.image_baking import make_root_tree, run_bake, snapshot_tree
 from tests.support.shell.image_hygiene import PRIVATE_KEY_PEM, baked, baked_once, run_hygiene
 from tests.support.shell.payload import (
@@ -27,7 +27,7 @@ __all__ = ["baked", "baked_once"]
 
 CHECKS = [
     "private-keys", "ssh-host-keys", "certificates", "etcd-data", "machine-id", "receipts", "unlock-codes", "bundles",
-    "identity", "authorized-keys", "identities", "cloud-init", "signature",
+    "identity", "authorized-keys", "identities", "network", "cloud-init", "signature",
 ]  # fmt: skip
 UNLOCK_CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
 BUNDLE_HEADER = f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "infra0")}"\n'
@@ -123,8 +123,12 @@ def test_freshly_baked_image_passes_and_is_not_modified(baked, tmp_path):
     for args in (("hygiene",), ("bake", "--check")):
         result = run_hygiene(baked, tmp_path / "work", *args)
         assert result.returncode == 0, result.stdout
-        assert [line.split()[1] for line in result.stdout.splitlines()[:-1]] == CHECKS
-    assert get_verdicts(baked, tmp_path / "work") == dict.fromkeys(CHECKS, "ok")
+        *rows, summary, _ = result.stdout.splitlines()
+        assert [row.split()[1] for row in rows] == CHECKS
+        assert summary.startswith("Not checked: network. ")
+    results = run_checks(baked, tmp_path / "work")
+    states = dict.fromkeys(CHECKS, "checked") | {"network": "not-checked", "signature": "not-applicable"}
+    assert {name: check["state"] for name, check in results.items() if check["verdict"] == "ok"} == states
     assert snapshot_tree(baked) == before
 
 
@@ -243,7 +247,7 @@ def test_ignoring_unknown_check_is_usage_error(baked, tmp_path):
     assert result.returncode == 2
 
 
-@pytest.mark.long("test_scan_checks_fail_when_find_is_missing also runs the baked installer")
+@pytest.mark.long("test_no_check_that_needs_the_scan_passes_without_its_tools also runs the baked installer")
 def test_baked_installer_scans_running_system_without_bundle(host):
     assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     shutil.rmtree(host.path("/run/bundlegen-unpack.1.x"))
@@ -256,18 +260,20 @@ def test_baked_installer_scans_running_system_without_bundle(host):
     assert host.read_stub("calls") == ""
 
 
-def test_scan_checks_fail_when_find_is_missing(host):
+@pytest.mark.parametrize(
+    ("tool", "script"),
+    [("find", None), *(pytest.param(tool, "#!/bin/sh\nexit 1\n", marks=LONG) for tool in ("find", "xargs"))],
+    ids=["missing find", "broken find", "broken xargs"],
+)
+def test_no_check_that_needs_the_scan_passes_without_its_tools(host, tool, script):
     assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     host.path("/etc/machine-id").write_text("")
-    host.write("/var/stub/nothing")
-    host.execute("/usr/bin/mount", "--bind", "/var/stub/nothing", "/usr/bin/find")
-    result = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene", "--json")
-    results = {check["name"]: check["verdict"] for check in json.loads(result.stdout)["checks"]}
-    assert {name for name, verdict in results.items() if verdict == "failed"} == {
-        "private-keys",
-        "unlock-codes",
-        "bundles",
-    }
+    host.write("/var/stub/tool", script or "").chmod(0o755 if script else 0o644)
+    host.execute("/usr/bin/mount", "--bind", "/var/stub/tool", f"/usr/bin/{tool}")
+    checks = json.loads(host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene", "--json").stdout)["checks"]
+    unchecked = {check["name"]: check["verdict"] for check in checks if check["state"] == "not-checked"}
+    unchecked.pop("network", None)
+    assert unchecked == {"private-keys": "failed", "unlock-codes": "failed", "bundles": "failed", "etcd-data": "ok"}
 
 
 @pytest.mark.long("few images have several file systems")

@@ -21,6 +21,14 @@ make_state_parents() {
   done
 }
 
+# Creates the default drop directory, which only root may read because bundles contain keys, and journals the change.
+create_drop_directory() {
+  if [[ ! -d ${ROOT}${DEFAULT_DROP_DIR} ]] && is_inside_root "${DEFAULT_DROP_DIR}"; then
+    create_directory "${DEFAULT_DROP_DIR}"
+    chmod 0700 -- "${ROOT}${DEFAULT_DROP_DIR}"
+  fi
+}
+
 # Sets the modification time of the given directories to FILE_MTIME, for reproducible images. Errors are ignored.
 set_directory_mtimes() {
   touch --no-create --date="@${FILE_MTIME}" -- "${@/#/"${ROOT}"}" 2> /dev/null || true
@@ -90,6 +98,11 @@ run_bundle() {
       exec sh "${bundle}" -- "$@"
     ) < /dev/null
   fi
+}
+
+# Makes one attempt at the install of an image that was baked from a host's bundle.
+run_baked_install() {
+  BUNDLEGEN_FIRSTBOOT_ATTEMPT=yes /bin/bash -p "${PAYLOAD_DIR}/install.sh" firstboot < /dev/null
 }
 
 # Prints the host, cluster and change that the given bundle file was built for.

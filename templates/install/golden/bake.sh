@@ -26,6 +26,7 @@ do_bake() {
   begin_bake_transaction
   place_files
   install_firstboot_files
+  install_ssh_host_key_unit
   bake_container_images
   enable_unit_offline "${FIRSTBOOT_UNIT##*/}"
   enable_unit_offline kubelet.service
@@ -122,7 +123,7 @@ begin_bake_transaction() {
   begin_transaction roll_back_failed_bake
 }
 
-# Installs the first-boot unit, its default settings (unless the image already has settings) and image.sh.
+# Installs the first-boot unit, its settings (unless the image has some), the drop directory and image.sh.
 # For a host's bundle, also stores the Pod manifest and ITEMS for the install at first boot.
 install_firstboot_files() {
   local entry
@@ -130,6 +131,7 @@ install_firstboot_files() {
   if [[ ! -e ${ROOT}${FIRSTBOOT_SETTINGS} ]]; then
     install_golden_image_file firstboot/firstboot.conf "${FIRSTBOOT_SETTINGS}" 0644
   fi
+  create_drop_directory
   install_golden_image_file image.sh "${CONF[STATE_DIR]}/bundle/image.sh" 0600
   if [[ ${CONF[KIND]} != host ]]; then
     return 0

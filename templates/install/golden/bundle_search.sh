@@ -11,15 +11,13 @@ MEDIUM_ID=''    # Its resolved device path and UUID, which reveal a swap for ano
 MEDIUM_FAULT='' # The error message if it is present but could not be mounted.
 
 # Parallel arrays with one element for each file that may be a bundle.
-CANDIDATE_BUNDLES=()    # The path.
-CANDIDATE_MATCHES=()    # "yes" if the file is an intact bundle for this machine, otherwise "no".
-CANDIDATE_STATUSES=()   # A description for the user that follows the path, such as "is damaged".
-CANDIDATE_DIGESTS=()    # The payload digest, if the bundle matches.
-CANDIDATE_VALID_FROM=() # When its certificates become valid, in seconds since the epoch, if the bundle matches.
+CANDIDATE_BUNDLES=()  # The path.
+CANDIDATE_MATCHES=()  # "yes" if the file is an intact bundle for this machine, otherwise "no".
+CANDIDATE_STATUSES=() # A description for the user that follows the path, such as "is damaged".
+CANDIDATE_DIGESTS=()  # The payload digest, if the bundle matches.
 
-# The bundle to install, and the time at which its certificates become valid.
-SELECTED_BUNDLE=''
-SELECTED_BUNDLE_VALID_FROM=0
+SELECTED_BUNDLE='' # The bundle to install.
+BUNDLE_CONFLICT='' # The error message if several different bundles are for this machine.
 
 # Prints how to continue after a failed first boot.
 # An interrupted install gets its own hint, because kubelet may be running the files that it left behind.
@@ -38,18 +36,18 @@ print_firstboot_retry_hint() {
 
 # Polls for this machine's bundle, and exits if none appears within the WAIT setting.
 # Globals:
-#   Sets SELECTED_BUNDLE, SELECTED_BUNDLE_VALID_FROM and the CANDIDATE_ arrays.
+#   Sets SELECTED_BUNDLE and the CANDIDATE_ arrays.
 # Returns:
 #   0 if a bundle was selected, 1 if someone else installed a member on this machine in the meantime.
 wait_for_host_bundle() {
-  local started_at listing previous_listing='' line
-  get_uptime_seconds started_at
+  local listing previous_listing='' line
   log_info "Looking for this machine's bundle $(describe_search_locations) ..."
   while true; do
     if get_installed_member > /dev/null; then
       return 1
     fi
     find_candidate_bundles
+    select_matching_bundle
     listing=$(list_candidates)
     if [[ ${listing} != "${previous_listing}" ]]; then
       while IFS= read -r line; do
@@ -57,11 +55,10 @@ wait_for_host_bundle() {
       done <<< "${listing:-  the files listed above are no longer present}"
     fi
     previous_listing=${listing}
-    select_matching_bundle
     if [[ -n ${SELECTED_BUNDLE} ]]; then
       return 0
     fi
-    if has_firstboot_wait_expired "${started_at}"; then
+    if has_firstboot_wait_expired; then
       die_bundle_not_found
     fi
     sleep "${FIRSTBOOT_POLL_SECONDS}"
@@ -89,7 +86,6 @@ find_candidate_bundles() {
   CANDIDATE_MATCHES=()
   CANDIDATE_STATUSES=()
   CANDIDATE_DIGESTS=()
-  CANDIDATE_VALID_FROM=()
   if [[ -n ${FIRSTBOOT_CONFIG[FOLDER]} ]]; then
     scan_directory_for_bundles "${FIRSTBOOT_CONFIG[FOLDER]}" local
   fi
@@ -114,7 +110,7 @@ scan_directory_for_bundles() {
     name=${file##*/}
     name=${name,,}
     if [[ ${name} == *.run.[0-9][0-9][0-9]* ]]; then
-      add_candidate "${file}" no "is part of a split bundle; concatenate the parts, in order, into one file" '' 0
+      add_candidate "${file}" no "is part of a split bundle; concatenate the parts, in order, into one file" ''
     elif [[ ${name} == *.run ]]; then
       classify_bundle "${file}" "${location}"
     else
@@ -128,15 +124,13 @@ scan_directory_for_bundles() {
 
 # Appends one file to the CANDIDATE_ arrays.
 # Arguments:
-#   The path, whether it is this machine's bundle (yes or no), its description, its payload digest, and the time at
-#   which its certificates become valid.
+#   The path, whether it is this machine's bundle (yes or no), its description, and its payload digest.
 add_candidate() {
-  local file=$1 matches=$2 description=$3 digest=$4 valid_from=$5
+  local file=$1 matches=$2 description=$3 digest=$4
   CANDIDATE_BUNDLES+=("${file}")
   CANDIDATE_MATCHES+=("${matches}")
   CANDIDATE_STATUSES+=("${description}")
   CANDIDATE_DIGESTS+=("${digest}")
-  CANDIDATE_VALID_FROM+=("${valid_from}")
 }
 
 # Determines whether a file is an intact bundle for this machine, and records it as a candidate either way.
@@ -145,7 +139,7 @@ add_candidate() {
 # Globals:
 #   Appends to the CANDIDATE_ arrays.
 classify_bundle() {
-  local file=$1 location=$2 identity line status=0 digest='' valid_from=0 host='' matches=no description
+  local file=$1 location=$2 identity line status=0 digest='' host='' matches=no description
   # Identifying a bundle can execute it as root, so a local file that another user could have written is skipped.
   if [[ ${location} == local ]] && ! is_writable_only_by_root "${file}"; then
     description="was skipped because it or its directory is a symlink or is writable by users other than root"
@@ -158,7 +152,6 @@ classify_bundle() {
       case ${line} in
         'host '*) host=${line#host } ;;
         'digest '*) digest=${line#digest } ;;
-        'valid-from '*) valid_from=${line#valid-from } ;;
         'error: '*) description="was rejected: ${line#error: }" ;;
         *) ;;
       esac
@@ -172,11 +165,7 @@ classify_bundle() {
       fi
     fi
   fi
-  # Bundles of version 0.1 do not report valid-from.
-  if [[ ! ${valid_from} =~ ^[1-9][0-9]{0,11}$ ]]; then
-    valid_from=0
-  fi
-  add_candidate "${file}" "${matches}" "${description}" "${digest}" "${valid_from}"
+  add_candidate "${file}" "${matches}" "${description}" "${digest}"
 }
 
 # Returns 0 if a file and its directory are owned by root, are not symlinks, and are writable by no other user.
@@ -192,30 +181,30 @@ is_writable_only_by_root() {
   done
 }
 
-# Selects the candidate that is this machine's bundle, if there is one.
-# Exits if two different bundles match. Several copies of the same bundle are allowed.
+# Selects the candidate that is this machine's bundle, if there is exactly one. Copies of a bundle count as one.
 # Globals:
-#   Sets SELECTED_BUNDLE (empty if no candidate matches) and SELECTED_BUNDLE_VALID_FROM.
+#   Sets SELECTED_BUNDLE, which is empty if none was selected, and BUNDLE_CONFLICT.
 select_matching_bundle() {
   local index selected_digest=''
   SELECTED_BUNDLE=''
+  BUNDLE_CONFLICT=''
   for index in "${!CANDIDATE_BUNDLES[@]}"; do
     if [[ ${CANDIDATE_MATCHES[index]} == no ]]; then
       continue
     fi
     if [[ -z ${SELECTED_BUNDLE} ]]; then
       SELECTED_BUNDLE=${CANDIDATE_BUNDLES[index]}
-      SELECTED_BUNDLE_VALID_FROM=${CANDIDATE_VALID_FROM[index]}
       selected_digest=${CANDIDATE_DIGESTS[index]}
     elif [[ ${CANDIDATE_DIGESTS[index]} != "${selected_digest}" ]]; then
-      die "${EXIT_PREFLIGHT}" \
-        "there are two different bundles for this machine: ${SELECTED_BUNDLE} and ${CANDIDATE_BUNDLES[index]}" \
-        "Remove the one that you do not want to install." "${FIRSTBOOT_RETRY_HINT}"
+      BUNDLE_CONFLICT="there are two different bundles for this machine:"
+      BUNDLE_CONFLICT+=" ${SELECTED_BUNDLE} and ${CANDIDATE_BUNDLES[index]}"
+      SELECTED_BUNDLE=''
+      return 0
     fi
   done
 }
 
-# Prints one line for each candidate, and the mount error if the labeled drive could not be mounted.
+# Prints one line for each candidate, and for any error of the labeled drive or conflict between the candidates.
 list_candidates() {
   local index
   for index in "${!CANDIDATE_BUNDLES[@]}"; do
@@ -224,12 +213,20 @@ list_candidates() {
   if [[ -n ${MEDIUM_FAULT} ]]; then
     printf '  %s\n' "${MEDIUM_FAULT}"
   fi
+  if [[ -n ${BUNDLE_CONFLICT} ]]; then
+    printf '  %s\n' "${BUNDLE_CONFLICT//[[:cntrl:]]/?}"
+  fi
 }
 
-# Reports what the search found instead of this machine's bundle, and exits with EXIT_WRONG_HOST.
+# Reports what the search found instead of this machine's bundle, and exits: with EXIT_PREFLIGHT if it found
+# several, and otherwise with EXIT_WRONG_HOST.
 die_bundle_not_found() {
   local directory=${FIRSTBOOT_CONFIG[FOLDER]} label=${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}
   local -a details=()
+  if [[ -n ${BUNDLE_CONFLICT} ]]; then
+    die "${EXIT_PREFLIGHT}" "${BUNDLE_CONFLICT}" "Remove the one that you do not want to install." \
+      "$(print_firstboot_retry_hint)"
+  fi
   mapfile -t details < <(list_candidates)
   if ((${#CANDIDATE_BUNDLES[@]} == 0)); then
     details+=("No *.run file was found, and no other file is a bundle.")

@@ -2,6 +2,7 @@
 # Helpers for the hygiene checks: finding files, reporting them, and applying the --allow exceptions.
 
 readonly MAX_LISTED_FILES=10
+readonly SCAN_REMEDY='Mount the image at /mnt on another machine, and run there: sh base.run -- hygiene --root /mnt'
 
 declare -gA USED_EXCEPTIONS=() # The keys are the --allow paths that matched a finding.
 EXISTING_PATHS=()              # The result of find_existing_paths.
@@ -10,7 +11,7 @@ EXISTING_PATHS=()              # The result of find_existing_paths.
 # Arguments:
 #   The check name, the failure message, the hint, and then the files that the check found, if any.
 # Globals:
-#   Adds to USED_EXCEPTIONS.
+#   Adds to USED_EXCEPTIONS. A caller can set FAILURE_VERDICT to record a warning instead.
 report_file_findings() {
   local check=$1 message=$2 hint=$3 file count=0 listed_files='' allowed_files=''
   local -A seen=()
@@ -40,9 +41,9 @@ report_file_findings() {
     listed_files+=" and $((count - MAX_LISTED_FILES)) more"
   fi
   if ((count > 0)); then
-    record_verdict "${check}" failed "${message}:${listed_files}" "${hint}"
+    record_verdict "${check}" "${FAILURE_VERDICT}" "${message}:${listed_files}" "${hint}"
   else
-    record_verdict "${check}" ok "no unexpected files found${allowed_files:+; exempted with --allow:}${allowed_files}"
+    pass_check_by_default "${check}" "no unexpected files found${allowed_files:+; exempted with --allow:}${allowed_files}"
   fi
 }
 
@@ -69,17 +70,17 @@ warn_about_unused_exceptions() {
   done
 }
 
-# Records a hygiene check as failed if find, xargs or grep is missing.
+# Records that a check for secrets could not run, if the scan cannot. That is a failure, because keys must never be
+# cloned unseen.
 # Arguments:
 #   The check name.
 # Returns:
-#   0 if a tool is missing, so the check cannot run; 1 otherwise.
-fail_if_scan_tools_missing() {
-  local check=$1
-  [[ -n ${MISSING_SCAN_TOOLS} ]] || return 1
-  record_verdict "${check}" failed "cannot scan the image because these tools are missing:${MISSING_SCAN_TOOLS}" \
-    "Mount the image at /mnt on another machine, and run this on that machine: sh base.run -- hygiene --root /mnt" \
-    "If the change is signed, first verify the file as its CHANGE.md shows."
+#   0 if the check cannot run; 1 otherwise.
+fail_if_scan_is_impossible() {
+  local check=$1 hint=${SCAN_REMEDY}$'\n'"If the change is signed, first verify the file as its CHANGE.md shows."
+  [[ -n ${SCAN_OBSTACLE} ]] || return 1
+  record_verdict "${check}" failed "cannot scan the image, because ${SCAN_OBSTACLE}" "${hint}"
+  CHECK_STATE[-1]=not-checked
 }
 
 # Finds the paths in the image that match glob patterns, including dangling symlinks.
@@ -98,4 +99,40 @@ find_existing_paths() {
       fi
     done
   done
+}
+
+# Returns 0 if a path in the image matches one of the glob patterns.
+# Arguments:
+#   The patterns, relative to the image's root.
+has_any_path() {
+  local -a EXISTING_PATHS
+  find_existing_paths "$@"
+  ((${#EXISTING_PATHS[@]} > 0))
+}
+
+# Returns 0 if the image has one of the given programs.
+# Arguments:
+#   The names of the programs.
+has_any_program() {
+  local name
+  for name in "$@"; do
+    if has_any_path {,/usr,/usr/local}/{bin,sbin}/"${name}"; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints a configuration file of the image without its comment lines. Prints nothing unless it is a regular file.
+# Arguments:
+#   The path, starting with ROOT.
+print_settings_in_file() {
+  local path line
+  path=$(resolve_path_in_image "${1#"${ROOT}"}") || return 0
+  [[ -f ${path} ]] || return 0
+  while IFS= read -r line || [[ -n ${line} ]]; do
+    if [[ ! ${line} =~ ^[[:space:]]*[#\;] ]]; then
+      printf '%s\n' "${line}"
+    fi
+  done < "${path}"
 }

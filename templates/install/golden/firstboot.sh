@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The `firstboot` verb, which runs before kubelet on a machine that was started from a golden image.
+# The `firstboot` verb, which runs on a machine that was started from a golden image.
 #
 # An image baked from the base bundle finds this machine's bundle and runs it. An image baked from a host's bundle
 # finishes its own install.
@@ -10,16 +10,35 @@ do_firstboot() {
   is_installed_copy || die_usage "firstboot works only in a golden image that was prepared with the bake command"
   at_exit unmount_medium
   load_firstboot_settings
-  if [[ ${CONF[KIND]} == host ]]; then
-    finish_baked_host_install
-  else
+  start_firstboot_wait
+  if [[ ${CONF[KIND]} != host ]]; then
     find_and_install_host_bundle
+  elif [[ ${BUNDLEGEN_FIRSTBOOT_ATTEMPT-} == yes ]]; then
+    finish_baked_host_install
+    return 0
+  else
+    install_baked_host
   fi
   unmount_medium
   log_info "First-boot setup is complete."
   if has_command systemctl; then
     control_unit "${unit}" disable || warn "${unit} could not be disabled; it will do nothing at the next boot"
   fi
+}
+
+# Installs the member of an image that was baked from a host's bundle. If that fails, exits with the install's status.
+# A refusal ends the installer, so each attempt is a process of its own.
+install_baked_host() {
+  local status
+  while true; do
+    status=0
+    run_baked_install || status=$?
+    if ((status == 0)); then
+      return 0
+    elif ! pause_after_refusal "${status}"; then
+      die "${status}" "the install failed (exit status ${status}); see its output above" "$(print_firstboot_retry_hint)"
+    fi
+  done
 }
 
 # Finishes the install on an image that was baked from a host's bundle, unless that has already happened.
@@ -31,8 +50,6 @@ finish_baked_host_install() {
     log_info "This machine is already a member: ${CONF[HOST]} of ${CONF[CLUSTER]}."
     return 0
   fi
-  wait_for_host_address
-  wait_for_clock "${CONF[NOT_BEFORE]}"
   require_target_host
   require_intact_baked_files
   # All baked files are intact, so a leftover bake journal is obsolete. A failed install must not roll back the bake.
@@ -43,35 +60,6 @@ finish_baked_host_install() {
   VERB=install
   do_install
   VERB=firstboot
-}
-
-# Waits until a network interface has the host's address, or until the WAIT setting expires.
-wait_for_host_address() {
-  local started_at
-  get_uptime_seconds started_at
-  until has_address "${CONF[ADDRESS]}" || has_firstboot_wait_expired "${started_at}"; do
-    sleep "${FIRSTBOOT_POLL_SECONDS}"
-  done
-}
-
-# Waits until the system clock reaches the start of the certificates' validity, or until the WAIT setting expires.
-# A new machine may synchronize its clock late. If the wait expires, the install's clock check fails.
-# Arguments:
-#   The time at which the certificates become valid, in seconds since the epoch.
-wait_for_clock() {
-  local valid_from started_at now announced=no
-  parse_number valid_from "$1" || true
-  get_uptime_seconds started_at
-  get_epoch_seconds now
-  until ((now >= valid_from)) || has_firstboot_wait_expired "${started_at}"; do
-    if [[ ${announced} == no ]]; then
-      log_info "The system time is $(iso_time "${now}")," \
-        "but the certificates are not valid until $(iso_time "${valid_from}"). Waiting for the clock to be set ..."
-      announced=yes
-    fi
-    sleep "${FIRSTBOOT_POLL_SECONDS}"
-    get_epoch_seconds now
-  done
 }
 
 # Exits with EXIT_DAMAGED if any baked file no longer matches MANIFEST.
@@ -103,15 +91,19 @@ require_intact_baked_files() {
 # Finds this machine's bundle, runs it, and deletes it from the drop directory.
 # If a member is already installed, only deletes leftover copies of the installed bundle.
 find_and_install_host_bundle() {
-  local member
+  local member status
   if ! get_installed_member > /dev/null; then
     require_intact_signature_verifier
-    if wait_for_host_bundle; then
-      wait_for_clock "${SELECTED_BUNDLE_VALID_FROM}"
-      install_host_bundle "${SELECTED_BUNDLE}"
-      remove_host_bundles ''
-      return 0
-    fi
+    while wait_for_host_bundle; do
+      status=0
+      install_host_bundle "${SELECTED_BUNDLE}" || status=$?
+      if ((status == 0)); then
+        remove_host_bundles ''
+        return 0
+      elif ! pause_after_refusal "${status}"; then
+        die_bundle_failed "${SELECTED_BUNDLE}" "${status}"
+      fi
+    done
   fi
   member=$(get_installed_member)
   log_info "This machine is already a member: ${member#* }."
@@ -162,12 +154,14 @@ get_installed_member() {
   return 1
 }
 
-# Runs a bundle's install, passing the configured unlock file. If the install fails, exits with its status.
+# Runs a bundle's install, passing the configured unlock file.
 # Arguments:
 #   The bundle file.
+# Returns:
+#   The exit status of the install.
 install_host_bundle() {
-  local bundle=$1 status=0 unlock_file=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
-  local -a arguments=(install) hints=()
+  local bundle=$1 unlock_file=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
+  local -a arguments=(install)
   if [[ -n ${unlock_file} && ${unlock_file} != /* ]]; then
     unlock_file=${bundle%/*}/${unlock_file}
   fi
@@ -177,14 +171,20 @@ install_host_bundle() {
     warn "${unlock_file} (UNLOCK_FILE in ${FIRSTBOOT_SETTINGS}) does not exist"
   fi
   log_info "Installing from ${bundle} ..."
-  run_bundle "${bundle}" "${arguments[@]}" || status=$?
-  if ((status == EXIT_USAGE)); then
+  run_bundle "${bundle}" "${arguments[@]}"
+}
+
+# Reports that a bundle's install has failed, and exits with its status.
+# Arguments:
+#   The bundle file, and the exit status of its install.
+die_bundle_failed() {
+  local bundle=$1 status=$2
+  local -a hints=()
+  if [[ ${status} == "${EXIT_USAGE}" ]]; then
     hints=("If the bundle is sealed, set UNLOCK_FILE in ${FIRSTBOOT_SETTINGS} to the file with its unlock code.")
   fi
-  hints+=("$(print_firstboot_retry_hint)")
-  if ((status != 0)); then
-    die "${status}" "${bundle} failed to install (exit status ${status}); see its output above" "${hints[@]}"
-  fi
+  die "${status}" "${bundle} failed to install (exit status ${status}); see its output above" \
+    "${hints[@]}" "$(print_firstboot_retry_hint)"
 }
 
 # Deletes this machine's bundles and the unlock file from the drop directory, because they contain secrets.

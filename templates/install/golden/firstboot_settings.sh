@@ -1,9 +1,10 @@
 # shellcheck shell=bash
 # The settings of the first boot (firstboot.conf).
 
+readonly DEFAULT_DROP_DIR=/var/lib/bundlegen-firstboot
 declare -gA FIRSTBOOT_CONFIG=(
   [MEDIUM_LABEL]=BUNDLEGEN
-  [FOLDER]=/var/lib/bundlegen-firstboot
+  [FOLDER]=${DEFAULT_DROP_DIR}
   [WAIT]=300
   [UNLOCK_FILE]=''
 )
@@ -19,7 +20,6 @@ declare -grA FIRSTBOOT_SETTING_HINTS=(
   [WAIT]='WAIT must be a number of seconds (0 searches only once) or "forever".'
   [UNLOCK_FILE]='UNLOCK_FILE must be empty, or consist of letters, digits and the characters / . _ @ + -'
 )
-readonly FIRSTBOOT_POLL_SECONDS=3
 readonly FIRSTBOOT_RETRY_HINT='Nothing was installed. Fix the problem, then run: systemctl start bundlegen-firstboot'
 
 # Parses the KEY='value' lines of firstboot.conf, if the file exists, without executing it. Exits on an invalid line.
@@ -62,15 +62,4 @@ set_firstboot_setting() {
   local pattern=${FIRSTBOOT_SETTING_PATTERNS[${key}]-}
   [[ -n ${pattern} && ${value} =~ ^(${pattern})$ ]] || return 1
   FIRSTBOOT_CONFIG[${key}]=${value}
-}
-
-# Returns 0 if the number of seconds in the WAIT setting has elapsed.
-# Arguments:
-#   The system uptime at the start of the wait, in seconds.
-has_firstboot_wait_expired() {
-  local started_at now limit
-  parse_number started_at "$1" || true
-  get_uptime_seconds now
-  # The only other value is `forever`.
-  parse_padded_number limit "${FIRSTBOOT_CONFIG[WAIT]}" && ((now - started_at >= limit))
 }

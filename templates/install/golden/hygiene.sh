@@ -3,7 +3,7 @@
 
 # Each check is implemented by the function hygiene_NAME, with underscores in place of hyphens.
 readonly HYGIENE_CHECKS=(private-keys ssh-host-keys certificates etcd-data machine-id receipts unlock-codes bundles
-  identity authorized-keys identities cloud-init signature)
+  identity authorized-keys identities network cloud-init signature)
 
 # Runs every hygiene check, prints the results, and exits: with 0 if the image may be shared, else with EXIT_PREFLIGHT.
 do_hygiene() {
@@ -45,7 +45,7 @@ print_hygiene_json() {
 hygiene_private_keys() {
   local file
   local -a key_files=()
-  if fail_if_scan_tools_missing private-keys; then
+  if fail_if_scan_is_impossible private-keys; then
     return 0
   fi
   for file in "${SUSPECT_FILES[@]}"; do
@@ -58,14 +58,6 @@ hygiene_private_keys() {
   done
   report_file_findings private-keys "the image contains private keys" \
     "Remove them, or every machine created from this image will have a copy." "${key_files[@]}"
-}
-
-# Checks that the image contains no SSH host keys.
-hygiene_ssh_host_keys() {
-  find_existing_paths '/etc/ssh/ssh_host_*_key'
-  report_file_findings ssh-host-keys "every machine would have the same SSH host keys" \
-    "Have the keys generated on first boot, and run this as the last build step: rm ${ROOT%/.}/etc/ssh/ssh_host_*" \
-    "${EXISTING_PATHS[@]}"
 }
 
 # Checks that the image contains no Kubernetes, etcd or kubelet certificates.
@@ -85,7 +77,9 @@ hygiene_etcd_data() {
       data_paths+=("${path}")
     fi
   done
-  if [[ -z ${MISSING_SCAN_TOOLS} ]]; then
+  if [[ -n ${SCAN_OBSTACLE} ]]; then
+    record_not_checked etcd-data "cannot search outside ${CONF[DATA_DIR]}, because ${SCAN_OBSTACLE}" "${SCAN_REMEDY}"
+  else
     while IFS= read -r -d '' path; do
       if [[ ${path} != "${ROOT}${CONF[DATA_DIR]}"* ]]; then
         data_paths+=("${path}")
@@ -94,23 +88,6 @@ hygiene_etcd_data() {
   fi
   report_file_findings etcd-data "the image contains etcd data" \
     "Remove it. The data includes the member's identity, so it must exist on only one machine." "${data_paths[@]}"
-}
-
-# Checks that the image's machine ID is unset.
-hygiene_machine_id() {
-  local path machine_id
-  local -a id_files=()
-  for path in /etc/machine-id /var/lib/dbus/machine-id; do
-    path=$(resolve_path_in_image "${path}") || continue
-    [[ -f ${path} ]] || continue
-    machine_id=''
-    read -r machine_id < "${path}" || true
-    if [[ -n ${machine_id} && ${machine_id} != uninitialized ]]; then
-      id_files+=("${path}")
-    fi
-  done
-  report_file_findings machine-id "every machine would have the same machine-id" \
-    "Clear it: truncate -s 0 ${ROOT%/.}/etc/machine-id; rm -f ${ROOT%/.}/var/lib/dbus/machine-id" "${id_files[@]}"
 }
 
 # Checks that the image contains no receipts, journals or backups from an earlier install.
@@ -125,7 +102,7 @@ hygiene_receipts() {
 hygiene_unlock_codes() {
   local file candidate
   local -a code_files=()
-  if fail_if_scan_tools_missing unlock-codes; then
+  if fail_if_scan_is_impossible unlock-codes; then
     return 0
   fi
   for file in "${SUSPECT_FILES[@]}"; do
@@ -144,7 +121,7 @@ hygiene_unlock_codes() {
 hygiene_bundles() {
   local file label
   local -a bundles=()
-  if fail_if_scan_tools_missing bundles; then
+  if fail_if_scan_is_impossible bundles; then
     return 0
   fi
   while IFS= read -r -d '' file; do
@@ -185,10 +162,12 @@ hygiene_identity() {
 
 # Reports whether the first boot requires bundles to be signed. This check never fails.
 hygiene_signature() {
-  if demands_signature; then
+  if ! demands_signature; then
+    record_not_applicable signature \
+      "signatures are not required: at first boot, any bundle found for this machine runs as root"
+  elif has_any_path "${ALLOWED_SIGNERS}" && has_any_path "${APPLY_COMMAND_PATH}"; then
     record_verdict signature ok "the first-boot service runs only bundles signed by a key in ${ALLOWED_SIGNERS}"
   else
-    record_verdict signature ok \
-      "signatures are not required: at first boot, any bundle found for this machine runs as root"
+    record_not_checked signature "the image lacks this bundle's files that verify signatures" "Bake this bundle first."
   fi
 }

@@ -1,6 +1,30 @@
 # shellcheck shell=bash
 # Hygiene checks for operating system credentials and identifiers that machines must not share.
 
+# Checks that the image's machine ID is unset, and that systemd can set it.
+hygiene_machine_id() {
+  local path machine_id
+  local -a id_files=()
+  # Most systems start with a read-only root file system, on which systemd can only mount over an existing file.
+  if has_any_path '/usr/lib/systemd/systemd' '/lib/systemd/systemd' \
+    && ! resolve_path_in_image /etc/machine-id > /dev/null; then
+    record_verdict machine-id failed "/etc/machine-id is missing, so a clone may start without a machine ID" \
+      "Leave an empty file: rm -f ${ROOT%/.}/etc/machine-id; touch ${ROOT%/.}/etc/machine-id"
+    return 0
+  fi
+  for path in /etc/machine-id /var/lib/dbus/machine-id; do
+    path=$(resolve_path_in_image "${path}") || continue
+    [[ -f ${path} ]] || continue
+    machine_id=''
+    read -r machine_id < "${path}" || true
+    if [[ -n ${machine_id} && ${machine_id} != uninitialized ]]; then
+      id_files+=("${path}")
+    fi
+  done
+  report_file_findings machine-id "every machine would have the same machine-id" \
+    "Clear it: truncate -s 0 ${ROOT%/.}/etc/machine-id; rm -f ${ROOT%/.}/var/lib/dbus/machine-id" "${id_files[@]}"
+}
+
 # Checks that the image authorizes no SSH keys. Machines should get those from cloud-init or their provisioner.
 hygiene_authorized_keys() {
   local path
@@ -27,7 +51,7 @@ hygiene_identities() {
   for path in "${EXISTING_PATHS[@]}"; do
     [[ -s ${path} || -d ${path} ]] || continue
     # On Debian, this file may contain only a request to generate a name on first boot.
-    if [[ ${path} == */initiatorname.iscsi ]] && ! grep -qsE '^[[:space:]]*InitiatorName=' -- "${path}"; then
+    if [[ ${path} == */initiatorname.iscsi && $(print_settings_in_file "${path}") != *InitiatorName=* ]]; then
       continue
     fi
     identity_files+=("${path}")

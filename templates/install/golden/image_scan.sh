@@ -19,8 +19,8 @@ BPUEVOU1NIIFBSSVZBVE|BFTkNSWVBURUQgUFJJVkFURS)"
 readonly UNLOCK_CODE_PATTERN='[0-9A-HJKMNP-TV-Z]{3}(-[0-9A-HJKMNP-TV-Z]{3}){8}'
 readonly BUNDLE_LABEL_PATTERN='^label="etcd [^"]*, [^"]*: [^"]*"$'
 
-SUSPECT_FILES=()      # The files that appear to contain a private key, an unlock code or a bundle.
-MISSING_SCAN_TOOLS='' # The tools that the scan needs and that are not installed, each preceded by a space.
+SUSPECT_FILES=() # The files that appear to contain a private key, an unlock code or a bundle.
+SCAN_OBSTACLE='' # Why the scan cannot run, or empty if it can.
 
 # Prints the mount points of the block devices that are mounted below a directory, one per line.
 # Other mounts, such as /proc or a network share, are not part of the image.
@@ -115,17 +115,22 @@ find_in_image() {
   fi
 }
 
+# Returns 0 if the tools of the scan find a file that is known to exist. Their silence would otherwise prove nothing.
+can_scan_files() {
+  local file=${PAYLOAD_DIR}/bundle.conf found=''
+  IFS= read -r -d '' found < <(
+    exec 2> /dev/null
+    find "${file}" -xdev -type f -size "-${MAX_SCANNED_KIB}k" -print0 | xargs -0 grep -lsZE -e '^KIND=' -- /dev/null
+  ) || true
+  [[ ${found} == "${file}" ]]
+}
+
 # Searches the image for all patterns in a single pass, so that the checks only need to read the matching files.
 # Globals:
-#   Sets SUSPECT_FILES, or MISSING_SCAN_TOOLS if the scan cannot run.
+#   Sets SUSPECT_FILES, or SCAN_OBSTACLE if the scan cannot run.
 find_suspect_files() {
-  local tool
-  for tool in find xargs grep; do
-    if ! has_command "${tool}"; then
-      MISSING_SCAN_TOOLS+=" ${tool}"
-    fi
-  done
-  if [[ -n ${MISSING_SCAN_TOOLS} ]]; then
+  if ! can_scan_files; then
+    SCAN_OBSTACLE="find, xargs or grep is missing or does not work"
     return 0
   fi
   # The exit status of grep and xargs is ignored because it only indicates whether anything matched.

@@ -27,7 +27,7 @@ reload_units() {
 # Reloads systemd if this run changed a bundlegen unit, and starts bundlegen's units. kubelet is not affected.
 reload_bundlegen_units() {
   is_live_system || return 0
-  if [[ " ${!JOURNALED_ITEMS[*]} " == *' /etc/systemd/system/bundlegen-'* ]]; then
+  if [[ " ${!JOURNALED_ITEMS[*]} " == *' /etc/systemd/system/'@(bundlegen-|cri*-.scope.d/)* ]]; then
     reload_systemd || warn "systemctl daemon-reload failed"
   fi
   start_bundlegen_units "${CONF[BACKUP_SCHEDULE]}"
@@ -127,7 +127,7 @@ enable_kubelet() {
 # Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE
 restart_kubelet() {
   local -a options=()
-  # kubelet is ordered after the first-boot unit, so the two would otherwise wait for each other.
+  # In an image of 0.7 or earlier, kubelet is ordered after the first-boot unit, so the two would wait for each other.
   if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
     options+=(--job-mode=ignore-dependencies)
   fi

@@ -42,6 +42,38 @@ remove_network_state() {
   rm -rf -- /var/lib/dhcpcd/*
 }
 
+# Succeed if a file names the MAC address of one of the builder's interfaces.
+names_builder_interface() {
+  grep -qsiF -f <(grep -h '[1-9a-f]' /sys/class/net/*/address) -- "$1"
+}
+
+# Replace the network configuration that cloud-init wrote for the builder's interface with DHCP on any interface.
+# cloud-init writes a new one only on a clone that has cloud-init data, and that one takes precedence.
+reset_network_config() {
+  local file
+  for file in /etc/netplan/50-cloud-init.yaml /etc/systemd/network/10-cloud-init-*.network \
+    /etc/NetworkManager/system-connections/cloud-init-* /etc/sysconfig/network-scripts/ifcfg-*; do
+    # shellcheck disable=SC2310 # The function is a single command.
+    names_builder_interface "${file}" || continue
+    case ${file} in
+      *.yaml)
+        printf 'network:\n  version: 2\n  ethernets:\n    any:\n      match: {name: "e*"}\n      dhcp4: true\n' > "${file}"
+        ;;
+      *.network)
+        rm -- "${file}"
+        printf '[Match]\nName=e*\n\n[Network]\nDHCP=yes\n' \
+          | install -m 0644 /dev/stdin /etc/systemd/network/99-dhcp.network
+        ;;
+      *)
+        # NetworkManager uses DHCP on an interface that has no profile.
+        if command -v NetworkManager > /dev/null && grep -qi '^#.* by cloud-init' -- "${file}"; then
+          rm -- "${file}"
+        fi
+        ;;
+    esac
+  done
+}
+
 # Remove the machine ID, random seeds and storage identifiers. Each clone generates new ones when it boots.
 reset_machine_identity() {
   # While this unit is active, it saves a new seed at shutdown.
@@ -58,6 +90,7 @@ reset_machine_identity() {
   : > /etc/machine-id
 }
 
+# A clone gets new host keys from bundlegen-ssh-host-keys.service, which the bake has installed.
 remove_ssh_keys() {
   local home
   if [[ ${REMOVE_SSH_HOST_KEYS} == true ]]; then
@@ -78,6 +111,7 @@ main() {
   clear_logs
   remove_shell_history
   remove_network_state
+  reset_network_config
   reset_machine_identity
   remove_ssh_keys
   [[ ${REMOVE_SSH_HOST_KEYS} == true ]] || options+=(--ignore ssh-host-keys)

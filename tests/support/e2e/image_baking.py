@@ -14,6 +14,7 @@ import pytest
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import run_bundle
+from tests.support.e2e.running_cluster import wait_until
 
 FIRSTBOOT_UNIT = "bundlegen-firstboot.service"
 
@@ -60,9 +61,16 @@ def power_cycle(host: Host) -> None:
     host.exec(["sync"])
     host.power_off()
     host.boot()
+    wait_for_firstboot(host)
+
+
+def wait_for_firstboot(host: Host) -> None:
+    """Wait until the first-boot service has finished or given up. The boot does not wait for it."""
+    wait_until(lambda: FIRSTBOOT_UNIT not in host.exec(["systemctl", "list-jobs"]).stdout, timeout=400)
 
 
 def assert_is_member(host: Host) -> None:
+    wait_for_firstboot(host)
     host.exec([HEALTH, "--cluster", "--wait", "60"])
     assert host.exec(["systemctl", "is-enabled", FIRSTBOOT_UNIT], check=False).stdout == "disabled\n"
     assert host.exec(["systemctl", "is-failed", FIRSTBOOT_UNIT], check=False).stdout == "inactive\n"

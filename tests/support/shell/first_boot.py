@@ -46,7 +46,6 @@ class BakedHost:
         host.set_stub("first-boot", "activating\n")
         self.copy = f"{baked.conf['STATE_DIR']}/bundle"
         self.write_settings(WAIT="0")
-        host.path(FIRSTBOOT_DIR).mkdir(mode=0o700)
 
     def write_settings(self, **values):
         self.host.write(FIRSTBOOT_CONF_PATH, "".join(f"{key}='{value}'\n" for key, value in values.items()))

@@ -1,0 +1,60 @@
+# shellcheck shell=bash
+# The waiting time of the first boot, during which it searches for a bundle and repeats a refused install.
+
+readonly FIRSTBOOT_POLL_SECONDS=3
+readonly MAX_FIRSTBOOT_PAUSE_SECONDS=24
+
+FIRSTBOOT_WAIT_STARTED_AT=0 # The system uptime in seconds, because the clock may be set during the wait.
+FIRSTBOOT_PAUSE_SECONDS=0   # The length of the last pause after a refusal, or 0 before the first one.
+
+# Starts the waiting time.
+# Globals:
+#   Sets FIRSTBOOT_WAIT_STARTED_AT.
+start_firstboot_wait() {
+  get_uptime_seconds FIRSTBOOT_WAIT_STARTED_AT
+}
+
+# Returns 0 if the number of seconds in the WAIT setting has elapsed since the waiting time started.
+has_firstboot_wait_expired() {
+  local now limit
+  get_uptime_seconds now
+  # The only other value is `forever`.
+  parse_padded_number limit "${FIRSTBOOT_CONFIG[WAIT]}" && ((now - FIRSTBOOT_WAIT_STARTED_AT >= limit))
+}
+
+# Returns 0 if an install was refused before it changed anything, for a reason that may go away by itself.
+# On a machine that is still starting, any check can fail for a while: a disk, the address, the clock, the container
+# runtime or another member may be late. So may the file with the unlock code.
+# Arguments:
+#   The exit status of the install.
+is_temporary_refusal() {
+  case $1 in
+    "${EXIT_WRONG_HOST}" | "${EXIT_PREFLIGHT}" | "${EXIT_LOCKED}") return 0 ;;
+    "${EXIT_USAGE}") [[ -n ${FIRSTBOOT_CONFIG[UNLOCK_FILE]} ]] ;;
+    *) return 1 ;;
+  esac
+}
+
+# Pauses before another attempt at a failed install. The pauses grow, because every attempt prints its errors.
+# The first refusal starts the waiting time again, so that a bundle that arrived late gets all of it.
+# Arguments:
+#   The exit status of the install.
+# Globals:
+#   Sets FIRSTBOOT_PAUSE_SECONDS.
+# Returns:
+#   1 if there must be no further attempt.
+pause_after_refusal() {
+  local status=$1
+  is_temporary_refusal "${status}" || return 1
+  if ((FIRSTBOOT_PAUSE_SECONDS == 0)); then
+    start_firstboot_wait
+    FIRSTBOOT_PAUSE_SECONDS=${FIRSTBOOT_POLL_SECONDS}
+  elif ((FIRSTBOOT_PAUSE_SECONDS < MAX_FIRSTBOOT_PAUSE_SECONDS)); then
+    FIRSTBOOT_PAUSE_SECONDS=$((FIRSTBOOT_PAUSE_SECONDS * 2))
+  fi
+  if has_firstboot_wait_expired; then
+    return 1
+  fi
+  log_info "The install was refused. Trying again in ${FIRSTBOOT_PAUSE_SECONDS} seconds ..."
+  sleep "${FIRSTBOOT_PAUSE_SECONDS}"
+}
