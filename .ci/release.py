@@ -76,7 +76,7 @@ def describe_release(commit: str, work_dir: Path) -> Iterator[ReleaseFact]:
     run_release("packer", "cluster.yaml")
     packer_dir = output_dir / "packer"
     for path in sorted(filter(Path.is_file, packer_dir.rglob("*"))):
-        checksum = checksum_template(path.read_bytes(), CLUSTER_NAME, KUBERNETES_VERSION)
+        checksum = checksum_template(path.read_bytes(), CLUSTER_NAME)
         yield ReleaseFact(version, "packer", checksum, str(path.relative_to(packer_dir)))
 
 

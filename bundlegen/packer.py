@@ -24,6 +24,11 @@ if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
 
 _SCRIPTS: Final = ("bake.sh", "check.sh", "finish.sh", "wait.sh")
+_RELEASED_VARIANTS: Final = (
+    (b"Optional scripts that customize the image", b"Scripts that install the container runtime and kubelet"),
+    (b"[]   # Not needed: base.run installs the container runtime and kubelet.", b'["install-runtime-and-kubelet.sh"]'),
+)
+"""What releases 0.4 to 0.7 wrote if the specification had ``binaries``, and what the table of releases has instead."""
 
 
 class Builder(NamedTuple):
@@ -83,15 +88,25 @@ def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
     return dict(sorted(file for builder in BUILDERS for file in _render_builder(cluster, builder)))
 
 
-def is_released_template(path: str, content: bytes, cluster: Cluster) -> bool:
-    """Return whether ``content`` is exactly what an earlier release generated at ``path`` for ``cluster``."""
-    checksum = checksum_template(content, cluster.name, str(cluster.kubernetes_version))
-    return any((fact.checksum, fact.name) == (checksum, path) for fact in load_release_facts("packer"))
+def is_generated_template(path: str, content: bytes, current_text: str, cluster_name: str) -> bool:
+    """Return whether this or an earlier release generated ``content`` at ``path``, for any specification of a cluster.
+
+    Args:
+        path: The path below ``out/<cluster>/packer/``.
+        content: The content of the existing file.
+        current_text: What this release generates there for the current specification.
+        cluster_name: The name of the cluster.
+    """
+    checksums = {fact.checksum for fact in load_release_facts("packer") if fact.name == path}
+    checksums.add(checksum_template(current_text.encode(), cluster_name))
+    return checksum_template(content, cluster_name) in checksums
 
 
-def checksum_template(content: bytes, cluster_name: str, kubernetes_version: str) -> str:
+def checksum_template(content: bytes, cluster_name: str) -> str:
     """Return the SHA-256 of a generated file, with placeholders where the templates insert values of the cluster."""
-    name, version = re.escape(cluster_name), re.escape(kubernetes_version)
+    for text_with_binaries, usual_text in _RELEASED_VARIANTS:
+        content = content.replace(text_with_binaries, usual_text)
+    name, version = re.escape(cluster_name), r"v?\d+\.\d+\.\d+[\w.+-]*"
     inserted_values = (
         rf'(base\.run of the cluster |image of the etcd cluster |bundlegen-cluster += "){name}(?=[ "])',
         rf'(\n(?:  default|# image_name) += "){name}(?=-base")',

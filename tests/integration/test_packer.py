@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import re
 import shlex
@@ -12,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import builds
+from tests.support import builds, image_archives
 from tests.support.cli import run_bundlegen
 from tests.support.packer_templates import (
     checksum_variables,
@@ -35,7 +36,7 @@ def test_printed_commands_work_with_custom_output_directory(tmp_path: Path) -> N
     builds.write_spec(tmp_path, builds.make_spec_data(1))
     result = builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml", "--output", "my media")
     (build,) = (line for line in result.stdout.splitlines() if "bundlegen build" in line)
-    (directory,) = (line for line in result.stdout.splitlines() if line.strip().startswith("cd "))
+    (directory,) = (line for line in result.stdout.splitlines() if re.match("  cd [^-]", line))
     built = builds.run_cli_in_process(tmp_path, *shlex.split(build)[1:])
     assert built.returncode == 0, built.stderr
     assert list((tmp_path / shlex.split(directory)[1] / "../..").glob("*/base.run"))
@@ -52,13 +53,30 @@ def test_printed_steps_find_the_base_bundle_after_a_build(tmp_path: Path, state:
     [bundle] = tmp_path.glob("out/prod/*/infra0.run")
     content = bundle.read_bytes()
     steps = run_bundlegen(tmp_path, "packer").stdout
-    [build] = re.findall(r"^  bundlegen (.*)", steps, re.MULTILINE)
-    for output in (steps, run_bundlegen(tmp_path, *shlex.split(build)).stdout):
-        assert "labeled BUNDLEGEN, or in /var/lib/bundlegen-firstboot" in output
-    assert "null builder has no plugin" in steps
+    build, *_, last_command = re.findall(r"^  bundlegen (.*)", steps, re.MULTILINE)
+    run_bundlegen(tmp_path, *shlex.split(build))
+    assert last_command == "reconcile cluster.yaml receipts"
+    assert ("stop --local" in steps) == (state == "run")
     [folder] = re.findall(r'change_folder = "(.*)"', steps) or ["../../create"]
     assert (tmp_path / "out/prod/packer/qemu" / folder / "base.run").is_file()
     assert bundle.read_bytes() == content
+
+
+@pytest.mark.parametrize("is_built", [False, True])
+def test_printed_steps_lead_to_bundles_without_the_images(tmp_path: Path, is_built: bool) -> None:
+    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
+    builds.write_spec(tmp_path, builds.make_spec_data(1, images=["*.tar"]))
+    if is_built:
+        run_bundlegen(tmp_path, "build")
+    [build] = re.findall(r"^  bundlegen (build .*)", run_bundlegen(tmp_path, "packer").stdout, re.MULTILINE)
+    record = json.loads(run_bundlegen(tmp_path, *shlex.split(build), "--json").stdout)["change"]
+    assert (record["base"]["bundle"], record["payload"]["file"]) == ("base.run", "payload.tar.gz")
+
+
+def test_unedited_templates_follow_a_kubernetes_upgrade(tmp_path: Path) -> None:
+    generate_packer_templates(tmp_path, kubernetesVersion="v1.33.1")
+    templates = generate_packer_templates(tmp_path, kubernetesVersion="v1.34.3")
+    assert "v1.34.3" in (templates / "amazon-ebs/source.pkr.hcl").read_text()
 
 
 def test_templates_are_reproducible(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from bundlegen import __version__, layout
 from bundlegen.system.text import format_timestamp
 from bundlegen.verify.reader import read_bundle
 from tests.older import RELEASE_COMMITS, OldRelease
-from tests.support import image_archives, records
+from tests.support import binaries, image_archives, records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
 
 LATEST_RELEASE = [*RELEASE_COMMITS][-1]
@@ -206,7 +206,14 @@ def test_packer_updates_released_templates_only_if_they_are_unedited(tmp_path):
 
 @pytest.mark.long("test_packer_updates_released_templates_only_if_they_are_unedited covers one release")
 @pytest.mark.parametrize("version", RELEASE_COMMITS)
-def test_packer_recognizes_the_templates_of_every_release(tmp_path, version):
-    write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.33.1"))
+@pytest.mark.parametrize("has_binaries", [False, True])
+def test_packer_recognizes_the_templates_of_every_release(tmp_path, version, has_binaries):
+    if has_binaries and version < "0.4":
+        pytest.skip("that release has no binaries section")
+    fields = (
+        {"binaries": binaries.write_release_files(tmp_path, "v1.33.1"), "images": ["*.tar"]} if has_binaries else {}
+    )
+    write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.33.1", **fields))
     OldRelease(tmp_path / "old", version).run(["packer", "cluster.yaml"], tmp_path)
+    write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.34.3"))
     run(tmp_path, "packer cluster.yaml")
