@@ -4,7 +4,7 @@ The info string of a fenced block specifies its kind: ``sh`` runs on the worksta
 ``sh online`` on a host with network access, and ``sh checkout`` in a clone of bundlegen. ``sh printed`` is a step on a
 host that the preceding workstation command prints; tests/integration/test_manual.py compares the two. ``yaml`` is a
 fragment of cluster.yaml that replaces the fields of the same names. ``sh script`` is an example for the reader to
-adapt, which the tests of its feature run.
+adapt, which the tests of its feature run, as they do with ``hcl``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ from tests.support.builds import ROOT
 PAGES = {
     page.name: page for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
 }
-BLOCK_KINDS = {"sh", "sh host", "sh printed", "sh online", "sh checkout", "sh script", "yaml", "yaml other", "text"}
+BLOCK_KINDS = {
+    *("sh", "sh host", "sh printed", "sh online", "sh checkout", "sh script"),
+    *("yaml", "yaml other", "hcl", "text"),
+}
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
