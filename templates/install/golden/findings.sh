@@ -43,7 +43,8 @@ report_file_findings() {
   if ((count > 0)); then
     record_verdict "${check}" "${FAILURE_VERDICT}" "${message}:${listed_files}" "${hint}"
   else
-    pass_check_by_default "${check}" "no unexpected files found${allowed_files:+; exempted with --allow:}${allowed_files}"
+    pass_check_by_default "${check}" \
+      "no unexpected files found${allowed_files:+; exempted with --allow:}${allowed_files}"
   fi
 }
 

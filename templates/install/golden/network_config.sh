@@ -45,7 +45,7 @@ report_missing_network_config() {
     record_verdict network ok "no interface is configured, so a clone uses DHCP"
   elif has_any_program cloud-init vmtoolsd; then
     record_verdict network warning \
-      "no interface is configured, so a clone gets an address only from cloud-init data or guest customization" "${hint}"
+      "no interface is configured, so a clone needs cloud-init data or guest customization for an address" "${hint}"
   elif has_any_program netplan ifup || has_any_path '/etc/systemd/system/*.wants/systemd-networkd.service'; then
     record_verdict network failed "no interface is configured, so a clone would have no address" "${hint}"
   else

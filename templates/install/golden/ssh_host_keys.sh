@@ -5,7 +5,7 @@
 readonly SSH_HOST_KEY_UNIT=/etc/systemd/system/bundlegen-ssh-host-keys.service
 # Debian and Ubuntu leave this to cloud-init, which does nothing without cloud-init data. Debian 13's
 # sshd-keygen.service requires ConditionFirstBoot, which an empty /etc/machine-id does not satisfy (machine-id(5)).
-readonly SSH_HOST_KEY_UNIT_TEXT='# Generates the SSH host keys of a clone of a golden image, unless something else has done so.
+readonly SSH_HOST_KEY_UNIT_TEXT='# Generates the SSH host keys of a clone, unless something else has done so.
 [Unit]
 Description=First boot: generate the SSH host keys
 ConditionPathExistsGlob=!/etc/ssh/ssh_host_*_key

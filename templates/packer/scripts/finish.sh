@@ -44,7 +44,7 @@ remove_network_state() {
 
 # Succeed if a file names the MAC address of one of the builder's interfaces.
 names_builder_interface() {
-  grep -qsiF -f <(grep -h '[1-9a-f]' /sys/class/net/*/address) -- "$1"
+  grep -qsiF -f <(grep -h '[1-9a-f]' /sys/class/net/*/address || true) -- "$1"
 }
 
 # Replace the network configuration that cloud-init wrote for the builder's interface with DHCP on any interface.
@@ -57,7 +57,7 @@ reset_network_config() {
     names_builder_interface "${file}" || continue
     case ${file} in
       *.yaml)
-        printf 'network:\n  version: 2\n  ethernets:\n    any:\n      match: {name: "e*"}\n      dhcp4: true\n' > "${file}"
+        echo 'network: {version: 2, ethernets: {any: {match: {name: "e*"}, dhcp4: true}}}' > "${file}"
         ;;
       *.network)
         rm -- "${file}"
