@@ -155,8 +155,9 @@ def test_image_is_not_baked_with_the_keys_or_data_of_a_member():
 def test_first_boot_installs_only_an_unmodified_image_on_its_own_machine():
     setup = """
     isolate do_firstboot finish_baked_host_install require_intact_{baked_files,signature_verifier} \\
-      find_and_install_host_bundle install_host_bundle
-    given is_installed_copy has_file_attributes; without get_installed_member; spy do_install remove_host_bundles
+      find_and_install_host_bundle install_host_bundle die_bundle_failed
+    given is_installed_copy has_file_attributes; spy do_install remove_host_bundles
+    without get_installed_member pause_after_refusal; BUNDLEGEN_FIRSTBOOT_ATTEMPT=yes
     ENTRY_PATH=(/key) ENTRY_MODE=(0600) ENTRY_OWNER=(root) ENTRY_SHA=(good) FIRSTBOOT_CONFIG[UNLOCK_FILE]=
     ENTRY_INDEX=([${APPLY_COMMAND_PATH}]=0 [${ALLOWED_SIGNERS}]=0)
     """
@@ -182,7 +183,7 @@ def test_image_is_not_declared_free_of_keys_unless_it_was_scanned():
     table = {
         "only private_keys": "ok",
         "only private_keys; SUSPECT_FILES=(${PWD}/key)": "refused",
-        **{f"only {name}; MISSING_SCAN_TOOLS=find": "refused" for name in ("private_keys", "unlock_codes", "bundles")},
+        **{f"only {name}; SCAN_OBSTACLE=find": "refused" for name in ("private_keys", "unlock_codes", "bundles")},
     }
     assert_decisions("do_hygiene", setup, table)
 
