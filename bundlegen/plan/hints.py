@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from bundlegen.plan.request import format_options, strip_change_selection
+from bundlegen.plan.request import format_options, restrict_to_operation, strip_change_selection
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
@@ -57,6 +57,7 @@ def format_unconfirmed_change_hint(cluster: str, change: str) -> str:
 
 def format_new_store_hint(change: str, request: Request, store: Path, *extra_options: str) -> str:
     """Return the instructions for building the first change again with another CA. No CA is ever deleted."""
+    request = restrict_to_operation(request, request.operation)
     options = format_options(request.model_copy(update={"signed": False, "signer": ""}))
     build = Command(request.operation or "build", SPEC, *shlex.split(options), *extra_options)
     template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
