@@ -51,17 +51,26 @@ def test_firstboot_waits_for_clock_until_timeout(image, clock_catches_up):
 MOUNT_DATA_DISK = "mount -t tmpfs -o mode=0700 tmpfs /var/lib/etcd"
 
 
-def list_data_disk(host):
-    host.write("/etc/fstab", "/dev/vdb /var/lib/etcd ext4 nofail 0 2\n")
+FSTAB = {"/etc/fstab": "/dev/vdb /var/lib/etcd ext4 nofail 0 2\n"}
+MOUNT_UNIT = {"/etc/systemd/system/local-fs.target.wants/var-lib-etcd.mount": "[Mount]\nWhere=/var/lib/etcd\n"}
+
+
+def list_data_disk(host, files=FSTAB):
+    for path, text in files.items():
+        host.write(path, text)
     host.path("/var/lib/etcd").mkdir(mode=0o700)
 
 
-@pytest.mark.parametrize("is_baked", [False, pytest.param(True, marks=LONG)], ids=["delivered", "baked"])
-def test_refused_install_is_repeated_until_the_data_disk_arrives(host, stub, is_baked):
+@pytest.mark.parametrize(
+    ("is_baked", "files"),
+    [(False, FSTAB), pytest.param(True, FSTAB, marks=LONG), pytest.param(False, MOUNT_UNIT, marks=LONG)],
+    ids=["delivered bundle", "baked bundle", "mount unit"],
+)
+def test_refused_install_is_repeated_until_the_data_disk_arrives(host, stub, is_baked, files):
     image = BakedHost(host, stub, Payload() if is_baked else None)
     if not is_baked:
         image.write_bundle("infra0.run", Payload())
-    list_data_disk(host)
+    list_data_disk(host, files)
     image.write_settings(WAIT="60")
     host.set_stub("while-it-sleeps-3", MOUNT_DATA_DISK)
     result = image.boot()

@@ -32,7 +32,7 @@ install_baked_host() {
   local status
   while true; do
     status=0
-    run_baked_install || status=$?
+    { verify_data_mount_units && run_baked_install; } || status=$?
     if ((status == 0)); then
       return 0
     elif ! pause_after_refusal "${status}"; then
@@ -96,7 +96,7 @@ find_and_install_host_bundle() {
     require_intact_signature_verifier
     while wait_for_host_bundle; do
       status=0
-      install_host_bundle "${SELECTED_BUNDLE}" || status=$?
+      { verify_data_mount_units && install_host_bundle "${SELECTED_BUNDLE}"; } || status=$?
       if ((status == 0)); then
         remove_host_bundles ''
         return 0

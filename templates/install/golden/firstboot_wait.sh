@@ -22,6 +22,25 @@ has_firstboot_wait_expired() {
   parse_padded_number limit "${FIRSTBOOT_CONFIG[WAIT]}" && ((now - FIRSTBOOT_WAIT_STARTED_AT >= limit))
 }
 
+# Prints an error if an enabled mount unit has yet to mount the data disk. An install checks only /etc/fstab, and would
+# start the member on the disk below.
+# Returns:
+#   EXIT_PREFLIGHT in that case.
+verify_data_mount_units() {
+  local unit key mount_point
+  for unit in /etc/systemd/system/*.{wants,requires}/*.mount; do
+    [[ -f ${unit} ]] || continue
+    while IFS='=' read -r key mount_point; do
+      mount_point=${mount_point%/}
+      if [[ ${key} == Where && -n ${mount_point} ]] && ! is_mounted "${mount_point}" \
+        && contains_any_path "${mount_point}" "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; then
+        log_error "${unit##*/} is enabled, but ${mount_point} is not mounted" "Attach that disk, or disable the unit."
+        return "${EXIT_PREFLIGHT}"
+      fi
+    done < <(print_settings_in_file "${unit}")
+  done
+}
+
 # Returns 0 if an install was refused before it changed anything, for a reason that may go away by itself.
 # On a machine that is still starting, any check can fail for a while: a disk, the address, the clock, the container
 # runtime or another member may be late. So may the file with the unlock code.
