@@ -8,6 +8,7 @@ from bundlegen.addresses import API_SERVER_PORT, format_url_host
 from bundlegen.bundle import member
 from bundlegen.layout import ROLE_CONTROL_PLANE, Role, pki_path
 from bundlegen.pki import catalog
+from bundlegen.spec.kubeadm_arguments import drop_link_flags
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -40,7 +41,7 @@ def build_cluster_configuration(cluster: Cluster, section: ControlPlane) -> dict
         "kind": "ClusterConfiguration",
         "kubernetesVersion": cluster.kubernetes_version,
         "controlPlaneEndpoint": section.endpoint or f"{format_url_host(section.hosts[0].address)}:{API_SERVER_PORT}",
-        **section.cluster_configuration,
+        **drop_link_flags(section.cluster_configuration),
         "etcd": {
             "external": {
                 "endpoints": [member.client_url(cluster, host) for host in cluster.hosts],

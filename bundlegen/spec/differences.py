@@ -12,6 +12,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.spec.finding import FieldPath, format_field_path
+from bundlegen.spec.kubeadm_arguments import convert_to_common_form, drop_link_flags
 from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
 from bundlegen.spec.sections import field_names_by_alias
 from bundlegen.spec.types import NO_HOST
@@ -248,8 +249,12 @@ def _diff_control_planes(before: Cluster, after: Cluster) -> Iterator[SpecDiffer
             yield SpecDifference((*section, "hosts"), f"{name}={host.address}", "", "no effect")
     if new:
         old_section, new_section = (_to_comparable_dict(cluster).get("controlPlane", {}) for cluster in (before, after))
-        for field in ("endpoint", "clusterConfiguration"):
-            yield from _diff_values((*section, field), old_section.get(field), new_section.get(field))
+        yield from _diff_values((*section, "endpoint"), old_section.get("endpoint"), new_section.get("endpoint"))
+        # A flag that bundlegen ignores can be removed along with any other edit.
+        configurations = [drop_link_flags(tree.get("clusterConfiguration", {})) for tree in (old_section, new_section)]
+        if before.kubernetes.api_version != after.kubernetes.api_version:
+            configurations = [*map(convert_to_common_form, configurations)]
+        yield from _diff_values((*section, "clusterConfiguration"), *configurations)
         had_binaries, has_binaries = (cluster.has_binaries(layout.ROLE_CONTROL_PLANE) for cluster in (before, after))
         # A running host cannot switch between packages and binaries.
         if had_binaries != has_binaries and old.keys() & new.keys() and before.binaries and after.binaries:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from bundlegen.addresses import InvalidValueError, invalid_value_error
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding, did_you_mean
+from bundlegen.spec.kubeadm_arguments import COMPONENTS, get_extra_args, list_link_flags
 from bundlegen.spec.types import validate_image_repository, validate_image_tag
 
 if TYPE_CHECKING:
@@ -41,8 +42,7 @@ _FIELDS_SINCE_V1BETA4: Final = (
 )
 PASSED_FIELDS: Final = (*_FIELDS, *_FIELDS_SINCE_V1BETA4)
 """The ClusterConfiguration fields that ``clusterConfiguration`` passes to kubeadm."""
-_COMPONENTS: Final = ("apiServer", "controllerManager", "scheduler")
-_MAPPING_FIELDS: Final = (*_COMPONENTS, "dns", "networking")
+_MAPPING_FIELDS: Final = (*COMPONENTS, "dns", "networking")
 
 
 def check_endpoint(cluster: Cluster) -> Iterator[SpecFinding]:
@@ -81,9 +81,8 @@ def check_cluster_configuration(cluster: Cluster) -> Iterator[SpecFinding]:
                 "must be a mapping",
                 "use the same structure as in kubeadm's ClusterConfiguration",
             )
-    for name in _COMPONENTS:
-        component = section.cluster_configuration.get(name)
-        arguments = component.get("extraArgs") if isinstance(component, dict) else None
+    for name in COMPONENTS:
+        arguments = get_extra_args(section.cluster_configuration, name)
         if arguments is None or isinstance(arguments, list if release.has_extra_args_list else dict):
             continue
         message = f"has the wrong format for kubeadm's {api} API"
@@ -92,6 +91,14 @@ def check_cluster_configuration(cluster: Cluster) -> Iterator[SpecFinding]:
         )
         path = (*_CONFIGURATION, name, "extraArgs")
         yield SpecFinding(path, message, f"use {hint}", depends_on=(("kubernetesVersion",),))
+
+
+def check_link_flags(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Warn about the API server's flags that would override its link to etcd. The bundles leave them out."""
+    if cluster.control_plane and (flags := list_link_flags(cluster.control_plane.cluster_configuration)):
+        message = f"has {', '.join(flags)}, which bundlegen ignores, because it links the API server to the members"
+        hint = "remove it" if len(flags) == 1 else "remove them"
+        yield SpecFinding((*_CONFIGURATION, "apiServer", "extraArgs"), message, hint, is_warning=True)
 
 
 def check_image_names(cluster: Cluster) -> Iterator[SpecFinding]:
@@ -132,6 +139,7 @@ def check_service_subnet_family(cluster: Cluster) -> Iterator[SpecFinding]:
 RULES: Final[tuple[Rule, ...]] = (
     check_endpoint,
     check_cluster_configuration,
+    check_link_flags,
     check_image_names,
     check_service_subnet_family,
 )

@@ -8,9 +8,11 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
+from bundlegen.bundle.kubeadm import build_cluster_configuration
 from bundlegen.plan.operations.registry import operations_for_differences
 from bundlegen.spec import differences
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.rules_control_plane import check_link_flags
 from bundlegen.spec.validate import parse_spec
 
 ADDRESSES = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8", "infra3": "10.0.0.9"}
@@ -213,3 +215,34 @@ def test_every_host_field_is_compared() -> None:
         make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=changed))
     )
     assert [edit.path[-1] for edit in edits] == [*changed]
+
+
+def with_arguments(version: str, arguments: Any) -> Cluster:
+    configuration = {"apiServer": {"extraArgs": arguments}}
+    section = {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "clusterConfiguration": configuration}
+    return make_cluster(kubernetesVersion=version, controlPlane=section)
+
+
+@pytest.mark.parametrize(("value", "kinds"), [("2", ["version"]), ("3", ["version", "setting"])])
+def test_same_flags_in_another_api_version_are_no_difference(value: str, kinds: list[str]) -> None:
+    before = with_arguments("v1.30.14", {"v": "2", "profiling": "false"})
+    after = with_arguments("v1.31.4", [{"name": "profiling", "value": "false"}, {"name": "v", "value": value}])
+    assert [kind for *_, kind in list_differences(before, after)] == kinds
+
+
+@pytest.mark.parametrize(
+    ("version", "arguments", "kept"),
+    [
+        ("v1.30.14", {"etcd-servers": "old", "v": "2"}, {"v": "2"}),
+        (
+            "v1.31.4",
+            [{"name": "etcd-cafile", "value": "old"}, {"name": "v", "value": "2"}],
+            [{"name": "v", "value": "2"}],
+        ),
+    ],
+)
+def test_flag_of_the_link_is_left_out_with_a_warning(version: str, arguments: Any, kept: Any) -> None:
+    cluster = with_arguments(version, arguments)
+    assert build_cluster_configuration(cluster, cluster.control_plane)["apiServer"] == {"extraArgs": kept}
+    assert [finding.is_warning for finding in check_link_flags(cluster)] == [True]
+    assert list_differences(cluster, with_arguments(version, kept)) == []
