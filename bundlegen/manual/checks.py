@@ -63,7 +63,7 @@ the remedy and exits with status 11. To turn a failure into a warning, add `--ig
 
 {control_plane}
 
-On a control plane, `bundlegen-health` also has this check:
+On a control plane, `bundlegen-health` also has these checks:
 
 {control_plane_health}
 
@@ -98,7 +98,10 @@ def render_checks_page() -> str:
             _replace_repetitions(control_plane_functions, preflight_descriptions),
             _select_checks(control_plane_table, "mandatory"),
         ),
-        control_plane_health=_render_checks(["kubeadm-config"], control_plane_functions),
+        control_plane_health=_render_checks(
+            ["components", "kubeadm-config", "member-list"],
+            control_plane_functions | _describe_verdicts(control_plane_script),
+        ),
         hygiene=_render_checks(
             _read_words(image_script, "HYGIENE_CHECKS"), _describe_functions(image_script, "hygiene")
         ),

@@ -24,6 +24,12 @@ main() {
     watch_run "${VERB}"
   fi
   arrange_write_back
+  if [[ ${VERB} == @(link|apply-config) ]]; then
+    at_exit write_step_receipt
+  fi
+  if verb_requires lock; then
+    settle_pending_edits
+  fi
   load_host_keys
   cache_api_server_flags
   exclude_edited_kubeadm_file

@@ -82,7 +82,7 @@ READ_ONLY_ETCD_PATHS = {
     "/v3/maintenance/status",
 }
 DYNAMIC_CALLERS = {
-    "count_other_members_where", "do_hygiene", "run_task_steps", "capture_first_line", "main", "on_exit",
+    "count_other_members_where", "do_hygiene", "link_files", "run_task_steps", "capture_first_line", "main", "on_exit",
     "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "print_output_of",
     "print_json_boolean", "read_tool_version", "run_with_time_limit", "run_with_any_etcd_image",
 }  # fmt: skip

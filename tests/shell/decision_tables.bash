@@ -4,7 +4,7 @@
 # The cluster has the members m1, m2 and m3, and this host is m1. Member mN has the ID N and the address 10.0.0.N.
 # shellcheck disable=SC2004,SC2016,SC2034,SC2123,SC2154,SC2317,SC2329
 
-declare -A IS_STUBBED=()
+declare -A IS_STUBBED=() MEMBER_STATE # A control plane has no table of the members' states.
 
 # Replaces the body of a function. A misspelled or renamed function fails the test.
 stub() {

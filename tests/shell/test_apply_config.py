@@ -1,6 +1,7 @@
 """An edit of the Kubernetes settings in the specification, on a control plane that the site has edited too."""
 
 import re
+import shutil
 import textwrap
 
 import pytest
@@ -9,7 +10,7 @@ from cryptography import x509
 
 from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
-from tests.support.shell.old_control_plane import SETTINGS
+from tests.support.shell.old_control_plane import API_MANIFEST, SETTINGS
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI
 
 PROXY = {"name": "HTTPS_PROXY", "value": "http://user:hidden@proxy.test"}
@@ -51,6 +52,7 @@ def test_refusal_prints_the_lines_that_keep_the_settings(host, site):
     # This edit drops the flag and the volume that an earlier specification had, which is no loss.
     settings = SETTINGS | {"apiServer": {"certSANs": ["new.example.com", "fd00::1"]}}
     change = make_change(2, "configure", settings)
+    assert re.search(r"failed +settings.*\n.*audit-log-maxage", host.expect_exit(11, change, "preflight"))
     assert "install.sh apply-config" in host.expect_exit(0, change)
     before = host.tree(times=True), site.read_stored()
     refusal = site.expect_exit(11, "apply-config")
@@ -73,6 +75,85 @@ def test_refusal_prints_the_lines_that_keep_the_settings(host, site):
     assert (site.read_stored()["kubernetesVersion"], site.read_stored()["apiServer"]) == ("v1.34.9", kept["apiServer"])
     assert read_names(host) == names | {"new.example.com", "fd00::1"}
     assert host.path(f"{PKI}/apiserver.key").read_bytes() == key
+
+
+def add_flags(component, *flags):
+    arguments = [dict(zip(("name", "value"), flag.split("="), strict=True)) for flag in flags]
+    return SETTINGS | {component: SETTINGS.get(component, {}) | {"extraArgs": arguments}}
+
+
+def read_manifests(host):
+    return {path.name: path.read_text() for path in host.path(API_MANIFEST).parent.iterdir()}
+
+
+def test_manifest_is_put_back_if_its_pod_crashes_or_the_run_is_killed(host, site):
+    manifests = read_manifests(host)
+    host.expect_exit(0, make_change(2, "configure", add_flags("scheduler", "misspelled=1")))
+    assert "unknown flag: --misspelled" in site.expect_exit(13, "apply-config")
+    assert read_manifests(host) == manifests
+    assert site.list_outcomes() == ["2-configure apply-config failed"]
+
+    host.set_stub("while-it-sleeps-1", "kill -KILL $PPID")
+    host.run(f"{CLUSTER_STATE_DIR}/bundle", "apply-config")
+    assert "--misspelled" in read_manifests(host)["kube-scheduler.yaml"]
+    assert re.search(r"failed +components +kube-scheduler", site.expect_exit(14, "health"))
+    site.expect_exit(0, "link")
+    assert read_manifests(host) == manifests
+    assert site.list_warnings() == set()
+
+
+@variant
+@pytest.mark.parametrize(("signal", "status"), [("INT", 130), ("HUP", 129), ("TERM", 143)])
+def test_signal_puts_the_manifest_of_the_api_server_back(host, site, signal, status):
+    manifests = read_manifests(host)
+    host.expect_exit(0, make_change(2, "configure", add_flags("apiServer", "hanging=1")))
+    host.set_stub("while-it-sleeps-1", f"kill -{signal} $PPID")
+    site.expect_exit(status, "apply-config")
+    assert read_manifests(host) == manifests
+    site.expect_exit(0, "health", "--wait", "30")
+
+
+@variant
+def test_order_of_repeated_flags_is_applied_or_reported_as_not_kept(host, site):
+    for number, order in enumerate((["a", "b"], ["b", "a"]), start=2):
+        flags = (f"service-account-issuer=https://{name}" for name in order)
+        host.expect_exit(0, make_change(number, "configure", add_flags("apiServer", *flags)))
+        output = site.expect_exit(0, "apply-config")
+        # Some patch releases of kubeadm sort the values in a manifest.
+        is_kept = re.findall(r"issuer=https://(.)$", site.read_manifest(), re.MULTILINE) == order
+        assert ("does not keep the order" in output) != is_kept
+        assert [item["value"][-1] for item in site.read_stored()["apiServer"]["extraArgs"]] == order
+
+
+@variant
+def test_external_kubernetes_ca_needs_no_other_credentials_and_keeps_signing_off(host, site):
+    host.path(f"{PKI}/ca.key").unlink()
+    manifest = host.path(API_MANIFEST).with_name("kube-controller-manager.yaml")
+    manifest.write_text(re.sub(r"(--cluster-signing-\w+-file=).*", r"\1", manifest.read_text()))
+    host.expect_exit(0, make_change(2, "configure", add_flags("controllerManager", "v=3")))
+    site.expect_exit(0, "apply-config")
+    assert {"    - --v=3", "    - --cluster-signing-key-file="} <= set(manifest.read_text().splitlines())
+
+
+def test_upgrade_does_not_take_the_defaults_of_the_previous_kubeadm_for_settings_of_the_site(host, site):
+    newer_kubeadm = """#!/bin/bash
+    case $* in
+      version*) echo v1.35.0 ;;
+      upgrade*) echo "$*" >> /var/stub/upgrades ;;
+      init*) /tmp/kubeadm "$@" && sed -i s/leader-elect=true/newer-default=true/ /etc/kubernetes/manifests/* ;;
+      *) exec /tmp/kubeadm "$@" ;;
+    esac
+    """
+    host.write("/var/stub/bin/kubeadm", newer_kubeadm)
+    settings = SETTINGS | {"kubernetesVersion": "v1.35.0"}
+    host.expect_exit(0, make_change(2, "upgrade", settings, KUBERNETES_VERSION="v1.35.0"))
+    manifests = read_manifests(host)
+    site.expect_exit(0, "apply-config", "--upgrade")
+    assert (host.read_stub("upgrades"), read_manifests(host)) == ("upgrade apply v1.35.0 --yes\n", manifests)
+
+    # Release 0.7 kept no copies.
+    shutil.rmtree(host.path(f"{CLUSTER_STATE_DIR}/kubeadm-written"))
+    assert re.search(r"leader-elect(?s:.*)defaults of an earlier", site.expect_exit(11, "apply-config", "--upgrade"))
 
 
 @variant
@@ -119,7 +200,10 @@ def test_upgrade_checks_for_losses_first_and_never_lowers_the_version(host, site
     assert host.read_stub("upgrades") == ""
     site.expect_exit(0, "apply-config", "--upgrade", "--accept-loss")
     site.edit_stored(kubernetesVersion="v1.34.10")
-    site.expect_exit(0, "apply-config", "--upgrade")
+    host.set_stub("new-version", "v1.34.10")
+    site.expect_exit(0, "apply-config", "--upgrade", "--accept-loss")
+    # The first upgrade has reported success, but left the manifests as they were.
+    assert site.list_outcomes()[1:] == ["3-upgrade apply-config unconfirmed", "3-upgrade apply-config upgraded"]
     assert host.read_stub("upgrades").splitlines() == [
         f"upgrade {words} {PROXY['value']}" for words in ("apply v1.34.10 --yes", "node")
     ]
@@ -145,16 +229,3 @@ def test_upgrade_is_due_only_if_something_is_older_and_no_component_is_newer():
         "prints print_stored_version v1.33.20; prints list_components v1.35.0": "no",
     }
     assert_decisions("ask is_behind_version v1.34.10", setup, table, control_plane=True)
-
-
-def test_previous_manifest_is_put_back_if_the_api_server_does_not_start():
-    setup = """
-        prints list_components 'kube-apiserver kube-scheduler'; spy replace_site_file overwrite_site_file
-        given get_api_server_pid has_other_settings wait_for_new_api_server find_api_server_exit_cause
-    """
-    table = {
-        "": "replace_site_file replace_site_file",
-        "without has_other_settings": "ok",
-        "without wait_for_new_api_server": "replace_site_file overwrite_site_file failed",
-    }
-    assert_decisions("replace_manifests", setup, table, control_plane=True)

@@ -1,4 +1,4 @@
-"""Decision tables for the guards of a control plane's install, link, settings and rollback."""
+"""Decision tables for the guards of a control plane's install and rollback."""
 
 from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions, each_refuses
 
@@ -15,6 +15,7 @@ def test_verb_runs_only_with_an_intact_bundle_on_the_right_host():
             f"VERB={verb}; refusing take_lock": "refused"
             for verb in ("install", "link", "apply-config", "stop", "rollback", "uninstall")
         },
+        "spy settle_pending_edits": "settle_pending_edits do_install",
         "given is_installed_copy": "usage",
         "given has_only_stopped": "do_install",
         "VERB=rollback": "do_rollback",
@@ -45,6 +46,11 @@ def test_failed_check_stops_the_run():
         "failing settings; given was_checked_by_stop; VERB=stop": "refused",
         "failing snapshot; without is_switch_needed": "ok",
         "failing etcd; without is_switch_needed": "refused",
+        "failing proxy": "refused",
+        "failing kubelet_files": "warning",
+        "failing kubelet_files; without is_control_plane": "refused",
+        **{f"failing {check}; without is_switch_needed": "warning" for check in ("link", "settings")},
+        **{f"failing {check}; without is_switch_needed; VERB=preflight": "refused" for check in ("link", "settings")},
     }
     assert_decisions("select_task; require_preflight_pass", setup, table, control_plane=True)
 
@@ -81,6 +87,8 @@ def test_keys_of_a_member_another_cluster_or_a_newer_change_are_not_replaced():
         "": "ok",
         "CONF[STATIC_POD_MANIFEST]=member": "refused",
         "CONF[KUBELET_DROPIN]=member": "refused",
+        "given is_control_plane; CONF[STATIC_POD_MANIFEST]=member": "ok",
+        "given is_control_plane; CONF[KUBELET_DROPIN]=member": "refused",
         "CONF[CHANGE_NUMBER]=1": "refused",
         "HOST_STATE_DIR=${PWD}/other": "refused",
         "given has_forked_change": "refused",
@@ -111,56 +119,6 @@ def test_client_certificate_is_installed_only_if_the_members_accept_it():
         "CONF[LEAST_ETCD]=3.5.22": "refused",
     }
     assert_decisions("check etcd", setup, table, control_plane=True)
-
-
-def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete_install():
-    setup = """
-    isolate do_link require_complete_install require_usable_members link_files journal_link link_running_api_server
-    given is_same_host_installed is_control_plane is_api_server_ready is_linked_api_server_ready run_checks
-    without find_pending_rollback; prints list_generations journal; VERB=link MEMBERS=(m1 m2); spy replace_site_file
-    """
-    table = {
-        "": "replace_site_file",
-        "without is_same_host_installed": "refused",
-        "given has_interrupted_transaction": "refused",
-        "given find_pending_rollback": "refused",
-        "given is_switch_unfinished": "refused",
-        "MEMBER_ERRORS=([m1]=timeout)": "replace_site_file",
-        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout)": "refused",
-        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout); without is_api_server_ready": "replace_site_file",
-        "without write_private_file": "refused",
-        "without write_state_file": "unhealthy",
-        "without is_linked_api_server_ready": "replace_site_file unhealthy",
-    }
-    assert_decisions("do_link", setup, table, control_plane=True)
-
-
-def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_with_consent():
-    setup = """
-    isolate do_apply_config require_configurable_control_plane require_accepted_loss; spy replace_manifests
-    given has_api_server_manifest is_api_server_ready has_cluster_access; prints print_stored_version v1.34.0
-    files state/${WANTED_CONFIG} lossy/lost wanted/stored.yaml; PRIVATE_TMP_DIR=lossless; given_programs sed grep cat
-    """
-    facts = ("has_api_server_manifest", "is_api_server_ready", "has_cluster_access", "load_stored_config")
-    table = {
-        "": "replace_manifests",
-        **each_refuses("require_complete_install"),
-        **{f"without {fact}": "refused" for fact in (*facts, "print_stored_version")},
-        "HOST_STATE_DIR=older": "refused",
-        "PRIVATE_TMP_DIR=lossy": "refused",
-        "PRIVATE_TMP_DIR=lossy ACCEPTS_LOSS=yes": "warning replace_manifests",
-        "given has_other_settings; without replace_stored_config; PRIVATE_TMP_DIR=.": "replace_manifests unhealthy",
-    }
-    assert_decisions("do_apply_config", setup, table, control_plane=True)
-
-
-def test_settings_are_not_compared_unless_the_live_and_the_wanted_ones_are_known():
-    setup = """
-    given list_live_settings; stub generate_settings '[[ $1 != "${failing-}" ]]'
-    PRIVATE_TMP_DIR=private; given_programs rm; spy_programs ln
-    """
-    table = {"": "ok", "without list_live_settings": "refused", "failing=wanted": "refused", "failing=applied": "ln"}
-    assert_decisions("collect_settings", setup, table, control_plane=True)
 
 
 def test_config_map_is_patched_only_after_a_backup_and_a_rejection_is_not_a_success():
@@ -213,13 +171,6 @@ def test_rollback_leaves_the_api_server_a_valid_key_pair():
         "journal commit; refusing require_safe_switch_rollback": "ok",
     }
     assert_decisions("require_matching_installation; require_safe_uninstall journal", setup, table, control_plane=True)
-
-
-def test_link_fails_if_kubeadm_would_still_use_the_previous_members():
-    setup = "isolate link_stored_config try_linking_stored_config; given has_cluster_access; STORED_CONFIG=config"
-    steps = ("has_cluster_access", "load_stored_config", "print_linked_config", "replace_stored_config")
-    table = {"": "ok"} | {f"without {step}": "unhealthy" for step in steps}
-    assert_decisions("link_stored_config", setup, table, control_plane=True)
 
 
 def test_certificates_are_uploaded_only_for_a_listed_host_and_without_the_etcd_key():

@@ -9,7 +9,7 @@ import yaml
 
 from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
 from tests.support.shell.old_control_plane import API_MANIFEST, NEW_URL
-from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI
+from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI, POD_MANIFEST
 
 URLS = [NEW_URL, "https://10.0.0.22:2379"]
 PARKED_MANIFEST = "/etc/kubernetes/kube-apiserver.yaml"
@@ -22,7 +22,8 @@ def site(host):
 
 
 @pytest.fixture
-def addition():
+def addition(site):
+    site.add_member("10.0.0.22")
     return make_change(2, "add", MEMBERS="etcd0=10.0.0.7 etcd1=10.0.0.22")
 
 
@@ -48,6 +49,7 @@ def test_link_and_its_rollback_change_nothing_else(host, site, addition):
     before = host.tree(times=True), site.list_api_server_starts()
     site.expect_exit(0, "link")
     assert (host.tree(times=True), site.list_api_server_starts()) == before
+    assert site.list_outcomes() == ["2-add link linked"]
 
     site.add_flag("--profiling=false")
     manifest = site.read_manifest()
@@ -66,6 +68,7 @@ def test_link_after_a_restore_corrects_the_parked_manifest_and_the_restored_conf
     host.path(PARKED_MANIFEST).rename(host.path(API_MANIFEST))
     site.expect_exit(0, "link")
     assert site.list_api_server_starts() == [NEW_URL, ",".join(URLS)]
+    assert site.list_outcomes() == ["2-add link linked", "2-add link parked"]
     assert {name: section["endpoints"] for name, section in site.read_stored()["etcd"].items()} == {"external": URLS}
 
 
@@ -77,10 +80,55 @@ def test_link_refuses_to_cut_off_a_working_api_server_or_to_use_an_unfinished_in
     host.expect_refusal(elsewhere, "link")
 
 
+def test_bundle_that_names_a_former_member_changes_nothing_and_is_not_advised(host, site):
+    outdated = make_change(2, "add", MEMBERS="etcd0=10.0.0.7 etcd1=10.0.0.22")
+    host.expect_exit(0, outdated)
+    # Another control plane has since removed that member from the ConfigMap.
+    site.write_manifest(site.read_manifest().replace(NEW_URL, ",".join(URLS)))
+    stored = site.read_stored()
+    for verb in ("link", "apply-config"):
+        assert "etcd1 (10.0.0.22), which is not a member" in site.expect_exit(11, verb)
+    assert site.read_stored() == stored
+    health = site.expect_exit(0, "health")
+    assert re.search(r"warning +member-list", health)
+    assert "install.sh link" not in health
+
+
+@variant
+def test_proxy_that_cuts_off_a_member_is_named_without_its_password(host, site, addition):
+    variables = "    env:\n    - name: https_proxy\n      value: http://user:hidden@127.0.0.1:3128\n"
+    variables += "    - name: no_proxy\n      value: localhost, 10.0.0.0/29\n"
+    site.write_manifest(site.read_manifest().replace("    image: ", f"{variables}    image: "))
+    assert site.list_warnings() == set()
+    output = host.expect_exit(0, addition) + site.expect_exit(0, "health")
+    assert len(re.findall(r"proxy.*to etcd1 through 127.0.0.1:3128", output)) == 2
+    assert "hidden" not in output
+
+
+@variant
+def test_returned_manifest_of_a_stacked_etcd_is_named_and_does_not_block_a_renewal(host, site):
+    host.write(POD_MANIFEST, "# stacked etcd\n")
+    assert site.list_warnings() == {"old-etcd"}
+    assert "mv --backup=numbered" in host.expect_exit(0, make_change(2, "renew"))
+
+
+@variant
+@pytest.mark.parametrize(("prefix", "wanted"), [("/shop", "/shop"), ("/sites/a", "/registry")])
+def test_cluster_under_any_prefix_is_found_before_kubeadm_init(host, site, prefix, wanted):
+    for key in ("/calico/ipam/block", f"{prefix}/apiservices/v1", f"{prefix}/namespaces/kube-system"):
+        site.put("new", key)
+    host.path(API_MANIFEST).unlink()
+    host.wait_until(lambda: not host.is_listening(host.address, 6443))
+    change = make_change(2, "configure", {"apiServer": {"extraArgs": [{"name": "etcd-prefix", "value": wanted}]}})
+    output = host.expect_exit(0, change, "preflight", "--ignore", "endpoint")
+    assert re.search(rf"warning +kubernetes-data(?s:.*){prefix}/", output)
+
+
 @variant
 def test_manifest_that_cannot_be_edited_is_accepted_once_it_has_the_printed_lines(host, site, addition):
     pod = yaml.safe_load(site.read_manifest())
     site.write_manifest(json.dumps(pod, indent=2))
+    assert re.search(r"failed +link", host.expect_exit(11, addition, "preflight"))
     host.expect_exit(0, addition)
     host.expect_refusal(addition, "link")
     command = pod["spec"]["containers"][0]["command"]

@@ -206,7 +206,8 @@ def test_last_write_of_the_previous_etcd_is_unknown_without_an_answer():
 @NEEDS_ROOT
 def test_api_server_is_not_stopped_if_it_could_not_start_again_or_be_linked():
     setup = """
-    isolate check_settings check_kubernetes_certs; stub get_epoch_seconds 'printf -v $1 100'; STORED_CONFIG=config
+    isolate check_settings report_stored_config_problems check_kubernetes_certs; STORED_CONFIG=config
+    stub get_epoch_seconds 'printf -v $1 100'; given is_switch_needed
     given has_api_server_manifest is_api_server_ready has_cluster_access is_control_plane is_stop_ahead
     stub list_kubernetes_certs 'echo apiserver file'; prints print_kubernetes_cert_expiry 999999999
     """

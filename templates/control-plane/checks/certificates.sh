@@ -5,13 +5,21 @@
 # about those that may expire before the change window.
 check_kubernetes_certs() {
   local FAILURE_VERDICT=warning name file expiry now
-  if ((EUID != 0)) || ! is_control_plane; then
-    pass_check_by_default kubernetes-certs "skipped: it needs root and an API server"
+  if ((EUID != 0)); then
+    record_needs_root kubernetes-certs "read the certificates of Kubernetes"
+    return 0
+  elif ! is_control_plane; then
+    record_not_applicable kubernetes-certs "this host has no API server"
     return 0
   fi
   get_epoch_seconds now
   while read -r name file; do
-    parse_number expiry "$(print_kubernetes_cert_expiry "${file}")" || continue
+    if ! parse_number expiry "$(print_kubernetes_cert_expiry "${file}")"; then
+      if [[ -f ${file} && ${file} != *.conf ]]; then
+        record_not_checked kubernetes-certs "openssl cannot read ${file}" "Check that the file is a PEM certificate."
+      fi
+      continue
+    fi
     FAILURE_VERDICT=warning
     # No client accepts the API server once its own certificate has expired.
     if is_stop_ahead || [[ ${VERB} == health && ${name} == apiserver ]]; then

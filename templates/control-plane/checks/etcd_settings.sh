@@ -15,7 +15,7 @@ check_etcd_settings() {
   local FAILURE_VERDICT=warning flags name value needed='' others='' hint
   local -A old_settings=() new_settings=()
   if ((EUID != 0)); then
-    pass_check_by_default etcd-settings "skipped: it needs root"
+    record_needs_root etcd-settings "read the settings of the previous etcd"
     return 0
   elif is_stop_ahead; then
     FAILURE_VERDICT=failed
@@ -23,7 +23,8 @@ check_etcd_settings() {
   flags=$(list_old_etcd_flags)
   if [[ -z ${flags} ]]; then
     flags=$(print_old_quota_flag)
-    warn_check "the previous etcd runs elsewhere, so its settings${flags:+ besides the quota} were not compared" \
+    warn_not_checked etcd-settings \
+      "the previous etcd runs elsewhere, so its settings${flags:+ besides the quota} were not compared" \
       "Compare its flags and ETCD_* variables with etcd.extraArgs, above all: ${!ETCD_LIMIT_DEFAULTS[*]}"
   fi
   load_etcd_settings old_settings <<< "${flags}"

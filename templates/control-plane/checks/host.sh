@@ -16,21 +16,39 @@ check_hostname() {
 # Checks that this host is not an etcd member. kubeadm refuses such a host, and its kubelet runs only static Pods.
 check_member() {
   local path member_files=''
-  for path in "${CONF[STATIC_POD_MANIFEST]}" "${CONF[KUBELET_DROPIN]}"; do
-    # A stacked etcd is a matter for the api-server check.
-    if [[ ${path} == "${CONF[STATIC_POD_MANIFEST]}" ]] && uses_other_etcd; then
-      continue
-    fi
-    if [[ -e ${path} ]]; then
-      member_files+=" ${path}"
-    fi
-  done
+  if [[ -d ${STATIC_POD_DIR} && ! -x ${STATIC_POD_DIR} ]]; then
+    record_needs_root member "read the manifests"
+  elif [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf && ! -e ${CONF[KUBELET_DROPIN]} ]] && is_control_plane; then
+    # The API server may urgently need this bundle's certificate.
+    report_local_etcd
+  else
+    for path in "${CONF[STATIC_POD_MANIFEST]}" "${CONF[KUBELET_DROPIN]}"; do
+      # A stacked etcd is a matter for the api-server check.
+      if [[ -e ${path} ]] && { [[ ${path} == "${CONF[KUBELET_DROPIN]}" ]] || ! uses_other_etcd; }; then
+        member_files+=" ${path}"
+      fi
+    done
+  fi
   if [[ -n ${member_files} ]]; then
     record_verdict member failed "this host has files that belong to an etcd member:${member_files}" \
       "A control plane needs a separate machine. To reuse this machine, first uninstall the member with its own bundle."
-  else
-    record_verdict member ok "this host is not an etcd member"
   fi
+  pass_check_by_default member "this host is not an etcd member"
+}
+
+# Warns if this control plane runs an etcd of its own, such as the one from before a move. Its data is outdated, and a
+# client that still uses it would not notice.
+report_local_etcd() {
+  local manifest=${CONF[STATIC_POD_MANIFEST]} unused=${STATIC_POD_DIR}.unused hint
+  if [[ -e ${manifest} ]]; then
+    hint="Move it away, which keeps its data: mkdir -p ${unused} && mv --backup=numbered ${manifest} ${unused}/"
+    hint+=$'\n'"If configuration management has put it there, remove it from that too."
+    warn_check "kubelet runs an etcd on this control plane from ${manifest}" "${hint}"
+  elif is_switched && [[ -n $(list_host_processes etcd) ]]; then
+    warn_check "an etcd is running on this host, although the API server has moved to ${CONF[CLUSTER]}" \
+      "If it is the previous etcd, stop it for good, as the last step of the move describes."
+  fi
+  pass_check_by_default "${CURRENT_CHECK}" "found no etcd of this control plane's own"
 }
 
 # Checks that the installed change, if any, belongs to the same cluster and is in this bundle's history.
@@ -44,7 +62,9 @@ check_history() {
       return 0
     fi
   done
-  if ! installed_change=$(installed_conf_value CHANGE) \
+  if [[ -d ${HOST_STATE_DIR} && ! -x ${HOST_STATE_DIR} ]]; then
+    record_needs_root history "read the installed bundle"
+  elif ! installed_change=$(installed_conf_value CHANGE) \
     || ! parse_number installed_number "$(installed_conf_value CHANGE_NUMBER)"; then
     record_verdict history ok "no change is installed yet"
   elif has_forked_change; then
@@ -73,7 +93,7 @@ check_destinations() {
 check_system() {
   local version_output kubelet_minor=0 kubeadm_minor=0 kernel severity=failed
   if is_control_plane; then
-    record_verdict system ok "skipped because this host is already a control plane"
+    record_not_applicable system "this host is already a control plane"
     return 0
   fi
   if is_enrolling && has_managed_binaries; then
@@ -95,6 +115,8 @@ check_system() {
     fi
     record_verdict system "${severity}" "kubeadm 1.${kubeadm_minor} does not support the kernel ${kernel}" \
       "Use a newer kernel, or pass --ignore-preflight-errors=SystemVerification to kubeadm."
+  elif ((kubelet_minor == 0 || kubeadm_minor == 0)); then
+    record_not_checked system "the version of kubelet or kubeadm is unknown" "Install kubelet and kubeadm."
   else
     record_verdict system ok "kubeadm accepts this host's kernel and cgroup version"
   fi
@@ -123,7 +145,7 @@ check_endpoint() {
   endpoint=$(read_yaml_field "${config_file}" controlPlaneEndpoint)
   host=$(address_of_url "${endpoint}")
   if is_control_plane; then
-    : # kubeadm has already used the endpoint.
+    record_not_applicable endpoint "kubeadm has already used the endpoint"
   elif [[ ${host} =~ ^(127(\.[0-9]+){3}|::1)$ ]]; then
     if [[ ${endpoint##*:} != "${DEFAULT_API_SERVER_PORT}" ]] && ! is_port_open "${host}" "${endpoint##*:}"; then
       warn_check "nothing listens on ${endpoint}, where every node needs a load balancer for the API servers" \
@@ -134,5 +156,5 @@ check_endpoint() {
     fail_check "${host} does not resolve, but all nodes need it to reach the API servers" \
       "Add it to DNS, or run this on every node: echo '${first_address} ${host}' >> /etc/hosts"
   fi
-  pass_check_by_default endpoint "nodes reach the API servers at ${host}"
+  pass_check_by_default endpoint "found no problem with ${host}, where nodes will reach the API servers"
 }

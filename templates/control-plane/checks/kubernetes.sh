@@ -33,6 +33,8 @@ check_kubeadm() {
   elif [[ ${validation} == *'unknown field'* ]]; then
     record_verdict kubeadm warning \
       "kubeadm ${installed_version} ignores part of ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+  elif ((installed_minor < 28)); then
+    record_verdict kubeadm ok "kubeadm ${installed_version} is installed, but cannot validate a configuration"
   else
     record_verdict kubeadm ok "kubeadm ${installed_version}"
   fi
@@ -55,31 +57,49 @@ check_kubelet() {
   fi
 }
 
-# Warns about the images that kubeadm would have to pull because neither the runtime nor the bundle has them.
+# Warns about the images that kubeadm would have to pull to set up or upgrade this control plane, because neither the
+# runtime nor the bundle has them.
 check_images() {
-  local config_file image missing_images='' status
+  local config_file
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
-  if has_check_problem kubeadm; then
-    record_verdict images ok "skipped: see the result of the kubeadm check"
-    return 0
-  elif is_control_plane; then
-    record_verdict images ok "skipped because this host is already a control plane"
+  if is_control_plane && ! is_upgrade_due; then
+    record_not_applicable images "this host is already a control plane, and keeps its version"
+  elif has_check_problem kubeadm; then
+    record_blocked_by images kubeadm
+  else
+    report_missing_images "${config_file}"
+  fi
+}
+
+# Records whether the images that the installed kubeadm names for a configuration are available.
+# Arguments:
+#   The configuration file.
+report_missing_images() {
+  local config_file=$1 images image missing_images='' status hint
+  if ! images=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
+    2> /dev/null); then
+    record_not_checked images "kubeadm cannot list the images" "To see why, run: kubeadm config images list"
     return 0
   fi
-  while read -r image; do
+  for image in ${images}; do
+    if has_bundled_image "${image}"; then
+      continue
+    fi
     status=0
     has_runtime_image "${image}" || status=$?
     # Status 1 means that the image is absent. A higher status means that the runtime could not be queried.
-    if ((status == 1)) && ! has_bundled_image "${image}"; then
+    if ((status == 1)); then
       missing_images+=" ${image}"
+    elif ((status != 0)); then
+      record_not_checked images "the container runtime cannot be asked for its images" \
+        "Start the runtime, and install crictl or $(get_image_tool)."
+      return 0
     fi
-  done < <(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
-    2> /dev/null || true)
+  done
   if [[ -n ${missing_images} ]]; then
-    local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
+    hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
     hint+=" and build again, or import them: $(import_command)"
-    record_verdict images warning "the container runtime does not have these images:${missing_images}" "${hint}"
-  else
-    record_verdict images ok "the images are present or included in this bundle"
+    warn_check "the container runtime does not have these images:${missing_images}" "${hint}"
   fi
+  pass_check_by_default images "the images are present or included in this bundle"
 }

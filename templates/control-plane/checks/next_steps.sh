@@ -7,7 +7,7 @@ IS_UPDATE=no # Whether a bundle of this cluster was installed on this host befor
 
 # Prints the commands that make Kubernetes use the installed files, or nothing if it already uses them.
 print_next_step() {
-  local version introduction='Next, run this command on this host (one control plane at a time):'
+  local introduction='Next, run this command on this host (one control plane at a time):'
   if is_api_server_parked; then
     log_info "The API server on this host was stopped for a restore. Start it when the steps of that restore say so."
     return 0
@@ -16,34 +16,49 @@ print_next_step() {
     return 0
   fi
   if ! has_link_flags "${API_SERVER_MANIFEST}" || is_api_server_restart_needed; then
-    log_info "${introduction} ${INSTALLED_COMMAND} link"
+    log_info "${introduction} $(print_step_command link)"
   fi
-  version=$(print_component_version kube-apiserver)
-  if [[ -n ${version} && ${CONF[OPERATION]} == upgrade ]] \
-    && is_older_version "${version#v}" "${CONF[KUBERNETES_VERSION]#v}"; then
-    log_info "${introduction} ${INSTALLED_COMMAND} apply-config --upgrade"
+  if is_upgrade_due; then
+    log_info "${introduction} $(print_step_command apply-config --upgrade)"
   elif has_unapplied_settings; then
-    log_info "${introduction} ${INSTALLED_COMMAND} apply-config"
+    log_info "${introduction} $(print_step_command apply-config)"
   fi
+}
+
+# Prints the command that runs a later step of this change. If this run leaves its receipts on a drive, so does that.
+# Arguments:
+#   The verb and its options.
+print_step_command() {
+  if [[ ${WRITES_BACK} == yes ]]; then
+    printf '%s %q -- %s --write-back' "${RUN}" "${BUNDLE_FILE}" "$*"
+  else
+    printf '%s %s' "${INSTALLED_COMMAND}" "$*"
+  fi
+}
+
+# Prints the command that sets up the first control plane.
+print_init_command() {
+  printf 'kubeadm init --config %s --upload-certs' "${CONF[KUBEADM_CONFIG]}"
 }
 
 # Prints how to make this host a control plane: with `kubeadm init`, or by joining an existing control plane.
 print_bootstrap_step() {
-  local running_host first_host=${CONTROL_PLANES[0]}
-  local init_command="kubeadm init --config ${CONF[KUBEADM_CONFIG]} --upload-certs"
+  local running_host first_host=${CONTROL_PLANES[0]} init_command problem
   local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
+  init_command=$(print_init_command)
   capture_first_line running_host list_running_control_planes
   if [[ -n ${running_host} ]]; then
     log_info "Next, to get this host's join command, run this on ${running_host}: ${join_command}"
-  elif [[ -s ${CONF[PKI_DIR]}/ca.key && -s ${CONF[PKI_DIR]}/sa.key ]]; then
+    return 0
+  elif ! find_kubernetes_prefix; then
+    warn "no member has answered, so it is not known whether etcd contains the data of a Kubernetes cluster" \
+      "If it does, do not set up a control plane with new keys. To find out, run this bundle again later."
+  fi
+  if problem=$(describe_existing_cluster); then
+    warn "${problem}" "$(print_existing_cluster_hint)"
+  elif has_kubernetes_keys; then
     log_info "${ENCRYPTION_HINT}"
     log_info "This host has the keys of a Kubernetes cluster. To start a control plane with them, run: ${init_command}"
-  elif has_kubernetes_data; then
-    local hint="Start another control plane and join this host to it. If all of them are lost, first restore"
-    hint+=" /etc/kubernetes/pki from one of them, because new keys would invalidate all existing credentials."
-    hint+=$'\n'${ENCRYPTION_HINT}
-    warn "etcd contains the data of a Kubernetes cluster, but no other control plane is responding" \
-      "${hint}"
   elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
     log_info "Next, run this command on this host: ${init_command}"
   else

@@ -26,7 +26,7 @@ require_known_static_pods() {
 report_static_pod_problems() {
   local directory pod
   if ((EUID != 0)); then
-    pass_check_by_default static-pods "skipped: only root can read the manifests"
+    record_needs_root static-pods "read the manifests"
     return 0
   fi
   directory=$(read_kubelet_setting staticPodPath pod-manifest-path)

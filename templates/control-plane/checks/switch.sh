@@ -9,7 +9,7 @@ report_unswitchable_api_server() {
   local manifest
   manifest=$(print_api_server_manifest_path)
   if ((EUID != 0)); then
-    warn_check "only root can read ${manifest}" "Run the same command with sudo."
+    warn_not_checked api-server "only root can read ${manifest}" "Run the same command with sudo."
   elif [[ -L ${manifest} ]]; then
     fail_check "${manifest} is a symbolic link, so the switch would not change the file that it points to" \
       "Replace it with a copy: cp --remove-destination \"\$(readlink -f ${manifest})\" ${manifest}"
@@ -30,41 +30,24 @@ $(list_process_flags "$(get_api_server_pid)" | sed -n 's/^--etcd-/    - &/p')"
   pass_check_by_default api-server "this bundle switches the API server from $(read_api_server_flag etcd-servers)"
 }
 
-# Checks that the switch can edit the etcd section of the kubeadm-config ConfigMap. It changes no other setting.
-check_settings() {
-  if ((EUID != 0)); then
-    record_needs_root settings "read the kubeadm-config ConfigMap"
-  elif ! has_api_server_manifest; then
-    record_not_applicable settings "the API server is stopped"
-  elif ! is_api_server_ready; then
-    warn_check "the kubeadm-config ConfigMap was not read, because the API server is not ready" \
-      "Run the preflight again when the API server is ready."
-  elif ! has_cluster_access || ! load_stored_config; then
-    fail_check "cannot read the kubeadm-config ConfigMap: ${HEALTH_REASON}" "$(print_cluster_access_hint)"
-  elif [[ -n ${STORED_CONFIG} ]] && ! print_linked_config <<< "${STORED_CONFIG}" > /dev/null; then
-    fail_check "cannot edit the kubeadm-config ConfigMap safely" \
-      "Write its ClusterConfiguration in block style and without anchors, as kubeadm does."
-  fi
-  pass_check_by_default settings "the switch changes only the etcd flags and the etcd section of the ConfigMap"
-}
-
 # Checks that `snapshot` can read the old etcd, and that the specification lists every API server that uses it.
 check_old_etcd() {
   local address unlisted='' hint
   if ((EUID != 0)); then
-    record_needs_root old-etcd "ask the previous etcd"
+    record_needs_root old-etcd "read the API server's credentials"
     return 0
   elif ! has_api_server_manifest; then
-    record_not_applicable old-etcd "the API server is stopped"
+    record_not_applicable old-etcd "the API server is already stopped"
     return 0
   elif ! find_old_etcd false; then
-    warn_check "$(describe_silent_old_etcd)" \
+    warn_not_checked old-etcd "$(describe_silent_old_etcd)" \
       "$(print_etcdctl_hint final.db)"$'\n'"Without the gateway, the switch also needs: --ignore snapshot"
     return 0
   fi
   if ! has_api_server_announcements; then
     hint="Check that controlPlane.hosts lists all of them. After the first switch, the others need: --ignore snapshot"
-    warn_check "with this --endpoint-reconciler-type, API servers do not announce themselves in etcd" "${hint}"
+    warn_not_checked old-etcd "with this --endpoint-reconciler-type, API servers do not announce themselves in etcd" \
+      "${hint}"
   fi
   while read -r address; do
     if [[ " ${CONTROL_PLANE_ADDRESS[*]} " != *" ${address} "* ]]; then
@@ -86,8 +69,8 @@ check_snapshot() {
   fi
   # A switch that would go ahead is always checked, also with `--ignore etcd`.
   if [[ ${is_deferred} == yes ]] && [[ ${VERB} != install || ${FAILED_CHECK_COUNT} != 0 ]]; then
-    record_not_checked snapshot "deferred until the API server is stopped and all members respond" \
-      "The switch runs this check."
+    record_not_checked snapshot "it is deferred until the API server is stopped and all members respond" \
+      "The switch runs this check itself."
     return 0
   fi
   if find_old_etcd true; then

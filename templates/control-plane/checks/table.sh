@@ -5,6 +5,7 @@
 #
 #   setup        It predicts whether kubeadm can set up a control plane, so it is a warning on an existing one.
 #   runtime      It asks the container runtime, so it is skipped if the runtime check has found a problem.
+#   later-step   It predicts the refusal of a step after the install, so only the `preflight` verb fails for it.
 #   before-stop  It is slow, so the switch does not repeat it during the downtime if `stop` has just run it.
 readonly CHECK_TABLE='
 files             report_installed_files
@@ -12,6 +13,10 @@ expiry            report_certificate_expiry
 containers        report_managed_containers
 etcd              report_etcd_connectivity     preflight keys
 api-server        report_api_server_readiness  preflight mandatory
+proxy             check_proxy                  preflight
+components        report_components
+member-list       report_member_list
+old-etcd          report_local_etcd            preflight
 runtime           report_runtime_failure       preflight
 diagnosis         report_api_server_error
 static-pods       check_static_pods            preflight mandatory
@@ -41,8 +46,9 @@ image-file        -                            preflight
 host-keys         -                            preflight mandatory
 destinations      -                            preflight
 edits             -                            preflight
-settings          -                            preflight before-stop
-old-etcd          -                            preflight
+kubernetes-data   -                            preflight keys
+link              -                            preflight later-step
+settings          -                            preflight binaries later-step before-stop
 etcd-settings     -                            preflight before-stop
 snapshot          -                            preflight
 revisions         -                            preflight mandatory keys

@@ -12,7 +12,8 @@ run_kubeadm_upgrade() {
       export_proxy_variables "${component}"
     done
     exec kubeadm upgrade "$@"
-  )
+  ) || return 1
+  log_effect "ran kubeadm upgrade $*"
 }
 
 # Stores the cluster's shared certificates in a Secret for two hours.

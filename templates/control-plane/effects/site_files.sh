@@ -40,3 +40,12 @@ replace_site_file() {
   overwrite_site_file "${file}" "${source}"
   log_effect "updated ${file}; its previous version is in $(print_previous_versions_dir)"
 }
+
+# Deletes the record of a component's edit, so that no later run reverts it. Exits on failure.
+discard_pending_edit() {
+  local component=$1 record
+  record=$(print_pending_edit_path "${component}")
+  if ! rm -f -- "${record}" || ! flush_paths "${record%/*}"; then
+    die "${EXIT_UNHEALTHY}" "cannot remove ${record}" "Make its file system writable, then run this command again."
+  fi
+}

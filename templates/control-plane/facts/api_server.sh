@@ -4,6 +4,9 @@
 readonly DEFAULT_API_SERVER_PORT=6443
 readonly ADMIN_KUBECONFIG=/etc/kubernetes/admin.conf
 readonly KUBELET_CLIENT_PEM=/var/lib/kubelet/pki/kubelet-client-current.pem
+# Kubernetes ignores the crypto policy of OpenSSL, whose strictest level rejects the RSA-2048 keys that kubeadm makes.
+# These options are only for health checks of the components on this host.
+readonly LOCAL_TLS_OPTIONS=(-cipher 'HIGH:!aNULL:@SECLEVEL=1')
 
 CACHED_API_SERVER_MANIFEST='' # The text of the manifest at the start of this run.
 CACHED_API_SERVER_FLAGS=''    # The flags in that text.
@@ -229,15 +232,13 @@ send_api_server_request() {
   local url_path=$1 cert_file=$2 key_file=$3
   connect_with_credentials "$(print_api_server_address)" "$(print_api_server_port)" \
     <(cat -- "${CONF[PKI_DIR]}/ca.crt" <(printf '\n') "$(locate_api_server_file tls-cert-file)" 2> /dev/null || true) \
-    "${cert_file}" "${key_file}" -quiet -verify_return_error -no_check_time \
+    "${cert_file}" "${key_file}" -quiet -verify_return_error -no_check_time "${LOCAL_TLS_OPTIONS[@]}" \
     2> /dev/null <<< "GET ${url_path} HTTP/1.0"$'\r\n\r'
 }
 
 # Prints the PID of the API server, or nothing if it is not running.
 get_api_server_pid() {
-  local pids
-  pids=$(list_host_processes kube-apiserver)
-  printf '%s' "${pids%%$'\n'*}"
+  print_component_pid kube-apiserver
 }
 
 # Prints the API server's --etcd-servers URLs, separated by commas.

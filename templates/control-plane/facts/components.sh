@@ -9,6 +9,9 @@ declare -rA COMPONENT_SECTIONS=(
   ['kube-scheduler']=scheduler
 )
 
+# The default ports of the components that answer health checks without credentials.
+declare -rA COMPONENT_PORTS=(['kube-controller-manager']=10257 ['kube-scheduler']=10259)
+
 readonly API_SERVER_STOP_SECONDS=120
 readonly API_SERVER_START_SECONDS=420 # After repeated crashes, kubelet delays the start by up to 300 seconds.
 readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
@@ -52,17 +55,84 @@ is_api_server_ready() {
   [[ ${HTTP_STATUS} == 200 ]] || is_access_denied
 }
 
-# Prints the error with which the API server has recently exited.
-# Returns: 1 if there is no such error, or if an etcd outage may have caused it.
-find_api_server_exit_cause() {
-  local newest previous line
-  find_container_logs kube-apiserver newest previous || return 1
+# Prints the ID of a component's process, or nothing if it is not running.
+print_component_pid() {
+  local component=$1 pids
+  pids=$(list_host_processes "${component}")
+  printf '%s' "${pids%%$'\n'*}"
+}
+
+# Returns 0 if a component is running and reports that it is healthy.
+is_component_healthy() {
+  local component=$1 pid flags address port
+  if [[ ${component} == kube-apiserver ]]; then
+    is_api_server_ready || return 1
+    return 0
+  fi
+  pid=$(print_component_pid "${component}")
+  [[ -n ${pid} ]] || return 1
+  flags=$(list_process_flags "${pid}")
+  parse_number port "$(select_flag_value secure-port <<< "${flags}")" "${COMPONENT_PORTS[${component}]}" || true
+  address=$(select_flag_value bind-address <<< "${flags}")
+  if ((port == 0)); then
+    return 0
+  elif [[ ${address} == @(0.0.0.0|::) || ! ${address} =~ ^[0-9a-fA-F.:]+$ ]]; then
+    address=127.0.0.1
+  fi
+  # These components sign their own certificates, so there is nothing to verify.
+  read_http_response < <(connect_with_credentials "${address}" "${port}" '' '' '' -quiet "${LOCAL_TLS_OPTIONS[@]}" \
+    2> /dev/null <<< $'GET /healthz HTTP/1.0\r\n\r') || return 1
+  [[ ${HTTP_STATUS} == 200 ]] || is_access_denied
+}
+
+# Returns 0 if kubelet is running. Otherwise, no edit of a manifest has any effect.
+is_kubelet_running() {
+  [[ -n $(list_host_processes kubelet) || $(systemctl is-active kubelet.service 2> /dev/null) == active ]]
+}
+
+# Prints the error with which a component has recently exited.
+# Returns:
+#   1 if there is no such error, or if an outage of etcd or of the API server may have caused it.
+find_component_exit_cause() {
+  local component=$1 newest previous
+  find_container_logs "${component}" newest previous || return 1
   was_modified_within "${newest}" "${MAX_BACK_OFF_SECONDS}" || return 1
-  line=$(tail -n 5 -- "${newest}" | grep -a -E -e ' F Error: |"command failed"' | tail -n 1) || return 1
-  [[ ${line} != *@('deadline exceeded'|'timed out'|etcdserver:)* ]] || return 1
+  find_exit_cause_in_log "${newest}"
+}
+
+# Prints the fatal error at the end of a container's log.
+# Returns:
+#   1 as find_component_exit_cause does.
+find_exit_cause_in_log() {
+  local log_file=$1 line
+  line=$(tail -n 5 -- "${log_file}" | grep -a -E -e ' F Error: |"command failed"' | tail -n 1) || return 1
+  [[ ${line} != *@('deadline exceeded'|'timed out'|'connection refused'|etcdserver:)* ]] || return 1
   line=${line#* std* [FP] }
   line=${line#*'"command failed" err='}
   print_log_line_message "${line//[\\\"]/}"
+}
+
+# Returns 0 if the last two containers of one Pod have both exited with an error since a file was written. A single
+# failure proves little, because the previous Pod may still have held the port.
+# Arguments:
+#   The component; the file.
+has_crashed_twice_since() {
+  local component=$1 file=$2 newest previous
+  find_container_logs "${component}" newest previous || return 1
+  [[ ${previous} -nt ${file} && ${previous%/*} == "${newest%/*}" ]] || return 1
+  find_exit_cause_in_log "${previous}" > /dev/null && find_exit_cause_in_log "${newest}" > /dev/null
+}
+
+# Prints why a component does not work, or else where to look.
+describe_component_failure() {
+  local component=$1 error
+  if error=$(find_component_exit_cause "${component}"); then
+    printf 'It has exited with: %s' "${error}"
+  elif error=$(find_pod_start_error "${component}" 400); then
+    printf 'kubelet has failed to start its Pod: %s' "${error}"
+  else
+    printf '%s' "${API_SERVER_LOG_HINT/kube-apiserver/${component}}"
+  fi
 }
 
 # Prints the names of the other control planes whose API server port is open, one per line.
@@ -74,4 +144,12 @@ list_running_control_planes() {
       printf '%s\n' "${name}"
     fi
   done
+}
+
+# Returns 0 if this bundle upgrades Kubernetes, and the API server on this host is older.
+is_upgrade_due() {
+  local version
+  version=$(print_component_version kube-apiserver)
+  [[ -n ${version} && ${CONF[OPERATION]} == upgrade ]] || return 1
+  is_older_version "${version#v}" "${CONF[KUBERNETES_VERSION]#v}"
 }

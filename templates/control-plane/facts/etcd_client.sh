@@ -37,14 +37,6 @@ list_member_client_urls() {
   done
 }
 
-# Returns 0 if etcd contains Kubernetes data, that is, any key below /registry/.
-has_kubernetes_data() {
-  # The range is "/registry/" to "/registry0", in base64.
-  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range \
-    '{"key": "L3JlZ2lzdHJ5Lw==", "range_end": "L3JlZ2lzdHJ5MA==", "limit": 1, "keys_only": true}' "${MEMBERS[@]}"
-  [[ ${HTTP_BODY_BY_MEMBER[*]} == *'"kvs"'* ]]
-}
-
 # Reads a key from the members, with a linearizable read.
 # Arguments:
 #   The key, in base64.

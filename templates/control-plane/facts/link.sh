@@ -155,22 +155,49 @@ print_etcd_section() {
     certFile "${LINK_FILES['etcd-certfile']}" keyFile "${LINK_FILES['etcd-keyfile']}"
 }
 
-# Prints the fields of the etcd section on standard input, sorted and without list positions. kubeadm 1.35 and later
-# store the endpoints a second time, as httpEndpoints.
+# Prints the fields of the etcd section on standard input, sorted and without list positions.
 list_etcd_fields() {
-  flatten_yaml | sed -E '/^etcd[.\t]/!d; s/\.(httpE|e)ndpoints\.[0-9]+\t/.endpoints\t/' | sort -u
+  flatten_yaml | sed -E '/^etcd[.\t]/!d; s/\.[0-9]+\t/\t/' | sort -u
 }
 
-# Returns 0 if the kubeadm configuration on standard input uses this cluster.
+# Prints the endpoints in the kubeadm configuration on standard input, one per line.
+list_config_endpoints() {
+  list_etcd_fields | sed -nE 's/^etcd\.external\.endpoints\t(https?:\/\/[][0-9A-Za-z.:_-]+)\/?$/\1/p'
+}
+
+# Returns 0 if the kubeadm configuration on standard input uses this cluster, and no flag in it overrides that.
 is_config_linked() {
-  [[ $(list_etcd_fields) == "$(print_etcd_section | list_etcd_fields)" ]]
+  local config fields expected
+  config=$(cat)
+  fields=$(list_etcd_fields <<< "${config}") expected=$(print_etcd_section | list_etcd_fields)
+  # kubeadm 1.35 and later store the endpoints a second time.
+  if [[ ${fields} == *.httpEndpoints$'\t'* ]]; then
+    expected=$(sort -u <<< "${expected}"$'\n'"${expected//.endpoints$'\t'/.httpEndpoints$'\t'}")
+  fi
+  [[ ${fields} == "${expected}" && $(drop_link_arguments <<< "${config}") == "${config}" ]]
 }
 
-# Prints the kubeadm configuration on standard input with the etcd section of this cluster.
+# Prints the kubeadm configuration on standard input without the flags of the link in apiServer.extraArgs, which kubeadm
+# would prefer to the etcd section.
+drop_link_arguments() {
+  awk '
+    { match($0, /^ */); indent = RLENGTH }
+    is_dropping && dropped_indent < indent { next }
+    { is_dropping = 0 }
+    /^[^ #]/ { is_api_server = /^apiServer *:/; is_argument = 0 }
+    /^ +extra[A-Za-z]+ *:/ { is_argument = is_api_server && /extraArgs/ }
+    is_argument && /^ +(- +name: *)?["\047]?etcd-(cafile|certfile|keyfile|servers)["\047]? *(:|\r?$)/ {
+      is_dropping = 1; dropped_indent = indent
+      next
+    }
+    { print }'
+}
+
+# Prints the kubeadm configuration on standard input with the etcd section of this cluster as its only link.
 # Returns:
 #   1 unless it is block-style YAML with one ClusterConfiguration, and nothing else can refer to its etcd section.
 print_linked_config() {
-  ETCD_SECTION=$(print_etcd_section) awk '
+  drop_link_arguments | ETCD_SECTION=$(print_etcd_section) awk '
     { lines[NR] = $0 }
     /^kind: *.?ClusterConfiguration/ { kind_line = NR; kind_count++ }
     /^[ \t\r]*(#|$)/ { next }

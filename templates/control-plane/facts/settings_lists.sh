@@ -3,7 +3,7 @@
 #
 # A line has a path, a tab, and a value. A list item that has a name appears in the path as [NAME], and any other as [].
 # Whatever kubeadm can set has its path in the ClusterConfiguration, such as apiServer.extraArgs[v].value. The other
-# fields of a Pod start with the name of its file.
+# fields of a Pod start with the name of its file. A repeated flag has one more line, .order, with all its values.
 
 # Prints the settings of the block-style YAML on standard input.
 list_named_fields() {
@@ -22,15 +22,24 @@ list_named_fields() {
     }'
 }
 
+# Sorts the settings on standard input, leaves out the link, and adds the order of each repeated flag.
+normalize_settings() {
+  awk -F '\t' '
+    $1 ~ /^apiServer\.extraArgs\[etcd-(cafile|certfile|keyfile|servers)\]/ { next }
+    { print }
+    sub(/\]\.value$/, "]", $1) && $1 ~ /\.extraArgs\[/ { counts[$1]++; values[$1] = values[$1] "\t" $2 }
+    END { for (flag in counts) if (counts[flag] != 1) print flag ".order" values[flag] }' | sort -u
+}
+
 # Prints the settings of the kubeadm configuration on standard input, except for the link and the version.
 list_config_settings() {
   list_named_fields \
     | sed -E '/^(apiVersion|kind|kubernetesVersion|certificatesDir|etcd|apiServer\.timeoutForControlPlane)[.\t]/d' \
     | sed -E 's/^([A-Za-z]+\.extraArgs)\.([^\t]*)/\1[\2].value/; /^[A-Za-z]+\.extraArgs\[[^\t]*\]\.name\t/d' \
-    | sed -E "s/^(controlPlaneEndpoint\\t.*):${DEFAULT_API_SERVER_PORT}\$/\\1/" | sort -u
+    | sed -E "s/^(controlPlaneEndpoint\\t.*):${DEFAULT_API_SERVER_PORT}\$/\\1/" | normalize_settings
 }
 
-# Prints the settings of a static Pod, except for the link and for what differs between versions of kubeadm.
+# Prints the settings of a static Pod, except for the link.
 # Arguments:
 #   The component; its manifest.
 # Returns:
@@ -46,12 +55,10 @@ list_pod_settings() {
       path ~ /^container\.(command|args)\[\]$/ && value ~ /^--/ {
         if (value !~ /=/) value = value "=true"
         name = substr(value, 3, index(value, "=") - 3)
-        if (name ~ /^etcd-(cafile|certfile|keyfile|servers)$/) next
         print section ".extraArgs[" name "].value\t" substr(value, length(name) + 4)
         next
       }
-      path ~ /\[etcd-certs-[0-9]+\]|^container\.ports\[probe-port\]|^container\..*Probe\.httpGet\.port$/ { next }
-      path ~ /Probe\.httpGet\.path$/ && value ~ /^\/(healthz|livez|readyz)$/ { next }
+      path ~ /\[etcd-certs-[0-9]+\]/ { next }
       path ~ /\]\.readOnly$/ && value == "false" { next }
       path ~ /^container\.env\[.*\]\.(name|value)$/ { sub(/^container\.env/, section ".extraEnvs", path) }
       path ~ /^container\.volumeMounts\[.*\]\.(name|mountPath|readOnly)$/ {
@@ -62,7 +69,7 @@ list_pod_settings() {
         sub(/hostPath\.path$/, "hostPath", path)
         sub(/hostPath\.type$/, "pathType", path)
       }
-      { print (index(path, section ".") == 1 ? "" : component ".yaml: ") path "\t" value }' | sort -u
+      { print (index(path, section ".") == 1 ? "" : component ".yaml: ") path "\t" value }' | normalize_settings
 }
 
 # Prints the names of the settings on standard input, once each and without their values, which may be secrets.
@@ -97,7 +104,7 @@ print_specification_lines() {
       }
       previous_path = prefix
     }
-    NR == FNR { live[$1] = $2; next }
+    NR == FNR { live[$1] = $0; sub(/^[^\t]*\t/, "", live[$1]); next }
     $1 ~ /\.yaml: / || (arguments_form == "map" && $1 ~ /\.extraEnvs\[/) { next }
     $1 == "controlPlaneEndpoint" { endpoint = $2; next }
     !match($1, /\[.*\]/) {
@@ -112,9 +119,17 @@ print_specification_lines() {
       open_path("clusterConfiguration." list)
     }
     name == "" { print indentation "- " format_value($1, $2); next }
-    list ~ /extraArgs$/ && arguments_form == "map" { print indentation name ": " format_value($1, $2); next }
-    list ~ /extraArgs$/ { print indentation "- {name: " name ", value: " format_value($1, $2) "}"; next }
-    !is_printed[item]++ {
+    is_printed[item]++ { next }
+    list ~ /extraArgs$/ {
+      path = item ".value"
+      count = split(live[item ((item ".order") in live ? ".order" : ".value")], values, "\t")
+      for (number = 1; number == 1 || number <= count; number++) {
+        if (arguments_form == "map") print indentation name ": " format_value(path, values[number])
+        else print indentation "- {name: " name ", value: " format_value(path, values[number]) "}"
+      }
+      next
+    }
+    {
       line = indentation "- {name: " name
       count = split("value hostPath mountPath pathType readOnly", fields, " ")
       for (number = 1; number <= count; number++) {

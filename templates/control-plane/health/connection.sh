@@ -67,18 +67,19 @@ report_api_server_readiness() {
 # Globals:
 #   Sets HAS_PENDING_STEP.
 report_unused_link() {
-  local hint="Run this on one control plane at a time: ${INSTALLED_COMMAND} link"
+  local introduction='Run this on one control plane at a time'
   if ! has_link_flags "${API_SERVER_MANIFEST}" || has_unlinked_process; then
     HAS_PENDING_STEP=yes
     record_verdict api-server warning "the API server is ready, but is not using the installed configuration yet" \
-      "Its etcd endpoints or certificate files differ. ${hint}"
+      "Its etcd endpoints or certificate files differ. $(print_link_hint "${introduction}")"
   elif has_outdated_ca; then
     if is_api_server_restart_needed; then
       HAS_PENDING_STEP=yes
     else
-      hint="The second round of the CA rotation restarts it. To do that now: ${INSTALLED_COMMAND} link"
+      introduction='The second round of the CA rotation restarts it. To do that now'
     fi
-    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" "${hint}"
+    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" \
+      "$(print_link_hint "${introduction}")"
   fi
 }
 
@@ -87,7 +88,7 @@ report_unused_link() {
 print_api_server_hint() {
   local flag name advice=''
   if ! is_link_in_effect; then
-    printf 'It does not use the installed etcd members or certificates. Run: %s link\n' "${INSTALLED_COMMAND}"
+    printf 'It does not use the installed etcd members or certificates. %s\n' "$(print_link_hint Run)"
   fi
   while IFS= read -r flag; do
     name=${flag%%=*}
@@ -95,13 +96,57 @@ print_api_server_hint() {
       advice+=" Check that ${name} is intended."
     fi
   done < <(list_api_server_flags "${API_SERVER_MANIFEST}")
-  if grep -q -s -i -E 'name: .?https_proxy' -- "${API_SERVER_MANIFEST}"; then
-    advice+=" It sets HTTPS_PROXY, so check that NO_PROXY has the members' addresses."
-  fi
   if [[ -n ${advice} ]]; then
     printf 'Review the etcd settings in %s.%s\n' "${API_SERVER_MANIFEST}" "${advice}"
   fi
   printf '%s' "${API_SERVER_LOG_HINT}"
+}
+
+# Records the "member-list" verdict: whether the installed bundle has the members that etcd lists.
+report_member_list() {
+  local difference
+  if ! has_api_server_manifest; then
+    record_not_applicable member-list "no API server runs on this host"
+  elif [[ ${METRIC_VALUES[api_server_ready]} == 0 ]]; then
+    record_blocked_by member-list api-server
+  elif ! load_live_members; then
+    record_not_checked member-list "no member returns the list" "Run ${CONF[HEALTH_COMMAND]} on a member."
+  elif difference=$(describe_outdated_members); then
+    warn_check "${difference}" "$(print_outdated_bundle_hint)"
+  fi
+  pass_check_by_default member-list "the installed bundle has the members that etcd lists"
+}
+
+# Records the "components" verdict: whether the controller manager and the scheduler work. They exit when they lose the
+# API server for a while, so it is a failure only if a log shows another cause.
+# Globals:
+#   Sets HAS_PENDING_STEP.
+report_components() {
+  local component cause
+  for component in $(list_pending_edits); do
+    warn_check "an interrupted run has replaced the manifest of ${component}, and has not seen the new Pod work" \
+      "To keep the edit if it works, and otherwise undo it, run that command again, or this host's bundle."
+  done
+  if ! has_api_server_manifest; then
+    record_not_applicable components "no API server runs on this host"
+    return 0
+  elif [[ ${METRIC_VALUES[api_server_ready]} == 0 ]]; then
+    record_blocked_by components api-server
+    return 0
+  fi
+  for component in $(list_components); do
+    if [[ ${component} == kube-apiserver ]] || is_component_healthy "${component}"; then
+      continue
+    fi
+    HAS_PENDING_STEP=yes
+    cause=$(describe_component_failure "${component}")
+    if find_component_exit_cause "${component}" > /dev/null; then
+      fail_check "${component} does not work" "${cause}"$'\n'"Its settings are in ${STATIC_POD_DIR}/${component}.yaml."
+    else
+      warn_check "${component} does not work, although kubelet may be about to restart it" "${cause}"
+    fi
+  done
+  pass_check_by_default components "the components that have a manifest on this host work"
 }
 
 # Checks the containerd that the bundles provide, if they do.
@@ -133,7 +178,7 @@ report_api_server_error() {
   if ! systemctl is-active --quiet kubelet 2> /dev/null && error=$(find_kubelet_exit_cause); then
     record_verdict diagnosis warning "kubelet has failed: ${error:0:400}" \
       "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
-  elif error=$(find_api_server_exit_cause); then
+  elif error=$(find_component_exit_cause kube-apiserver); then
     record_verdict diagnosis warning "the API server has exited with: ${error}" \
       "Remove the cause of that error. The API server's settings are in ${API_SERVER_MANIFEST}."
   elif error=$(find_pod_start_error kube-apiserver 400); then

@@ -22,7 +22,8 @@ roll_back_link_files() {
       fi
       load_members "${members}"
       create_private_dir
-      (link_files) || report_rollback_error "the API server's manifest still has the link of the newer change"
+      (link_files replace_idle_manifest) \
+        || report_rollback_error "the API server's manifest still has the link of the newer change"
       return
     fi
   done

@@ -18,12 +18,14 @@ run_preflight_check() {
   local name=$1 FAILURE_VERDICT=failed
   if has_check_property "${name}" setup && is_control_plane; then
     FAILURE_VERDICT=warning
+  elif has_check_property "${name}" later-step && [[ ${VERB} != preflight && ${TASK} == install ]]; then
+    FAILURE_VERDICT=warning
   fi
   if [[ ${VERB} == install && ${TASK} == switch ]] && has_check_property "${name}" before-stop \
     && was_checked_by_stop "${name}"; then
-    record_verdict "${name}" ok "skipped: stop has run this check"
+    record_not_applicable "${name}" "stop has run this check"
   elif has_check_property "${name}" runtime && has_check_problem runtime; then
-    record_verdict "${name}" ok "skipped: see the result of the runtime check"
+    record_blocked_by "${name}" runtime
   else
     run_checks "${name}"
   fi

@@ -50,6 +50,7 @@ finish_switch() {
   begin_phase configure
   restart_api_clients
   link_stored_config "${retry_hint}"
+  record_written_files
   offer_next_keys
   write_receipt 0 installed
   if ! write_state_file "${HOST_STATE_DIR}/${SWITCH_FINISHED_FILE}" "$(timestamp)"$'\n'; then

@@ -6,18 +6,18 @@
 
 readonly HOST_CHECKS='root tools architecture systemd clock hostname member history api-server static-pods
   kubernetes-certs trust binaries kubeadm kubelet kubelet-files runtime image-store cri cgroup-driver system swap
-  forwarding endpoint images image-file host-keys etcd destinations edits'
+  forwarding endpoint images image-file host-keys etcd proxy destinations edits'
 
 # The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
 declare -rA CHECKS=(
-  [install]="${HOST_CHECKS} revisions"
+  [install]="${HOST_CHECKS} kubernetes-data link settings revisions"
   [switch]="${HOST_CHECKS} settings old-etcd etcd-settings snapshot revisions"
 )
 
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
 # nothing is installed, or the bundle's binaries.
 readonly FIRST_INSTALL_CHECKS=${HOST_CHECKS}
-readonly CHECKS_NEEDING_BUNDLE='image-file host-keys etcd'
+readonly CHECKS_NEEDING_BUNDLE='image-file host-keys etcd proxy'
 readonly CHECKS_NEEDING_NEW_HOST='history api-server edits'
 readonly CHECKS_NEEDING_BINARIES='kubeadm kubelet cri cgroup-driver images'
 

@@ -2,6 +2,8 @@
 # The ClusterConfiguration that the cluster stores in the kubeadm-config ConfigMap, for `kubeadm upgrade` and `join`.
 
 readonly STORED_CONFIG_SECONDS=60 # An API server that has just started may refuse requests for a while.
+readonly UPLOAD_CONFIG_HINT="Store the cluster's configuration first: \
+kubeadm init phase upload-config kubeadm --config FILE"
 
 STORED_CONFIG=''         # The ClusterConfiguration. It is empty if the cluster has none.
 STORED_CONFIG_VERSION='' # The resourceVersion of the ConfigMap.

@@ -17,10 +17,45 @@ journal_link() {
   fi
 }
 
+# Exits with EXIT_PREFLIGHT if the installed bundle would add an endpoint that is not a member, or drop one that is.
+# Arguments:
+#   The URLs that the link would replace, one per line.
+require_current_members() {
+  local urls=$1 difference
+  if are_member_urls <<< "${urls}"; then
+    return 0
+  elif load_live_members; then
+    difference=$(describe_outdated_members "${urls}") || return 0
+    die "${EXIT_PREFLIGHT}" "${difference}, so it must not set the endpoints" "$(print_outdated_bundle_hint)"
+  elif is_api_server_ready; then
+    die "${EXIT_PREFLIGHT}" "the API server works, but no member in the installed bundle returns etcd's member list" \
+      "For details, run: ${CONF[HEALTH_COMMAND]}" "$(print_outdated_bundle_hint)"
+  fi
+}
+
+# Replaces the manifest of a working API server, and puts the previous one back unless the new one works.
+# Arguments:
+#   The file with the new manifest.
+replace_api_server_manifest() {
+  local source=$1
+  replace_manifest kube-apiserver "${source}"
+}
+
+# Replaces the manifest of an API server that is stopped, is failing or is being rolled back. Its previous link is no
+# better, so nothing is put back.
+# Arguments:
+#   The file with the new manifest.
+replace_idle_manifest() {
+  local source=$1
+  replace_site_file "$(print_api_server_manifest_path)" "${source}"
+}
+
 # Sets the link in the API server's manifest, which may be parked, and in kubeadm's configuration file.
 # Exits with EXIT_PREFLIGHT if the manifest cannot be edited safely.
+# Arguments:
+#   The function that replaces the manifest.
 link_files() {
-  local manifest config=${CONF[KUBEADM_CONFIG]}
+  local replace=$1 manifest config=${CONF[KUBEADM_CONFIG]}
   manifest=$(print_api_server_manifest_path)
   if ! has_link_flags "${manifest}"; then
     if ! write_private_file linked.yaml print_linked_manifest "${manifest}"; then
@@ -28,7 +63,7 @@ link_files() {
         "$(print_manifest_edit_hint "${manifest}")"
     fi
     journal_link
-    replace_site_file "${manifest}" "${PRIVATE_TMP_DIR}/linked.yaml"
+    "${replace}" "${PRIVATE_TMP_DIR}/linked.yaml"
   fi
   if [[ ! -f ${config} ]] || is_config_linked < "${config}"; then
     return 0
@@ -90,6 +125,8 @@ try_linking_stored_config() {
       "Open it: kubectl --kubeconfig ${ADMIN_KUBECONFIG} --namespace kube-system edit configmap kubeadm-config" \
       "Write its ClusterConfiguration in block style with this section, and then run this command again:" \
       "$(print_etcd_section)"
+  elif [[ ${VERB} == link ]]; then
+    require_current_members "$(list_config_endpoints <<< "${STORED_CONFIG}")"
   fi
   journal_link
   replace_stored_config "${config}"

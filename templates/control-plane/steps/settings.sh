@@ -4,17 +4,47 @@
 # Records the wanted configuration in the open transaction, and the applied one if there is no record of it yet. Call
 # it before the bundle's files are installed.
 record_kubeadm_config() {
-  local wanted applied=${CONF[STATE_DIR]}/${APPLIED_CONFIG}
+  local wanted applied=${CONF[STATE_DIR]}/${APPLIED_CONFIG} previous
   local -a files
   get_payload_path "${CONF[KUBEADM_CONFIG]}" wanted
   files=("${CONF[STATE_DIR]}/${WANTED_CONFIG}" 0600 root:root "${wanted}")
+  previous=$(print_applied_config_path)
   if [[ ${IS_UPDATE} == no ]] || ! is_control_plane; then
     files+=("${applied}" 0600 root:root "${wanted}")
-  elif [[ ! -f ${applied} && -f ${CONF[KUBEADM_CONFIG]} && ${IS_KUBEADM_FILE_EDITED} == no ]]; then
-    # Release 0.6 and earlier kept no record, and their steps applied the installed file.
-    files+=("${applied}" 0600 root:root "${CONF[KUBEADM_CONFIG]}")
+  elif [[ ! -f ${applied} && -f ${previous} ]]; then
+    files+=("${applied}" 0600 root:root "${previous}")
   fi
   write_files "${files[@]}"
+  create_directory "${CONF[STATE_DIR]}/${WRITTEN_DIR}"
+  create_directory "${STATIC_POD_DIR%/*}"
+  back_up_files "${WRITTEN_FILES[@]/#/"${CONF[STATE_DIR]}/${WRITTEN_DIR}/"}"
+  record_written_files
+}
+
+# Keeps what kubeadm makes of the applied configuration, while it has the version that writes the manifests. After an
+# upgrade of kubeadm, nothing else could tell its earlier defaults from the site's settings. A failure is not reported,
+# because `apply-config` says so if it matters.
+record_written_files() {
+  local name
+  create_private_dir
+  if has_written_manifest kube-apiserver; then
+    return 0
+  elif is_control_plane; then
+    generate_written_files || return 0
+  else
+    generate_files written "$(print_applied_config_path)" "${CONF[KUBERNETES_VERSION]}" 2> /dev/null || return 0
+  fi
+  for name in "${WRITTEN_FILES[@]}"; do
+    keep_written_file "${PRIVATE_TMP_DIR}/written/${name}"
+  done
+}
+
+# Copies a file that kubeadm has generated to the directory of those that it has written. A failure is ignored.
+keep_written_file() {
+  local file=$1 copy=${HOST_STATE_DIR}/${WRITTEN_DIR}/${1##*/}
+  if [[ ! -f ${copy} || $(< "${copy}") != "$(< "${file}")" ]]; then
+    write_state_file "${copy}" "$(< "${file}")"$'\n' || true
+  fi
 }
 
 # Excludes kubeadm's configuration file from the bundle's files if the site has edited it on a control plane. From
@@ -34,20 +64,67 @@ exclude_edited_kubeadm_file() {
   fi
 }
 
-# Replaces the manifests whose settings change. If the API server does not start with its new manifest, puts the
-# previous one back and exits with EXIT_FAILED.
+# Replaces the manifests whose settings change, one at a time. Exits with EXIT_FAILED if a new one does not work.
 replace_manifests() {
-  local component manifest previous_pid
-  previous_pid=$(get_api_server_pid)
+  local component names
   for component in $(list_components); do
-    has_other_settings "${component}" || continue
-    manifest=${STATIC_POD_DIR}/${component}.yaml
-    replace_site_file "${manifest}" "${PRIVATE_TMP_DIR}/wanted/${component}.yaml"
-    if [[ ${component} == kube-apiserver ]] && ! wait_for_new_api_server "${previous_pid}"; then
-      overwrite_site_file "${manifest}" "$(print_previous_versions_dir)/${component}.yaml"
-      fail "the API server did not become ready with the new settings, so its previous manifest was put back" \
-        "$(find_api_server_exit_cause || printf '%s' "${API_SERVER_LOG_HINT}")" \
-        "Correct the specification, and build the next change."
+    if has_other_settings "${component}"; then
+      replace_manifest "${component}" "${PRIVATE_TMP_DIR}/wanted/${component}.yaml"
+      # If a later component fails, this one keeps settings that are not from the applied configuration.
+      keep_written_file "${PRIVATE_TMP_DIR}/wanted/${component}.yaml"
+    fi
+  done
+  names=$(list_reordered_flags)
+  if [[ -n ${names} ]]; then
+    warn_unconfirmed "this kubeadm does not keep the order of these repeated flags: ${names}" \
+      "Install its newest patch release, and run this command again. Or put them in order in the manifest yourself."
+  fi
+}
+
+# Stores the wanted configuration in the ConfigMap, and records it as the applied one. Exits on failure.
+store_settings() {
+  local stored=${PRIVATE_TMP_DIR}/wanted/stored.yaml
+  if has_other_settings stored || ! is_config_linked <<< "${STORED_CONFIG}"; then
+    if ! retry "${STORED_CONFIG_SECONDS}" 2 try_storing_settings "${STORED_CONFIG}" "$(< "${stored}")"; then
+      die "${EXIT_UNHEALTHY}" "cannot update the kubeadm-config ConfigMap: ${HEALTH_REASON}" "Run this command again."
+    fi
+    keep_written_file "${stored}"
+  fi
+  if ! write_state_file "${HOST_STATE_DIR}/${APPLIED_CONFIG}" "$(< "${HOST_STATE_DIR}/${WANTED_CONFIG}")"$'\n'; then
+    die "${EXIT_UNHEALTHY}" "cannot write to ${HOST_STATE_DIR}" "Free up disk space, then run this command again."
+  fi
+}
+
+# Makes one attempt to replace the ConfigMap's configuration.
+# Arguments:
+#   The configuration whose settings were compared; the new one.
+# Returns:
+#   1 if a request fails, and 2 if someone else has changed the configuration since.
+try_storing_settings() {
+  local compared=$1 config=$2
+  load_stored_config || return 1
+  if [[ ${STORED_CONFIG} == "${config}" ]]; then
+    return 0
+  elif [[ ${STORED_CONFIG} != "${compared}" ]]; then
+    HEALTH_REASON='someone else has changed it during this run'
+    return 2
+  fi
+  replace_stored_config "${config}"
+}
+
+# Exits with EXIT_UNHEALTHY unless all components work. A restart of the API server also ends the others for a while.
+require_working_components() {
+  local component
+  if ! is_kubelet_running; then
+    warn_unconfirmed "kubelet is not running, so the components were not checked" \
+      "Start it, and then run this command again: systemctl start kubelet"
+    return 0
+  fi
+  for component in $(list_components); do
+    HEALTH_REASON="waiting for ${component} to become healthy"
+    if ! retry "${API_SERVER_START_SECONDS}" 1 is_component_healthy "${component}"; then
+      die "${EXIT_UNHEALTHY}" "${component} does not work" "$(describe_component_failure "${component}")" \
+        "Remove the cause, and then run this command again."
     fi
   done
 }
@@ -56,15 +133,31 @@ replace_manifests() {
 # Arguments:
 #   The version.
 upgrade_kubernetes() {
-  local version=$1 stored_version
+  local version=$1 stored_version component live_version
   local -a arguments=(node)
   stored_version=$(print_stored_version)
   if is_older_version "${stored_version#v}" "${version#v}"; then
     arguments=(apply "${version}" --yes)
   fi
+  clear_verdicts
+  CURRENT_CHECK=images report_missing_images "${HOST_STATE_DIR}/${WANTED_CONFIG}"
+  print_check_problems
+  for component in $(list_components); do
+    if [[ ! -f $(print_previous_versions_dir)/${component}.yaml ]]; then
+      save_previous_version "${STATIC_POD_DIR}/${component}.yaml"
+    fi
+  done
   if ! run_kubeadm_upgrade "${arguments[@]}"; then
     die "${EXIT_UNHEALTHY}" "kubeadm could not upgrade this control plane; see its output above" \
       "The ConfigMap has the specification's settings, so you can also run that command yourself with other options." \
       "kubeadm takes the proxy variables for the manifests from your environment."
   fi
+  for component in $(list_components); do
+    live_version=$(print_component_version "${component}")
+    if is_older_version "${live_version#v}" "${version#v}"; then
+      warn_unconfirmed "kubeadm has reported success, but ${component} does not have version ${version}" \
+        "Check kubeadm's output above, and then run this command again."
+    fi
+  done
+  record_written_files
 }

@@ -37,17 +37,6 @@ wait_for_api_server() {
   retry "${API_SERVER_START_SECONDS}" 2 is_api_server_ready
 }
 
-# Waits until kubelet has replaced the API server, and the new one is ready.
-# Arguments:
-#   The ID of the previous process.
-# Returns:
-#   1 if that does not happen in time.
-wait_for_new_api_server() {
-  local previous_pid=$1
-  HEALTH_REASON='waiting for kubelet to stop the API server'
-  retry "${API_SERVER_STOP_SECONDS}" 1 test ! -d "/proc/${previous_pid:-none}" && wait_for_api_server
-}
-
 # Restarts the clients of the API server on this host, which drops their caches. The restart of kubelet also ends the
 # back-off of containers that have failed while the API server was stopped.
 restart_api_clients() {

@@ -26,6 +26,8 @@ do_health() {
   done
   if [[ ${METRIC_VALUES[api_server_ready]} == 1 ]]; then
     run_checks kubeadm-config
+  elif has_api_server_manifest; then
+    record_blocked_by kubeadm-config api-server
   fi
   if [[ -n ${METRICS_FILE} ]]; then
     write_health_metrics

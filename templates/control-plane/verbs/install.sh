@@ -21,6 +21,7 @@ do_install() {
     repair_image_store
     start_containerd
     import_images
+    record_written_files
     log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_successful_receipt)"
     print_next_step
     return 0

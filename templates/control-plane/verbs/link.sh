@@ -6,7 +6,7 @@ do_link() {
   local FILES_IN_PLACE=yes
   require_complete_install
   if ! is_control_plane; then
-    log_info "This host has no API server; nothing was changed."
+    finish_step unconfirmed "This host has no API server; nothing was changed."
     return 0
   fi
   load_members "$(installed_conf_value MEMBERS)"
@@ -14,17 +14,25 @@ do_link() {
   run_checks static-pods
   print_check_problems
   require_usable_members
-  link_files
+  require_current_members "$(list_configured_etcd_urls)"
   if is_api_server_parked; then
-    log_info "The API server is stopped. After you have started it, run this command again."
+    link_files replace_idle_manifest
+    finish_step parked "The API server is stopped. After you have started it, run this command again."
     return 0
+  elif is_api_server_ready; then
+    if has_cluster_access && load_stored_config; then
+      require_current_members "$(list_config_endpoints <<< "${STORED_CONFIG}")"
+    fi
+    link_files replace_api_server_manifest
+  else
+    link_files replace_idle_manifest
   fi
   link_running_api_server
   link_stored_config
-  log_info "The API server and kubeadm use the current members of ${CONF[CLUSTER]}."
+  finish_step linked "The API server and kubeadm use the current members of ${CONF[CLUSTER]}."
 }
 
-# Exits if a working API server would restart, although no member accepts the installed certificates.
+# Exits if a working API server would restart, although it could reach no member with the installed certificates.
 require_usable_members() {
   if is_link_in_effect || ! is_api_server_ready; then
     return 0
@@ -34,4 +42,8 @@ require_usable_members() {
     refuse "the API server works, but this host cannot connect to any member in the installed bundle" \
       "Run the members' bundles and this host's newest bundle first. For details, run: ${CONF[HEALTH_COMMAND]}"
   fi
+  clear_verdicts
+  run_checks proxy
+  print_check_problems
+  ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_PREFLIGHT}"
 }

@@ -17,7 +17,7 @@ readonly OPTION_TABLE=(
   '--accept-loss|ACCEPTS_LOSS=yes|apply-config'
   '--payload FILE|PAYLOAD_OPTION|all'
   '--unlock-file FILE|UNLOCK_FILE|all'
-  '--write-back|WRITES_BACK=yes|install stop rollback uninstall enroll report'
+  '--write-back|WRITES_BACK=yes|install link apply-config stop rollback uninstall enroll report'
 )
 
 # Prints the help text.
@@ -29,7 +29,7 @@ print_usage() {
     '  install      check this host and etcd, install files and images, and print the next step (default)' \
     '  preflight    run the preflight checks without changing anything' \
     '  plan         show what install would change, without changing anything' \
-    '  health       check that the API server can reach etcd, and when its client certificate expires' \
+    '  health       check the components, their connection to etcd, and when its client certificate expires' \
     '               (also installed as bundlegen-health)' \
     '  link         make the API server and kubeadm use the installed etcd members and CA, and change nothing else' \
     '  apply-config apply the Kubernetes settings of the installed bundle, unless a live setting would be lost' \

@@ -70,7 +70,9 @@ list_failed_receipts() {
   fi
   while IFS= read -r receipt; do
     read_text "${receipt}" text
-    if [[ ${text} == *'"exitCode": 0,'* || ${receipt} == "${resolved}" ]]; then
+    if [[ ${receipt} != "${resolved}" && ${text} == *'"verb": "'@(link|apply-config)'"'* ]]; then
+      continue
+    elif [[ ${text} == *'"exitCode": 0,'* || ${receipt} == "${resolved}" ]]; then
       failures=''
     elif [[ ${text} == *'"errorCode": "interrupted"'* ]]; then
       continue

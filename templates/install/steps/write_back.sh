@@ -59,7 +59,7 @@ copy_receipts_here() {
 
 # Tests whether this run has failed before it began to apply the change, so that the host has no receipt for it.
 is_refused_run() {
-  [[ ${VERB} == @(install|prepare|stop) && $(list_receipts) == "${RECEIPTS_AT_START}" ]] \
+  [[ ${VERB} == @(install|prepare|stop|link|apply-config) && $(list_receipts) == "${RECEIPTS_AT_START}" ]] \
     && ((${#CHECKSUM_BEFORE[@]} == 0)) \
     && ((RUN_EXIT_STATUS == EXIT_PREFLIGHT || RUN_EXIT_STATUS == EXIT_DAMAGED || RUN_EXIT_STATUS == EXIT_UNHEALTHY))
 }

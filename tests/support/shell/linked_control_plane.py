@@ -1,5 +1,6 @@
 """A sandbox host that is a running control plane of this cluster, and the edits that a site makes to it."""
 
+import json
 import re
 
 import yaml
@@ -43,6 +44,19 @@ class LinkedControlPlane(OldControlPlane):
         result = self.host.run(f"{CLUSTER_STATE_DIR}/bundle", *arguments)
         assert result.returncode == code, result.stdout + result.stderr
         return result.stdout + result.stderr
+
+    def add_member(self, address):
+        """Put a learner on etcd's member list."""
+        pki = "/tmp/new"
+        tls = f"--cacert={pki}/ca.crt --cert={pki}/server.crt --key={pki}/server.key --endpoints={NEW_URL}"
+        peer_url = f"http://{address}:2380"
+        self.run("/tmp/etcdctl", *tls.split(), "member", "add", "new", "--learner", f"--peer-urls={peer_url}")
+
+    def list_outcomes(self):
+        """Return the change, the verb and the outcome of each receipt of `link` and `apply-config`."""
+        receipts = [json.loads(path.read_text()) for path in self.host.receipts()]
+        steps = (receipt for receipt in receipts if receipt["verb"] in ("link", "apply-config"))
+        return sorted(f"{receipt['change']} {receipt['verb']} {receipt['outcome']}" for receipt in steps)
 
     def list_warnings(self):
         return set(re.findall(r"^  warning +(\S+)", self.expect_exit(0, "health"), re.MULTILINE)) - {"etcd"}

@@ -43,6 +43,8 @@ _CLIENT_FILES = {
 _KUBEADM = """#!/bin/bash
 [[ $1 == upgrade ]] || exec /tmp/kubeadm "$@"
 echo "$* ${HTTPS_PROXY-}" >> /var/stub/upgrades
+[[ ! -e /var/stub/new-version ]] || \\
+  sed -i -E "s/(image: .*:)v.*/\\1$(< /var/stub/new-version)/" /etc/kubernetes/manifests/*
 """
 _KUBECTL = """#!/bin/bash
 [[ $2 != --local ]] || exec /tmp/kubectl "$@"

@@ -1,0 +1,189 @@
+"""Decision tables for `link`, which must never cut a working API server off from etcd."""
+
+from functools import partial
+
+from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions, each_refuses
+
+assert_control_plane = partial(assert_decisions, control_plane=True)
+
+
+def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete_install():
+    setup = """
+    isolate do_link require_{complete_install,usable_members} link_files journal_link replace_{api_server,idle}_manifest
+    given is_same_host_installed is_same_setting_installed is_control_plane is_api_server_ready has_cluster_access
+    given check_static_pods check_proxy; without find_pending_rollback; prints list_generations journal
+    VERB=link MEMBERS=(m1 m2); spy replace_site_file replace_manifest link_running_api_server link_stored_config
+    stub finish_step 'show $1'
+    """
+    rest = "link_running_api_server link_stored_config linked"
+    table = {
+        "": f"replace_manifest {rest}",
+        "without is_same_host_installed": "refused",
+        "without is_same_setting_installed": f"warning replace_manifest {rest}",
+        **{f"given {fact}": "refused" for fact in ("has_interrupted_transaction", "find_pending_rollback")},
+        "given is_switch_unfinished": "refused",
+        "without is_control_plane": "unconfirmed",
+        "MEMBER_ERRORS=([m1]=timeout)": f"replace_manifest {rest}",
+        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout)": "refused",
+        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout); without is_api_server_ready": f"replace_site_file {rest}",
+        "MEMBER_ERRORS=([m1]=timeout [m2]=timeout); given is_link_in_effect has_link_flags": rest,
+        "stub check_proxy 'fail_check problem'": "refused",
+        "given is_api_server_parked": "replace_site_file parked",
+        "without write_private_file": "refused",
+        "without write_state_file": "unhealthy",
+        **each_refuses("require_current_members"),
+        "stub require_current_members '[[ -z $1 ]] || refuse stub'; prints list_config_endpoints url": "refused",
+    }
+    assert_control_plane("do_link", setup, table)
+
+
+def test_link_restarts_an_api_server_that_has_not_loaded_the_ca_and_waits_for_the_new_one():
+    setup = """
+    isolate link_running_api_server is_linked_api_server_ready; given is_api_server_ready has_outdated_ca
+    spy journal_link; spy_arguments signal_host_processes
+    """
+    restart = "journal_link TERM kube-apiserver"
+    table = {
+        "": restart,
+        "without has_outdated_ca": "ok",
+        "prints get_api_server_pid $$": f"{restart} unhealthy",
+        "without is_api_server_ready": f"{restart} unhealthy",
+        "given has_unlinked_process": "unhealthy",
+        "returns has_unlinked_process 0 1": "ok",
+    }
+    assert_control_plane("link_running_api_server", setup, table)
+
+
+def test_ca_is_outdated_if_its_file_is_newer_than_the_process():
+    setup = """
+    prints get_api_server_pid $$; given is_api_server_parked has_link_flags print_api_server_manifest_path
+    without has_unlinked_process; stat() { echo $((EPOCHSECONDS + offset)); }; offset=5; CA_FILE=ca.crt
+    echo '-----BEGIN ' > ca.crt; echo '-----BEGIN -----BEGIN ' > both.crt
+    """
+    table = {
+        "": "yes yes no",
+        "offset=-600": "no no yes",
+        "given get_api_server_pid": "no no yes",
+        "CA_FILE=both.crt": "yes no no",
+        "offset=-600; without has_link_flags": "no no no",
+        "offset=-600; given has_unlinked_process": "no no no",
+    }
+    call = "ask has_outdated_ca; ask is_api_server_restart_needed; ask is_link_in_effect"
+    assert_control_plane(call, setup, table)
+
+
+def test_rollback_makes_the_api_server_load_the_previous_ca_and_members():
+    setup = """
+    isolate roll_back_link_files finish_link_rollback; given is_control_plane; files linked/${LINK_MARKER} old.crt
+    spy touch_ca_file link_files link_running_api_server link_stored_config report_rollback_error
+    MEMBERS=(m1) CA_FILE=ca.crt dir=linked
+    """
+    relink = "link_files link_running_api_server link_stored_config"
+    table = {
+        "": relink,
+        "ORIGINAL_FILES[ca.crt]=old.crt": f"touch_ca_file {relink}",
+        "dir=other": "ok",
+        "given is_api_server_parked": "link_files",
+        "MEMBER_ERRORS=([m1]=timeout)": "link_files warning",
+        "without link_files": "report_rollback_error link_running_api_server link_stored_config",
+        "without link_running_api_server": "link_files error",
+    }
+    call = "roll_back_link_files ${dir}; finish_link_rollback; show ${ROLLBACK_HEALTH_ERROR:+error}"
+    assert_control_plane(call, setup, table)
+
+
+def test_link_fails_if_kubeadm_would_still_use_the_previous_members():
+    setup = """
+    isolate link_stored_config try_linking_stored_config; given has_cluster_access; STORED_CONFIG=config VERB=link
+    """
+    steps = ("has_cluster_access", "load_stored_config", "print_linked_config", "replace_stored_config")
+    table = {"": "ok", **each_refuses("require_current_members")} | {f"without {step}": "unhealthy" for step in steps}
+    assert_control_plane("link_stored_config", setup, table)
+
+
+def test_endpoints_move_only_toward_the_live_member_list():
+    setup = r"""
+    given etcd_request_all is_api_server_ready list_addresses_before_removal; real_programs tr sort
+    members m1 m2; HTTP_STATUS_BY_MEMBER=([m1]=200 [m2]='')
+    live() { lists "$@"; HTTP_BODY_BY_MEMBER=([m1]=${MEMBER_LIST//'"x"'/'"https://name:2379"'}); }
+    current() { urls=$(printf 'https://10.0.0.%s:2379\n' "$@"); }
+    MEMBER_LIST=''
+    """
+    table = {
+        "live m1 m2; current 1": "ok",
+        "live m1 m2+unstarted; current 1": "ok",
+        "live m1 m2; current 1 2 3": "ok",
+        "live m1; current 1": "refused",
+        "live m1; current 1 2 3": "ok",
+        "live m1 m2 m3; current 1": "ok",
+        "live m1 m2 m3; current 1 2 3": "refused",
+        "live m1 m2 m3+unstarted; current 1 2 3": "ok",
+        "live m1 m2 m3; current 1 2 3; prints list_addresses_before_removal 10.0.0.3": "ok",
+        "live m1 m2 m3; current 1 2 3; prints list_addresses_before_removal 10.0.0.33": "refused",
+        "live m1 m2; current 1; HTTP_STATUS_BY_MEMBER[m1]=503": "refused",
+        "live m1 m2; current 1; HTTP_BODY_BY_MEMBER[m1]={}": "refused",
+        "live m1 m2; current 1 2; HTTP_STATUS_BY_MEMBER[m1]=503": "ok",
+        "live m1 m2; current 1; HTTP_STATUS_BY_MEMBER[m1]=503; without is_api_server_ready": "ok",
+    }
+    assert_control_plane('require_current_members "${urls}"', setup, table)
+
+
+def test_no_proxy_is_read_as_go_reads_it():
+    exceptions = {
+        "10.0.0.41": {"yes": "* 10.0.0.41 a,10.0.0.41:2379 10.0.0.40/31 0.0.0.0/0", "no": "10.0.0.4 10.0.0.41:80"},
+        "10.0.0.42": {"no": "10.0.0.40/31 10.0.0.* ::/0 10.0.0.42/33 10.0.0.42/x .42"},
+        "fd00::a": {"yes": "FD00:0::A [fd00::a]:2379 fd00::/8 fd00::8/126", "no": "fd00::a0 fd00::/125 0.0.0.0/0"},
+    }
+    table = {
+        f"set -- {address} '{entry}'": answer
+        for address, answers in exceptions.items()
+        for answer, entries in answers.items()
+        for entry in entries.split()
+    }
+    assert_control_plane('ask is_proxy_exception "$@"', "real_programs awk", table)
+
+
+@NEEDS_ROOT
+def test_proxy_stops_a_change_only_if_it_would_end_the_api_server():
+    setup = r"""
+    load_members 'm1=10.0.0.1 m2=10.0.0.2'; real_programs awk tr sort
+    given get_payload_path print_api_server_manifest_path
+    without can_reach_through_proxy is_switch_needed; prints list_configured_etcd_urls https://10.0.0.9:2379
+    environment() { prints list_api_server_environment "$(printf '%s\n' "$@")"$'\n'; }
+    environment https_proxy=proxy
+    """
+    table = {
+        "": "refused",
+        "environment http_proxy=proxy": "ok",
+        "given can_reach_through_proxy": "ok",
+        "environment HTTPS_PROXY=proxy no_proxy=10.0.0.0/8": "ok",
+        "environment HTTPS_PROXY=proxy no_proxy=10.0.0.0/8 NO_PROXY=localhost": "refused",
+        "environment https_proxy=proxy NO_PROXY=10.0.0.1": "warning",
+        "environment https_proxy=proxy NO_PROXY=10.0.0.1; given is_switch_needed": "refused",
+        "stub list_configured_etcd_urls list_member_client_urls": "warning",
+        "VERB=health": "warning",
+    }
+    assert_control_plane("check proxy", setup, table)
+
+
+def test_nothing_but_the_etcd_section_names_the_members_in_a_linked_configuration():
+    setup = r"""
+    load_members m1=10.0.0.1; real_programs awk sed sort cat
+    with() { config=$(printf '%s\n' 'kind: ClusterConfiguration' "$(print_etcd_section)" "$@"); }
+    """
+    server = "'apiServer:' '  extraArgs:'"
+    table = {
+        "with": "yes yes",
+        "with '    httpEndpoints:' '    - https://10.0.0.1:2379'": "yes yes",
+        "with '    httpEndpoints:' '    - https://10.0.0.2:2379'": "no yes",
+        "with; config=${config/endpoints/httpEndpoints}": "no yes",
+        f"with {server} '    etcd-servers: url' '    v: kept'": "no yes kept",
+        f"with {server} '  - name: etcd-cafile' '    value: url' '  - name: v' '    value: kept'": "no yes kept",
+        f"with {server} '    etcd-servers-overrides: kept'": "yes yes kept",
+        "with 'apiServer:' '  extraVolumes:' '  - name: etcd-cafile' '    hostPath: kept'": "yes yes kept",
+    }
+    call = """
+    ask is_config_linked <<< "${config}"; config=$(print_linked_config <<< "${config}")
+    ask is_config_linked <<< "${config}"; [[ ${config} != *url* ]]; [[ ${config} != *kept* ]] || show kept
+    """
+    assert_control_plane(call, setup, table)
