@@ -8,6 +8,7 @@ from bundlegen import layout
 from bundlegen.errors import ConflictError
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import format_options, strip_change_selection
+from bundlegen.record.open_steps import list_further_steps
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.spec import canonical
 from bundlegen.store.entries import HISTORY_FORMAT, BundleChecksums, HistoryEntry, NamedAddress, Request
@@ -41,6 +42,7 @@ def make_history_entry(
         moves_in=plan.moves_in,
         lapsed_protections=plan.lapsed_protections,
         tools={name: record.versions[name] for name in ("python", "zlib") if name in record.versions},
+        further_steps=list_further_steps(record.procedure),
     )
 
 

@@ -21,6 +21,7 @@ from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import bundle_commands
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.spec.load import find_allowed_signers_file
+from bundlegen.store.entries import STEP_VERBS
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 _WIDTH: Final = 100
@@ -112,8 +113,8 @@ def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterat
 
 def _adapt_command(step: Step, command: str, drive: str) -> str:
     """Rewrite a command for root in the bundle's directory, for a user who may be unable to enter that directory."""
-    if step.bundle_verb == "install":
-        separator = " " if step.bundle_options else " -- "
+    if step.bundle_verb in ("install", *STEP_VERBS):
+        separator = " " if " -- " in command else " -- "
         command += separator + bundle_commands.WRITE_BACK_OPTION
     if step.kind == "join-parts" or command.startswith(f"sh {bundle_commands.SIGNED_RUNNER} "):
         command = f"cd {drive} && {command}"

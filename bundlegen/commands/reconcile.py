@@ -16,6 +16,7 @@ from bundlegen.host_files.receipt_files import WRITE_BACK_HINT, read_receipts
 from bundlegen.host_files.reconciliation import Evidence, Reconciliation, reconcile_with_records, reconcile_with_store
 from bundlegen.output.directory import list_changes_since
 from bundlegen.record import files, metrics
+from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.receipts import (
     HostOutcome,
     ReconcileResult,
@@ -34,6 +35,9 @@ class ReconcileOutput(TypedDict):
 
     For a cluster's output directory, ``change`` is the latest change, and ``earlierChanges`` has the hosts of each
     earlier change that has a receipt. ``contradictions`` describes the withdrawn or unknown changes that hosts ran.
+
+    ``complete`` needs the receipt of every step that leaves one, so ``missingSteps`` must be empty. It says nothing
+    about ``unconfirmedSteps``, such as those that are done by hand.
     """
 
     format: Literal[1]
@@ -45,6 +49,8 @@ class ReconcileOutput(TypedDict):
     contradictions: list[str]
     passedOver: list[str]
     earlierChanges: dict[str, list[HostOutcome]]
+    missingSteps: list[OpenStep]
+    unconfirmedSteps: list[OpenStep]
 
 
 JsonOutput = ReconcileOutput
@@ -54,7 +60,7 @@ def run(arguments: Arguments, console: Console) -> int:
     """Report which hosts have run a change, and import the accepted receipts given a store or a specification.
 
     Returns:
-        0 if every host has run the change and no receipt was rejected or contradicts the history, else 6.
+        0 if no receipt is missing, was rejected or contradicts the history, else 6.
     """
     records = _load_records(arguments)
     cluster = records[-1].cluster if records else arguments.change_dir.name
@@ -131,6 +137,9 @@ def _format_report(cluster: str, state: Reconciliation) -> str:
         installed_count = sum(outcome.state == "installed" for outcome in hosts)
         total = f"{installed_count} of {len(hosts)} hosts have run change {name} of {cluster}."
         lines.append(sanitize_line(total))
+    lines += [sanitize_line(f"Missing {describe_open_step(step)}") for step in result.open_steps.missing]
+    if result.is_complete:
+        lines += [sanitize_line(f"Not confirmed {describe_open_step(step)}") for step in result.open_steps.unconfirmed]
     lines.append(_format_verdict(result))
     return "\n".join(lines)
 
@@ -138,7 +147,11 @@ def _format_report(cluster: str, state: Reconciliation) -> str:
 def _format_verdict(result: ReconcileResult) -> str:
     if result.contradictions:
         return "The change is NOT confirmed, because the evidence contradicts the history. See the warning above."
-    return "The change is complete." if result.is_complete else "The change is NOT complete."
+    if not result.is_complete:
+        return "The change is NOT complete."
+    if result.open_steps.unconfirmed:
+        return "No receipt is missing. Make sure that the steps above were done."
+    return "The change is complete."
 
 
 def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
@@ -160,4 +173,6 @@ def _build_json_output(cluster: str, state: Reconciliation, skipped: list[str]) 
         "earlierChanges": {
             name: [outcome.to_json_data() for outcome in hosts] for name, hosts in result.earlier_hosts.items()
         },
+        "missingSteps": [step.to_json_data() for step in result.open_steps.missing],
+        "unconfirmedSteps": [step.to_json_data() for step in result.open_steps.unconfirmed],
     }

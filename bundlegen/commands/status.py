@@ -17,6 +17,7 @@ from bundlegen.commands.cluster_spec import format_run_hint, use_cluster_spec
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import files, metrics
+from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.status import cluster_status
 from bundlegen.store import discovery
@@ -54,6 +55,8 @@ class ClusterStatusOutput(TypedDict):
     daysLeft: int | None
     due: bool
     hosts: list[HostStatusOutput]
+    missingSteps: list[OpenStep]
+    unconfirmedSteps: list[OpenStep]
 
 
 class StatusOutput(TypedDict):
@@ -177,6 +180,8 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
         names = ", ".join(truncate_list([host.host for host in pending_hosts if host.bundle == change]))
         import_hint = format_import_hint(cluster.name, change)
         yield f"change {change} has new certificates for {names}; run its bundles, then {import_hint}"
+    yield from (f"a step is missing {describe_open_step(step)}" for step in cluster.open_steps.missing)
+    yield from (f"not confirmed {describe_open_step(step)}" for step in cluster.open_steps.unconfirmed)
     if cluster.hosts and not cluster.latest_change:
         yield "the store was created by bundlegen 0.1 and has no history; the next build creates the history"
 
@@ -240,6 +245,8 @@ def _build_cluster_json(cluster: ClusterStatus, now: datetime, until: datetime) 
             HostStatusOutput(**dict(host), days_left=days_left(host.first_expiry, now)).to_json_data()
             for host in cluster.hosts
         ],
+        "missingSteps": [step.to_json_data() for step in cluster.open_steps.missing],
+        "unconfirmedSteps": [step.to_json_data() for step in cluster.open_steps.unconfirmed],
     }
 
 

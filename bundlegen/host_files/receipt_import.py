@@ -121,6 +121,11 @@ def reinstate_changes(store: Store) -> Iterator[str]:
             )
 
 
+def make_receipt_entry(file: ReceiptFile) -> ReceiptEntry:
+    """Convert a receipt to its form in the history, or raise ConflictError if it has invalid values."""
+    return _make_entry(ReceiptEntry, file)
+
+
 def _make_entry(model: type[_Entry], file: ReceiptFile) -> _Entry:
     """Convert a receipt to its form in the store, or raise ConflictError if it has invalid values."""
     receipt = file.receipt

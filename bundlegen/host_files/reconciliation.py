@@ -13,8 +13,15 @@ from datetime import datetime
 from pathlib import Path
 
 from bundlegen.errors import ConflictError, StoreError
-from bundlegen.host_files.receipt_import import import_receipts, keep_receipts, make_receipt_witness, reinstate_changes
+from bundlegen.host_files.receipt_import import (
+    import_receipts,
+    keep_receipts,
+    make_receipt_entry,
+    make_receipt_witness,
+    reinstate_changes,
+)
 from bundlegen.plan.hints import format_first_change_hint
+from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, find_open_steps, list_further_steps
 from bundlegen.record.receipts import (
     HostOutcome,
     HostReceipt,
@@ -28,7 +35,8 @@ from bundlegen.record.receipts import (
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry, ReceiptEntry, is_no_op_run
+from bundlegen.status.open_steps import check_steps, get_further_steps
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES
 from bundlegen.store.history_file import load_history
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
@@ -89,7 +97,21 @@ def reconcile_with_records(evidence: Evidence, now: datetime) -> Reconciliation:
                 f"{file.receipt.host} ran {witness}, which is not among these changes. It may have been withdrawn, or "
                 f"built by another copy of the store. To find out, run: {Command('reconcile', SPEC, 'RECEIPT')}"
             )
-    return Reconciliation(record.change, result._replace(contradictions=tuple(problems)), _list_expiries(record))
+    result = result._replace(contradictions=tuple(problems), open_steps=_check_steps_of_record(record, result))
+    return Reconciliation(record.change, result, _list_expiries(record))
+
+
+def _check_steps_of_record(record: ChangeRecord, result: ReconcileResult) -> OpenSteps:
+    """Compare the further steps of a change with the receipts that were provided and accepted."""
+    files = [file for file in result.accepted if record.change in (file.receipt.change, *file.receipt.undone)]
+    earlier_builds = {digest for host in record.hosts for digest in host.earlier_payload_digests}
+    steps = _list_steps_of_record(record)
+    runs = [make_receipt_entry(file) for file in files if any(step.where == file.receipt.host for step in steps)]
+    return find_open_steps(steps, record.number, runs, earlier_builds)
+
+
+def _list_steps_of_record(record: ChangeRecord) -> tuple[FurtherStep, ...]:
+    return list_further_steps(record.procedure) if record.procedure.steps else (UNRECORDED_STEPS,)
 
 
 def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | None, now: datetime) -> Reconciliation:
@@ -124,6 +146,7 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
     result = result._replace(contradictions=tuple(problems))
     if cluster_output is None:
         record = evidence.records[-1]
+        result = result._replace(open_steps=_check_steps_of_record(record, result))
         return Reconciliation(record.change, result, _list_expiries(record), tuple(notes))
     if history.latest is None:
         raise ConflictError(
@@ -230,7 +253,10 @@ def _describe_latest_change(
         for host, expiry in expiries.items()
     )
     earlier = {name: items for name, items in outcomes.items() if any(outcome.receipt for outcome in items)}
-    return Reconciliation(change.entry.name, result._replace(hosts=hosts, earlier_hosts=earlier), expiries)
+    steps = _list_steps_of_record(record) if record else get_further_steps(change.entry)
+    open_steps = check_steps(graph.history, change.entry, steps)
+    result = result._replace(hosts=hosts, earlier_hosts=earlier, open_steps=open_steps)
+    return Reconciliation(change.entry.name, result, expiries)
 
 
 def _describe_stored_receipt(host: str, receipt: ReceiptEntry | None, change: HistoryEntry, days: int) -> HostOutcome:

@@ -7,12 +7,12 @@ etcd. Its ``apply-config`` lets kubeadm write the manifests, and runs only for a
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Unpack
 
 from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
-from bundlegen.procedure.outline import Outline, OutlineHost
-from bundlegen.procedure.steps import do_on_hosts, expect_line, run_bundles
+from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
+from bundlegen.procedure.steps import StepOptions, do_on_hosts, expect_line, run_bundles
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Step, StepKind
 
@@ -41,7 +41,7 @@ _UNAFFECTED_BY_FIELD: Final = {
 
 def format_link_command(cluster: str) -> str:
     """Return the command that makes a control plane use the members and the CA of its installed bundle."""
-    return f"bash {layout.installed_script_path(cluster)} link"
+    return format_installed_command(cluster, "link")
 
 
 def update_control_planes(change: Outline) -> list[Step]:
@@ -56,6 +56,12 @@ def update_control_planes(change: Outline) -> list[Step]:
     ]
 
 
+def check_before_removal(change: Outline) -> list[Step]:
+    """Return the step that finds out whether the API servers can reach the remaining members, as through a proxy."""
+    hosts = [host for host in change.control_plane_hosts if host.after]
+    return run_bundles(change, hosts, "Check that the API servers can do without these members.", "preflight")
+
+
 def install_files(change: Outline) -> list[Step]:
     """Return the step that runs the control planes' bundles."""
     return run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles.")
@@ -64,7 +70,22 @@ def install_files(change: Outline) -> list[Step]:
 def link(change: Outline, kind: StepKind, description: str = LINK_DESCRIPTION) -> list[Step]:
     """Return the step that runs ``link`` on the existing control planes. ``kind`` is what it is expected to do."""
     hosts = [host for host in change.control_plane_hosts if host.after or change.operation == "adopt"]
-    return do_on_hosts(hosts, description, format_link_command(change.cluster), kind=kind)
+    return _run_after_install(change, hosts, description, "link", kind=kind)
+
+
+def _run_after_install(
+    change: Outline, hosts: Sequence[BundleHost], description: str, *words: str, **options: Unpack[StepOptions]
+) -> list[Step]:
+    """Return a step that runs a verb through each host's bundle, next to which it can leave its receipt."""
+    if change.next_signer and any(field.startswith("trust") for field in change.edited_fields):
+        # The hosts may no longer accept the key that has signed these bundles.
+        return do_on_hosts(hosts, description, format_installed_command(change.cluster, *words), **options)
+    return run_bundles(change, hosts, description, *words, is_installed=True, **options)
+
+
+def format_installed_command(cluster: str, *words: str) -> str:
+    """Return the command that runs the copy of the installer on a host."""
+    return " ".join(("bash", layout.installed_script_path(cluster), *words))
 
 
 def _link_running_hosts(change: Outline) -> list[Step]:
@@ -85,19 +106,20 @@ def wait_for_api_servers(hosts: Sequence[OutlineHost]) -> list[Step]:
 
 def apply_config(change: Outline) -> list[Step]:
     """Return the step that applies a new Kubernetes version or other settings to working control planes."""
-    description, options = "Apply the new Kubernetes settings.", ""
+    description, words = "Apply the new Kubernetes settings.", ["apply-config"]
     notes = ["If a setting that is not from the specification would be lost, the command names it and changes nothing."]
     if "kubernetesVersion" in change.edited_fields:
-        description, options = "Upgrade the control planes.", " --upgrade"
+        description, words = "Upgrade the control planes.", ["apply-config", "--upgrade"]
         notes.append(f"It runs `kubeadm upgrade`, unless the host already has {change.kubernetes_version} or later.")
         if not any(host.has_binaries for host in change.control_plane_hosts):
-            notes.append(f"Install kubeadm {change.kubernetes_version} before it, and upgrade kubelet after it.")
+            notes.append(f"Install kubeadm {change.kubernetes_version} just before it, and upgrade kubelet after it.")
     notes += [
         f"The edit of `{field.removeprefix(_SETTINGS)}` has no effect on {unaffected}."
         for field, unaffected in _UNAFFECTED_BY_FIELD.items()
         if any(edited.startswith(field) for edited in change.edited_fields)
     ]
-    return _run_apply_config(change, description, options, " ".join(notes))
+    hosts = _list_reconfigured_hosts(change)
+    return _run_after_install(change, hosts, description, *words, kind="apply-config", note=" ".join(notes))
 
 
 def reapply_previous_config(change: Outline) -> list[Step]:
@@ -106,16 +128,17 @@ def reapply_previous_config(change: Outline) -> list[Step]:
         "Kubernetes keeps its version. If the host's installer is now too old for this command, put back the files in "
         f"`{layout.state_dir(change.cluster)}/previous`."
     )
-    return _run_apply_config(change, "Then apply the previous Kubernetes settings.", "", note)
+    description = "Then apply the previous Kubernetes settings."
+    command = format_installed_command(change.cluster, "apply-config")
+    return do_on_hosts(_list_reconfigured_hosts(change), description, command, kind="apply-config", note=note)
 
 
-def _run_apply_config(change: Outline, description: str, options: str, note: str) -> list[Step]:
+def _list_reconfigured_hosts(change: Outline) -> list[BundleHost]:
+    """Return the existing control planes whose Kubernetes settings the change edits."""
     # The file also changes with the members, and with the version of bundlegen that renders it.
     if not any(field.startswith(("kubernetesVersion", "controlPlane.")) for field in change.edited_fields):
         return []
-    hosts = [host for host in change.control_plane_hosts if host.after and layout.KUBEADM_CONFIG in host.replaced_files]
-    command = f"bash {layout.installed_script_path(change.cluster)} apply-config{options}"
-    return do_on_hosts(hosts, description, command, kind="apply-config", note=note)
+    return [host for host in change.control_plane_hosts if host.after and layout.KUBEADM_CONFIG in host.replaced_files]
 
 
 def restart_runtime(change: Outline) -> list[Step]:

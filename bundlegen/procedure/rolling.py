@@ -130,7 +130,9 @@ def list_remove_steps(change: Outline) -> Procedure:
     else:
         steps += run_bundles(change, remaining[:1], "Remove the lost members from the cluster.")
         steps += _update_member_lists(change, remaining[1:])
-    return _assemble(change, steps, checked_hosts=[*leaving[:1], *remaining], rollback=[])
+    procedure = _assemble(change, steps, checked_hosts=[*leaving[:1], *remaining], rollback=[])
+    checks = control_planes.check_before_removal(change) if leaving else []
+    return procedure.model_copy(update={"preparation": (*procedure.preparation, *checks)})
 
 
 def list_replace_steps(change: Outline) -> Procedure:

@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from bundlegen.record.formatting import join_with_and
-from bundlegen.record.procedure import PLACE_NAMES, StepKind
+from bundlegen.record.procedure import PLACE_NAMES
 from bundlegen.record.schema import ChangeRecord
-
-_RESTARTING_KINDS: Final[tuple[StepKind, ...]] = ("set-endpoints", "start-api-server", "restart-api-server")
+from bundlegen.record.step_kinds import STEP_KINDS
 
 
 def summarize_restarts(change: ChangeRecord) -> str:
     """Return a sentence that names the API servers that restart, or an empty string."""
     if change.moves_in:
         return ""
-    if hosts := _name_hosts(change, *_RESTARTING_KINDS):
+    if hosts := _name_restarting_hosts(change, "always"):
         sentence = f"The API server restarts on {hosts}."
-    elif hosts := _name_hosts(change, "apply-config"):
+    elif hosts := _name_restarting_hosts(change, "settings"):
         sentence = f"On {hosts}, the API server, controller manager and scheduler restart if their settings change."
-    elif hosts := _name_hosts(change, "restart-runtime"):
+    elif hosts := _name_restarting_hosts(change, "runtime"):
         sentence = f"containerd and kubelet restart on {hosts}, which may restart the API server."
-    elif hosts := _name_hosts(change, "link"):
+    elif hosts := _name_restarting_hosts(change, "link"):
         return f"The API server restarts on {hosts} only if it does not use the current members and CA yet."
     else:
         return ""
@@ -32,14 +29,15 @@ def summarize_restarts(change: ChangeRecord) -> str:
 
 def summarize_ownership(change: ChangeRecord) -> str:
     """Return a sentence on which settings of Kubernetes the steps change, or an empty string if they change none."""
-    if _name_hosts(change, "apply-config"):
+    kinds = [STEP_KINDS[step.kind] for step in change.procedure.implementation]
+    if any(kind.restart == "settings" for kind in kinds):
         return "kubeadm writes the manifests and its ConfigMap again. The step stops if a site's setting would be lost."
-    if change.moves_in or _name_hosts(change, "link", "upload-config", *_RESTARTING_KINDS):
+    if change.moves_in or any(kind.edits_link for kind in kinds):
         return "Only the link to etcd changes. All other settings, and the Kubernetes version, stay as they are."
     return ""
 
 
-def _name_hosts(change: ChangeRecord, *kinds: StepKind) -> str:
-    steps = [step for step in change.procedure.implementation if step.kind in kinds]
+def _name_restarting_hosts(change: ChangeRecord, restart: str) -> str:
+    steps = [step for step in change.procedure.implementation if STEP_KINDS[step.kind].restart == restart]
     names = dict.fromkeys(name for step in steps for name in step.hosts or (PLACE_NAMES[step.place],))
     return join_with_and([*names]) if names else ""

@@ -19,8 +19,9 @@ from pydantic import Field, ValidationError
 
 from bundlegen import layout
 from bundlegen.record.comparison import RecordModel, Sha256Hex
+from bundlegen.record.open_steps import OpenSteps
 from bundlegen.record.schema import ChangeRecord, RecordHost, Timestamp
-from bundlegen.store.entries import ChangeId, ReceiptEntry, is_no_op_run, order_receipts
+from bundlegen.store.entries import STEP_VERBS, ChangeId, ReceiptEntry, is_no_op_run, order_receipts
 from bundlegen.system.json_model import JsonModel
 
 _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
@@ -122,6 +123,7 @@ class ReconcileResult(NamedTuple):
             keeps all its receipts in one directory.
         earlier_hosts: The state of each host, by the name of each earlier change that has a receipt.
         contradictions: What the receipts prove against the store, each with the remedy.
+        open_steps: The required steps besides the installs that no receipt confirms.
     """
 
     hosts: tuple[HostOutcome, ...]
@@ -130,11 +132,13 @@ class ReconcileResult(NamedTuple):
     other_change_count: int = 0
     earlier_hosts: Mapping[str, tuple[HostOutcome, ...]] = MappingProxyType({})
     contradictions: tuple[str, ...] = ()
+    open_steps: OpenSteps = OpenSteps()
 
     @property
     def is_complete(self) -> bool:
-        """Whether every host has run its bundle successfully, and no receipt was rejected or is contrary."""
-        return not self.rejected and not self.contradictions and all(host.state == "installed" for host in self.hosts)
+        """Whether every step that leaves a receipt has succeeded, and no receipt was rejected or is contrary."""
+        has_problem = self.rejected or self.contradictions or self.open_steps.missing
+        return not has_problem and all(host.state == "installed" for host in self.hosts)
 
 
 @dataclass
@@ -326,7 +330,7 @@ def _determine_outcome(
         now: The current time.
     """
     days = (host.first_expiry - now).days
-    host_files = [file for file in accepted if file.receipt.host == host.name]
+    host_files = [file for file in accepted if file.receipt.host == host.name and file.receipt.verb not in STEP_VERBS]
     if not host_files:
         return HostOutcome(host=host.name, state="missing", words="no valid receipt", days_to_first_expiry=days)
     latest = host_files[-1]

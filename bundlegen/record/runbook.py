@@ -22,10 +22,9 @@ from bundlegen.record.formatting import join_with_and
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.system import text
 
-_KINDS_WITH_FILES = ("join-parts", "verify-checksums", "bundle")
-"""The steps whose commands work only in the directory that contains the bundle."""
 _INSTRUCTIONS = {
     "copy-files": "Any other way to the hosts works too, such as scp.",
     "import-receipts": "On the workstation, run `bundlegen reconcile cluster.yaml DIRECTORY` with the drive, or with "
@@ -136,7 +135,8 @@ def _format_actions(step: Step) -> Iterator[Block]:
         if step.place == "workstation":
             yield CommandBlock(IN_CHANGE_DIRECTORY, action.command, step.expected_output)
         elif step.place == "host":
-            where = f"as root, {IN_BUNDLE_DIRECTORY}" if step.kind in _KINDS_WITH_FILES else "as root"
+            needs_bundle_dir = step.bundle_verb or STEP_KINDS[step.kind].needs_bundle_dir
+            where = f"as root, {IN_BUNDLE_DIRECTORY}" if needs_bundle_dir else "as root"
             yield CommandBlock(where, action.command, step.expected_output, action.host, step.parallel)
         else:
             yield CommandBlock(f"On {PLACE_NAMES[step.place]}, as root", action.command, step.expected_output)

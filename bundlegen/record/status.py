@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from bundlegen.layout import ROLE_MEMBER, Role
 from bundlegen.record.comparison import RecordModel
+from bundlegen.record.open_steps import OpenSteps
 from bundlegen.record.schema import Timestamp
 
 
@@ -59,6 +60,7 @@ class ClusterStatus(NamedTuple):
         first_change_command: The command that builds the first change, if the cluster has no active change because
             all were withdrawn or the first build was interrupted.
         validity: The validity period of newly issued certificates.
+        open_steps: The steps after the bundles that no receipt confirms.
     """
 
     name: str
@@ -76,6 +78,7 @@ class ClusterStatus(NamedTuple):
     validity: timedelta = timedelta()
     contradiction: str = ""
     warnings: tuple[str, ...] = ()
+    open_steps: OpenSteps = OpenSteps()
 
     @property
     def leaf_expiry(self) -> datetime | None:

@@ -24,6 +24,7 @@ from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.status import contradictions
+from bundlegen.status.open_steps import find_open_cluster_steps
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
@@ -105,6 +106,7 @@ def _summarize_history(store: Path, name: str, history: History) -> ClusterStatu
         ca_expiry=ca_expiry,
         hosts=tuple(load_host_statuses(store, info, history, latest)),
         validity=parse_recorded_spec(latest).pki.certificate_validity_period,
+        open_steps=find_open_cluster_steps(history, latest),
     )
 
 

@@ -23,9 +23,20 @@ from bundlegen.system.json_model import JsonModel
 HISTORY_FORMAT: Final = formats.BASE_FORMAT
 """The format of a new change in memory. On disk it is raised as far as the content requires; see ``formats``."""
 FIRST_CHANGE_NUMBER: Final = 1
+STEP_VERBS: Final = ("link", "apply-config")
+"""The verbs that put an installed change into effect on a control plane, and that leave receipts of their own."""
 ID_LENGTH: Final = 16
 """The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
-_IGNORABLE_FIELDS: Final = ("payload", "id", "parent", "receipts", "lapsedProtections", "changeId", "tools")
+_IGNORABLE_FIELDS: Final = (
+    "payload",
+    "id",
+    "parent",
+    "receipts",
+    "lapsedProtections",
+    "changeId",
+    "tools",
+    "furtherSteps",
+)
 """The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
@@ -142,6 +153,23 @@ class FeatureEntry(JsonModel):
     name: Feature
 
 
+class FurtherStep(JsonModel):
+    """A step that a change requires besides the install of its bundles, on one host or on machines without names.
+
+    Attributes:
+        where: The name of the host, or the words for the machines.
+        command: The command, if the step has one that leaves a receipt.
+        verb: The verb in that receipt, or empty.
+        outcome: The outcome in it that confirms the step.
+    """
+
+    where: str
+    description: str
+    command: str = ""
+    verb: str = ""
+    outcome: str = ""
+
+
 class HistoryEntry(JsonModel):
     """One change in the history.
 
@@ -161,6 +189,7 @@ class HistoryEntry(JsonModel):
         receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
         tools: The versions of Python and zlib that the change record names. Omitted before 0.8.
+        further_steps: The steps besides the installs that the change needs to be complete. Omitted before 0.8.
     """
 
     entry: Literal["change"] = "change"
@@ -189,6 +218,7 @@ class HistoryEntry(JsonModel):
     receipts: tuple[str, ...] = ()
     lapsed_protections: tuple[Protection, ...] = ()
     tools: dict[str, str] = Field(default_factory=dict)
+    further_steps: tuple[FurtherStep, ...] = ()
 
     @property
     def control_planes(self) -> frozenset[str]:
@@ -256,7 +286,7 @@ class ReceiptEntry(JsonModel):
     """
 
     entry: Literal["receipt"] = "receipt"
-    format: Literal[1, 4] = 1
+    format: Literal[1, 4, 7] = 1
     number: ChangeNumber
     host: HostName
     payload_digest: Sha256
@@ -313,10 +343,10 @@ def is_no_op_run(verb: str, outcome: str) -> bool:
     """Return whether a run left the installed change as it was.
 
     That is the case if an install was refused or rolled back, if the host was only prepared or etcd only stopped, or if
-    only a repair was rolled back.
+    only a repair was rolled back. It is also true of the steps that follow an install.
     """
     is_failed_install = (verb, outcome) == ("install", "rolled-back")
-    return verb == "prepare" or is_failed_install or outcome in ("refused", "stopped", "repair-undone")
+    return verb in ("prepare", *STEP_VERBS) or is_failed_install or outcome in ("refused", "stopped", "repair-undone")
 
 
 def order_receipts(

@@ -47,6 +47,8 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
     5: ("change.spec.health.timer",),
     # Added in 0.7.
     6: ("change.restoreRevision", "change.spec.maintenance", "keys.verifier"),
+    # Added in 0.8.
+    7: ("receipt.verb=apply-config", "receipt.verb=link"),
 }
 """What each format added. Never extend a format that has been released: start the next one.
 
@@ -104,6 +106,11 @@ def has_unknown_format(line: Mapping[str, Any]) -> bool:
 def is_newer_version(version: object) -> bool:
     """Return whether ``version`` names a later release of bundlegen than this one."""
     return _parse_version(version) > _parse_version(__version__)
+
+
+def is_older_version(version: str, other: str) -> bool:
+    """Return whether ``version`` names an earlier release of bundlegen than ``other``."""
+    return _parse_version(version) < _parse_version(other)
 
 
 def _parse_version(version: object) -> tuple[int, ...]:

@@ -138,14 +138,14 @@ def test_first_rotation_round_gives_control_planes_both_cas(directory: Path) -> 
     assert list_bundle_hosts(change) == ["cp0", "cp1", "infra0", "infra1", "infra2"]
     trusted = read_host_bundle(change, "cp0").content(layout.pki_path("etcd/ca.crt")) or b""
     assert trusted.count(b"BEGIN") == 2
-    assert "install.sh link" not in (change / "CHANGE.md").read_text()
+    assert ".run -- link" not in (change / "CHANGE.md").read_text()
 
 
 @pytest.mark.parametrize(
     ("edited", "command"),
     [
-        ({"hosts": make_spec_data(4)["hosts"]}, "install.sh link"),
-        ({"kubernetesVersion": "v1.32.1"}, "install.sh apply-config --upgrade"),
+        ({"hosts": make_spec_data(4)["hosts"]}, ".run -- link"),
+        ({"kubernetesVersion": "v1.32.1"}, ".run -- apply-config --upgrade"),
     ],
 )
 def test_record_has_the_command_and_the_restarts_of_an_edit(
@@ -166,7 +166,7 @@ def test_restore_record_stops_and_starts_api_servers(directory: Path) -> None:
     assert list_bundle_hosts(change) == ["cp0", "cp1", "infra0", "infra1", "infra2"]
     assert call_main(["verify", str(change)]) == 0
     commands = parse_record_commands((change / "CHANGE.md").read_text())
-    assert [command.host for command in commands if "kube-apiserver.yaml" in command.text] == ["cp0", "cp1"] * 2
+    assert [command.host for command in commands if "kube-apiserver.yaml" in command.text] == ["cp0", "cp1"] * 4
 
 
 def test_each_restore_gives_all_members_a_higher_revision_and_a_rebuild_keeps_it(directory: Path) -> None:

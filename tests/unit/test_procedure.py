@@ -31,7 +31,8 @@ def make_change(*control_planes: BundleHost, **fields: Any) -> Outline:
 def list_kinds(change: Outline) -> list[str]:
     """Return the kind of each step after the preparation, or its verb if it runs bundles."""
     procedure = build_procedure(change)
-    return [step.bundle_verb or step.kind for step in (*procedure.implementation, *procedure.verification)]
+    steps = (*procedure.implementation, *procedure.verification)
+    return [step.bundle_verb if step.kind == "bundle" else step.kind for step in steps]
 
 
 RECONFIGURED = [make_control_plane(name, replaced_files=frozenset({layout.KUBEADM_CONFIG})) for name in ("cp0", "cp1")]

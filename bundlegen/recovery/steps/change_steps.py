@@ -7,10 +7,12 @@ which hosts need a step, and the options and files that their bundles need.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from bundlegen.plan.procedure import plan_procedure
+from bundlegen.procedure.control_planes import format_installed_command
 from bundlegen.record import procedure
+from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment.members import Condition
 from bundlegen.recovery.result import Fetch, RecoveryStep, Target
 from bundlegen.recovery.steps import control_planes, host_steps
@@ -20,15 +22,6 @@ from bundlegen.system.invocation import quote_path
 
 MemberHandler: TypeAlias = Callable[[Machine, procedure.Step], None]
 """A function that adds the steps in which a member runs its bundle or is uninstalled."""
-
-_API_SERVER_KINDS: Final = (
-    "stop-api-server",
-    "start-api-server",
-    *control_planes.LINK_KINDS,
-    "restart-runtime",
-    "apply-config",
-    "wait-for-api-server",
-)
 
 
 class Follower:
@@ -49,7 +42,7 @@ class Follower:
     def follow_member_steps(self, handle: MemberHandler) -> None:
         """Add the steps up to the last one in which a member runs its bundle."""
         for step in self._member_steps:
-            if step.kind in ("bundle", "uninstall"):
+            if STEP_KINDS[step.kind].recovery == "bundle":
                 for action in step.actions:
                     handle(self._find_machine(action), step)
             else:
@@ -83,20 +76,20 @@ class Follower:
                 self._follow_elsewhere(step)
 
     def _follow_on_hosts(self, step: procedure.Step) -> None:
-        runbook = self._runbook
+        runbook, treatment = self._runbook, STEP_KINDS[step.kind].recovery
         for action in step.actions:
             machine = self._find_machine(action)
             if step.kind == "start-api-server":
                 control_planes.install_files(runbook, machine)
                 control_planes.prepare_start(runbook, machine)
-            if step.kind == "bundle":
+            if treatment == "bundle":
                 control_planes.install_files(runbook, machine)
-            elif step.kind == "other" or (step.kind in _API_SERVER_KINDS and control_planes.accept_step(machine, step)):
+            elif treatment == "command" or (treatment == "api-server" and control_planes.accept_step(machine, step)):
                 directory = runbook.site.output / self._change.name
                 runbook.add_host_step(
                     machine,
                     _describe(step),
-                    action.command,
+                    _format_command(runbook, step, action),
                     step.expected_result,
                     copy=[directory / name for name in action.copy_files],
                     fetch=[Fetch(f"{HOST_DIR}/{name}", runbook.site.output / name) for name in action.fetch_files],
@@ -132,6 +125,13 @@ class Follower:
         if member is not None:
             return self._runbook.get_member_machine(member)
         return self._runbook.get_machine(Target(action.host, action.address), survey.find_report(action.address))
+
+
+def _format_command(runbook: Runbook, step: procedure.Step, action: procedure.Action) -> str | None:
+    """Return the command of an action. A verb runs from the installed copy, because the bundle may be gone."""
+    if not step.bundle_verb:
+        return action.command
+    return format_installed_command(runbook.site.cluster.name, step.bundle_verb, *step.bundle_options)
 
 
 def _describe(step: procedure.Step) -> str:

@@ -8,6 +8,7 @@ from bundlegen import layout
 from bundlegen.procedure.control_planes import BACK_OFF_NOTE, WAIT_COMMAND, format_link_command
 from bundlegen.procedure.restore import START_API_SERVER_COMMAND, STOP_API_SERVER_COMMAND
 from bundlegen.record import procedure
+from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.result import Fetch, RecoveryStep
 from bundlegen.recovery.steps import certificates, host_steps
@@ -15,9 +16,6 @@ from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
-LINK_KINDS: Final = ("link", "set-endpoints", "upload-config", "restart-api-server")
-"""The kinds of the steps that run ``link`` on a listed control plane."""
-
 _KUBECTL: Final = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 
 
@@ -26,7 +24,7 @@ def accept_step(machine: Machine, step: procedure.Step) -> bool:
     api_server = machine.api_server
     if api_server is None or (step.kind == "wait-for-api-server" and not api_server.is_unverified):
         return False
-    if step.kind in LINK_KINDS:
+    if STEP_KINDS[step.kind].edits_link:
         api_server.note_link()
     elif step.kind == "start-api-server":
         api_server.note_start()

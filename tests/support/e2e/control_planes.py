@@ -207,7 +207,10 @@ def post_install_commands(cluster: BuiltCluster) -> list[PrintedCommand]:
         command
         for command in read_record_commands(cluster)
         if command.host in CONTROL_PLANE_ADDRESSES
-        and not any(word in command.text for word in (".run", "install.sh rollback", SIGNED_RUNNER))
+        and (
+            re.search(r"\.run -- (link|apply-config)", command.text)
+            or not any(word in command.text for word in (".run", "install.sh rollback", SIGNED_RUNNER))
+        )
     ]
 
 

@@ -1,0 +1,123 @@
+"""The steps of a change that its receipts do not confirm. No I/O.
+
+A change is complete only if every required step has a receipt. A step is *missing* if it would have left one. It is
+*unconfirmed* if it cannot, such as a step by hand, and then nobody knows whether it was done.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from pydantic import Field
+
+from bundlegen.record.bundle_commands import WRITE_BACK_OPTION
+from bundlegen.record.comparison import RecordModel
+from bundlegen.record.formatting import join_with_and
+from bundlegen.record.procedure import PLACE_NAMES, Procedure, Step
+from bundlegen.record.step_kinds import STEP_KINDS
+from bundlegen.store.entries import STEP_VERBS, FurtherStep, ReceiptEntry
+from bundlegen.store.history import UNDONE_OUTCOMES
+
+_SUCCESSES: Final = {"linked": ("linked",), "applied": ("applied", "upgraded"), "upgraded": ("upgraded",)}
+"""The outcomes that confirm a step, by the outcome that it needs (templates/control-plane/steps/step_receipt.sh)."""
+_REASONS: Final = {
+    "failed": "it has failed",
+    "refused": "it was refused",
+    "parked": "it has run only while the API server was stopped",
+    "unconfirmed": "the host could not observe the result",
+}
+UNRECORDED_STEPS: Final = FurtherStep(
+    where="any host",
+    description="Any steps besides the bundles, which an earlier release did not record.",
+)
+
+
+class OpenStep(RecordModel):
+    """A required step without a receipt that confirms it."""
+
+    where: str = Field(description="the names of the hosts, or words for machines that the specification does not list")
+    description: str
+    reason: str
+    command: str | None = Field(description="the command that does the step and leaves a receipt, if there is one")
+
+
+class OpenSteps(NamedTuple):
+    """The missing and the unconfirmed steps of a change."""
+
+    missing: tuple[OpenStep, ...] = ()
+    unconfirmed: tuple[OpenStep, ...] = ()
+
+
+def list_further_steps(procedure: Procedure) -> tuple[FurtherStep, ...]:
+    """Return the required steps that the receipts of the installs do not imply. A repeated verb counts once."""
+    steps: dict[tuple[str, str], FurtherStep] = {}
+    for step in procedure.steps:
+        if step.bundle_verb in STEP_VERBS:
+            steps |= {(item.where, item.verb): item for item in _split_by_host(step)}
+        elif not (step.optional or step.bundle_verb or STEP_KINDS[step.kind].is_implied):
+            where = join_with_and(step.hosts) if step.hosts else PLACE_NAMES.get(step.place, "the workstation")
+            steps[where, step.description] = FurtherStep(where=where, description=step.description)
+    return tuple(steps.values())
+
+
+def _split_by_host(step: Step) -> Iterable[FurtherStep]:
+    outcome = "linked" if step.bundle_verb == "link" else "upgraded" if step.bundle_options else "applied"
+    for action in step.actions:
+        command = f"{(action.command or '').removesuffix(f' {WRITE_BACK_OPTION}')} {WRITE_BACK_OPTION}"
+        yield FurtherStep(
+            where=action.host, description=step.description, command=command, verb=step.bundle_verb, outcome=outcome
+        )
+
+
+def find_open_steps(
+    steps: Iterable[FurtherStep], number: int, runs: Sequence[ReceiptEntry], earlier_builds: Collection[str]
+) -> OpenSteps:
+    """Compare the further steps of a change with the runs on its hosts.
+
+    Args:
+        steps: The further steps.
+        number: The number of the change.
+        runs: The runs of its bundles and of later ones, in order. The step of a later change counts too.
+        earlier_builds: The payload digests of the bundles that an earlier release built for the change.
+    """
+    missing, unconfirmed = [], []
+    for step in steps:
+        host_runs = [run for run in runs if run.host == step.where] if step.verb else []
+        outcome = _find_outcome(step, number, host_runs)
+        if outcome in _SUCCESSES:
+            continue
+        installs = [run.payload_digest for run in host_runs if (run.number, run.verb) == (number, "install")]
+        if not step.verb:
+            unconfirmed.append(_make_open_step(step, "it leaves no receipt"))
+        elif not outcome and installs and installs[-1] in earlier_builds:
+            unconfirmed.append(_make_open_step(step, "an earlier release leaves no receipt for it"))
+        elif outcome == "unconfirmed":
+            unconfirmed.append(_make_open_step(step, _REASONS[outcome]))
+        else:
+            missing.append(_make_open_step(step, _REASONS.get(outcome, "there is no receipt")))
+    return OpenSteps(tuple(missing), tuple(unconfirmed))
+
+
+def _find_outcome(step: FurtherStep, number: int, runs: Iterable[ReceiptEntry]) -> str:
+    """Return the outcome of the run that decides about a step on one host, or an empty string if there is none."""
+    outcome = ""
+    for run in runs:
+        is_success = run.exit_code == 0 and run.outcome in _SUCCESSES.get(step.outcome, ())
+        # A refusal has changed nothing, so it does not undo an earlier run.
+        is_setback = run.number == number and run.outcome in _REASONS and not (outcome and run.outcome == "refused")
+        if run.outcome in UNDONE_OUTCOMES and run.is_evidence_for(number):
+            outcome = ""
+        elif run.verb == step.verb and (is_success or is_setback):
+            outcome = run.outcome
+    return outcome
+
+
+def _make_open_step(step: FurtherStep, reason: str) -> OpenStep:
+    return OpenStep(where=step.where, description=step.description, reason=reason, command=step.command or None)
+
+
+def describe_open_step(step: OpenStep) -> str:
+    """Return one line that names a step, and the command that does it."""
+    line = f"on {step.where}: {step.description.removesuffix('.')} ({step.reason})."
+    return f"{line} In the change's directory, run: {step.command}" if step.command else line

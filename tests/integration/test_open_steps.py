@@ -1,0 +1,166 @@
+"""``reconcile`` and ``status`` call a change complete only if every required step has a receipt."""
+
+import json
+import shutil
+from typing import get_args
+
+import pytest
+
+from bundlegen.plan.operations.registry import OPERATIONS
+from bundlegen.record.procedure import Procedure, StepKind
+from bundlegen.record.step_kinds import STEP_KINDS
+from tests.older import OldRelease
+from tests.support.team import Host, Workstation
+
+COMPLETE = "The change is complete."
+SNAPSHOT = f"--snapshot sha256:{'5' * 64}"
+CONTROL_PLANE = {"hosts": [{"name": "cp0", "address": "10.0.0.21"}]}
+# No bundle succeeds without these steps, or they change no host.
+PREREQUISITES = {"prepare-hosts", "confirm", "copy-files", "copy-snapshot", "preflight"}
+
+
+@pytest.fixture
+def site(tmp_path):
+    site = Workstation(tmp_path / "site")
+    site.edit(controlPlane=CONTROL_PLANE)
+    return site
+
+
+def get_outcome(step, later_steps):
+    """Return the outcome that the installer gives the receipt of a step."""
+    if step.bundle_verb == "link":
+        return "parked" if any(later.kind == "start-api-server" for later in later_steps) else "linked"
+    if step.bundle_verb == "apply-config":
+        return "upgraded" if step.bundle_options else "applied"
+    return {"install": "installed", "prepare": "prepared", "stop": "stopped"}.get(step.bundle_verb)
+
+
+def assert_no_step_can_be_left_out(site, change):
+    """Reconcile the receipts of all required steps of a change, and then of all but each action in turn."""
+    record = site.read_record(change)
+    steps = [step for step in Procedure.model_validate(record["procedure"]).steps if not step.optional]
+    actions = [(index, action.host) for index, step in enumerate(steps) for action in step.actions]
+
+    def reconcile(omitted):
+        drive = site.path / f"drives/{change}-{omitted and actions.index(omitted)}"
+        hosts = {host["name"]: Host(drive / "hosts", host["name"]) for host in record["hosts"]}
+        for index, name in actions:
+            if (index, name) != omitted and (outcome := get_outcome(steps[index], steps[index + 1 :])):
+                hosts[name].write_receipt(record, verb=steps[index].bundle_verb, outcome=outcome)
+        for host in hosts.values():
+            host.copy_receipts(drive)
+        return site.attempt(f"reconcile {site.output / change} {drive}")
+
+    everything = reconcile(None)
+    assert everything.returncode == 0, everything.stdout
+    for index, name in actions:
+        step = steps[index]
+        if {step.kind, step.bundle_verb}.isdisjoint(PREREQUISITES):
+            result = reconcile((index, name))
+            assert COMPLETE not in result.stdout, step.description
+            if get_outcome(step, steps[index + 1 :]) in ("linked", "applied", "upgraded"):
+                assert result.returncode == 6
+                assert f"sh {name}.run -- {step.bundle_verb}" in result.stdout
+            elif not (step.bundle_verb or step.kind.startswith("wait-")):
+                assert (result.returncode, step.description[:-1] in result.stdout) == (0, True)
+    return record["operation"], COMPLETE in everything.stdout
+
+
+def test_no_operation_is_complete_without_one_of_its_steps(site):
+    results = []
+
+    def check(command="build cluster.yaml"):
+        site.run(command)
+        results.append(assert_no_step_can_be_left_out(site, site.read_history()[-1]["name"]))
+
+    check()
+    fields = {"controlPlane": CONTROL_PLANE | {"clusterConfiguration": {"clusterName": "other"}}}
+    site.edit(**fields)
+    check()
+    site.edit(**(fields := fields | {"kubernetesVersion": "v1.32.1"}))
+    check()
+    for site.host_count in (2, 1):
+        site.edit(**fields)
+        check()
+        if site.host_count == 2:
+            check("replace cluster.yaml infra1")
+    for command in ("rotate-ca", "rotate-ca", "renew cluster.yaml", "rotate-ca --now"):
+        check(command)
+    check(f"restore cluster.yaml {SNAPSHOT}")
+    assert {operation for operation, _ in results} | {"adopt"} == {operation.name for operation in OPERATIONS}
+    assert {operation for operation, is_complete in results if not is_complete} == {"create", "restore"}
+
+
+def test_move_in_and_adoption_are_not_complete_without_one_of_their_steps(site, tmp_path):
+    site.run("restore cluster.yaml")
+    assert assert_no_step_can_be_left_out(site, "1-restore") == ("restore", False)
+    adopter = Workstation(tmp_path / "adopter")
+    shutil.copytree(site.store / "ca", adopter.path / "ca")
+    ca = {"certificate": "ca/ca.crt", "key": "ca/ca.key"}
+    adopter.edit(pki={"ca": ca}, controlPlane=CONTROL_PLANE)
+    adopter.run("adopt")
+    assert assert_no_step_can_be_left_out(adopter, "1-adopt") == ("adopt", True)
+
+
+def test_control_planes_without_bundles_are_never_confirmed(site):
+    site.edit()
+    site.run("build cluster.yaml")
+    site.run("renew cluster.yaml")
+    assert assert_no_step_can_be_left_out(site, "2-renew") == ("renew", False)
+
+
+def test_store_remembers_a_missing_step_until_a_receipt_confirms_it(site, tmp_path):
+    hosts = {name: Host(tmp_path, name) for name in ("infra0", "infra1", "cp0")}
+
+    def run_bundles(change):
+        for host in site.read_record(change)["hosts"]:
+            hosts[host["name"]].install(site.output / change)
+
+    def list_missing(expect, verb="", outcome="", exit_code=0):
+        if verb:
+            hosts["cp0"].write_receipt(hosts["cp0"].record, verb=verb, outcome=outcome, exitCode=exit_code)
+        for host in hosts.values():
+            host.copy_receipts(site.path)
+        site.run("reconcile cluster.yaml receipts", expect)
+        (cluster,) = json.loads(site.attempt("status --json").stdout)["clusters"]
+        return [(step["where"], step["command"], step["reason"]) for step in cluster["missingSteps"]]
+
+    site.run("build cluster.yaml")
+    run_bundles("create")
+    site.host_count = 2
+    site.edit(controlPlane=CONTROL_PLANE)
+    site.run("build cluster.yaml")
+    run_bundles("2-add")
+    command = "sh cp0.run -- link --write-back"
+    assert list_missing(6) == [("cp0", command, "there is no receipt")]
+    assert command in site.run("status")
+    assert list_missing(6, "link", "failed", 13) == [("cp0", command, "it has failed")]
+    assert list_missing(0, "link", "unconfirmed") == []
+    assert "not confirmed on cp0" in site.run("status")
+    assert list_missing(0, "link", "linked") == list_missing(0, "link", "refused", 11) == []
+    assert COMPLETE in site.run("reconcile cluster.yaml receipts")
+
+    hosts["cp0"].roll_back()
+    hosts["cp0"].install(site.output / "2-add")
+    assert len(list_missing(6)) == 1
+    site.run("renew cluster.yaml")
+    run_bundles("3-renew")
+    assert len(list_missing(0)) == 1, "a renewal has no link of its own"
+    assert list_missing(0, "link", "linked") == []
+
+
+def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(site, tmp_path):
+    release, hosts = OldRelease(tmp_path / "release", "0.7.0"), [Host(tmp_path, name) for name in ("infra0", "cp0")]
+    release.run(["build", "cluster.yaml"], site.path)
+    site.edit(controlPlane=CONTROL_PLANE, health={"timer": True})
+    release.run(["build", "cluster.yaml"], site.path)
+    for host in hosts:
+        host.install(site.output / "2-configure")
+        host.copy_receipts(site.path)
+    output = site.run("reconcile cluster.yaml receipts")
+    assert (COMPLETE in output, "Not confirmed on cp0" in output) == (False, True)
+    assert "not confirmed" in site.run("status")
+
+
+def test_every_kind_of_step_has_its_properties():
+    assert STEP_KINDS.keys() == set(get_args(StepKind))
