@@ -25,6 +25,7 @@ from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.spec.load import load_existing_spec, load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.store import history_file
+from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.system.console import Console
 from bundlegen.system.files import open_regular_file
@@ -132,7 +133,7 @@ def _plan_base_bundle(cluster: Cluster, history: History, arguments: Arguments) 
         return _BaseBundle(cluster_output / name, Command(command, SPEC, *words))
     if (cluster_output / latest.name / layout.bundle_name(layout.BASE_BUNDLE_NAME)).exists():
         return _BaseBundle(cluster_output / latest.name, None)
-    request = latest.request.model_copy(update={"base": True})
+    request = _make_base_request(latest.request, cluster, history)
     if can_be_replaced(latest, history):
         if not _is_running(history):
             request = image_steps.make_clone_request(request, cluster)
@@ -143,6 +144,12 @@ def _plan_base_bundle(cluster: Cluster, history: History, arguments: Arguments) 
     output = Path(os.path.relpath(output))
     rebuild = Command("build", SPEC, *list_output_options(request), *key, "--output", output)
     return _BaseBundle(output / cluster.name / latest.name, rebuild)
+
+
+def _make_base_request(request: Request, cluster: Cluster, history: History) -> Request:
+    """Return ``request`` with a base bundle, whose image requires the same signer as the previous image did."""
+    previous = next((change.request for change in reversed(history.changes) if change.request.base), request)
+    return request.model_copy(update={"base": True, "signer": previous.signer if cluster.trust is None else ""})
 
 
 def _list_baking_steps(directory: Path, base: _BaseBundle) -> list[Sequence[str]]:

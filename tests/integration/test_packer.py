@@ -73,6 +73,21 @@ def test_printed_steps_lead_to_bundles_without_the_images(tmp_path: Path, is_bui
     assert (record["base"]["bundle"], record["payload"]["file"]) == ("base.run", "payload.tar.gz")
 
 
+@pytest.mark.long("test_printed_steps_find_the_base_bundle_after_a_build covers a site without signatures")
+def test_next_image_requires_the_signer_of_the_previous_one(tmp_path: Path) -> None:
+    builds.write_spec(tmp_path, builds.make_spec_data(1))
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "KEY"], check=True)
+    (tmp_path / "FILE").write_text(f"ops {(tmp_path / 'KEY.pub').read_text()}")
+    run_bundlegen(
+        tmp_path, "build", "--base", "--sign-key", "KEY", "--require-signer", "ops", "--allowed-signers", "FILE"
+    )
+    run_bundlegen(tmp_path, "renew", "--sign-key", "KEY")
+    import_fake_receipts(tmp_path, "2-renew", 0)
+    [build] = re.findall(r"^  bundlegen (build .*)", run_bundlegen(tmp_path, "packer").stdout, re.MULTILINE)
+    record = json.loads(run_bundlegen(tmp_path, *shlex.split(build), "--json").stdout)["change"]
+    assert "/etc/bundlegen/allowed_signers" in [file["path"] for file in record["base"]["files"]]
+
+
 def test_unedited_templates_follow_a_kubernetes_upgrade(tmp_path: Path) -> None:
     generate_packer_templates(tmp_path, kubernetesVersion="v1.33.1")
     templates = generate_packer_templates(tmp_path, kubernetesVersion="v1.34.3")
