@@ -53,7 +53,7 @@ def run_and_report(work: Callable[[], int], console: Console, *, verbose: bool) 
     except Exception:  # noqa: BLE001 - this is the top-level handler, and every other exception is a bug
         raise_if_interrupted()
         _print_traceback(console)
-        hint = "please report it with the command that you ran and the traceback above, which contains no keys"
+        hint = "report the command and the traceback above, which contains no keys, in bundlegen's issue tracker"
         console.print_errors(EXIT_BUG, [Problem("", "", f"this is a bug in bundlegen {__version__}", hint)])
         return EXIT_BUG
 

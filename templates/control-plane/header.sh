@@ -1,6 +1,9 @@
 #!/bin/bash -p
 # bundlegen's installer for a Kubernetes control plane.
 #
+# SPDX-License-Identifier: Apache-2.0
+# This script is part of bundlegen, and is licensed under the Apache License, Version 2.0. It comes without warranty.
+#
 # It installs the files and container images that kubeadm and the API server need in order to use the external etcd
 # cluster. An install starts nothing, unless it switches an API server from another etcd cluster. The verbs `link` and
 # `apply-config` put the installed files into effect.

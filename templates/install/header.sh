@@ -1,6 +1,9 @@
 #!/bin/bash -p
 # The bundlegen installer. It installs and manages one member of an etcd cluster on this host.
 #
+# SPDX-License-Identifier: Apache-2.0
+# This script is part of bundlegen, and is licensed under the Apache License, Version 2.0. It comes without warranty.
+#
 # This script is identical in every bundle of a bundlegen version. Everything specific to a host is in data files next
 # to it, which are parsed but never executed: bundle.conf holds the settings, and MANIFEST lists the mode, owner,
 # SHA-256 checksum and destination of each file.

@@ -1,0 +1,32 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: debian:13
+      # The tests boot hosts in their own namespaces.
+      options: --privileged
+    steps:
+      - name: Install the prerequisites
+        run: |
+          apt-get update
+          apt-get install --no-install-recommends --yes ca-certificates git make python3
+      - uses: actions/checkout@v4
+        with:
+          # The compatibility tests run the earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Run the tests
+        run: |
+          git config --global --add safe.directory "${GITHUB_WORKSPACE}"
+          .ci/run
