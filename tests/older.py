@@ -32,6 +32,21 @@ json.dump(results, sys.stdout)
 """
 
 
+def extract_release(version: str, directory: Path, *paths: str) -> None:
+    """Extract paths of a release. Skip the test, or fail in CI, if its commit is not in this clone."""
+    require_command("git")
+    result = subprocess.run(
+        ["git", "archive", "--format=tar", RELEASE_COMMITS[version], *paths],
+        cwd=ROOT,
+        capture_output=True,
+        check=False,
+    )
+    if result.returncode != 0:
+        skip_or_fail_in_ci(f"version {version} is not in this clone's history: {result.stderr.decode().strip()}")
+    directory.mkdir(exist_ok=True)
+    subprocess.run(["tar", "--extract", f"--directory={directory}"], input=result.stdout, check=True)
+
+
 class ReleaseRunResult(NamedTuple):
     """The exit status and output of a command."""
 
@@ -44,18 +59,8 @@ class OldRelease:
     """An earlier release of bundlegen that runs under the tests' interpreter."""
 
     def __init__(self, directory: Path, version: str = "0.1.0") -> None:
-        """Extract the release. Skip the test, or fail in CI, if its commit is not in this clone."""
-        require_command("git")
-        result = subprocess.run(
-            ["git", "archive", "--format=tar", RELEASE_COMMITS[version], *PARTS],
-            cwd=ROOT,
-            capture_output=True,
-            check=False,
-        )
-        if result.returncode != 0:
-            skip_or_fail_in_ci(f"version {version} is not in this clone's history: {result.stderr.decode().strip()}")
-        directory.mkdir(exist_ok=True)
-        subprocess.run(["tar", "--extract", f"--directory={directory}"], input=result.stdout, check=True)
+        """Extract the release into ``directory``."""
+        extract_release(version, directory, *PARTS)
         self._environment = make_environment(PYTHONPATH=str(directory))
         assert self.run(["--version"], directory).stdout == f"bundlegen {version}\n"
 

@@ -1,27 +1,23 @@
-"""The reference of the specification's fields, generated from the JSON Schema."""
+"""The page about the specification, whose table of fields is generated from the JSON Schema."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from typing import Any
 
 from bundlegen.manual.markdown import escape_text, render_table
 from bundlegen.spec.differences import KINDS
 from bundlegen.spec.schema import build_json_schema
-
-_INTRODUCTION: Final = """\
-# Fields of cluster.yaml
-
-A required field inside an optional section is required only if you use that section. For the rules that the values
-must follow, see [The specification](specification.md)."""
+from bundlegen.system.jinja import get_jinja_environment
 
 
 def render_fields_page() -> str:
     """Return the page as Markdown."""
     schema = build_json_schema()
     rows = _list_rows(schema, schema["$defs"], ())
-    return f"{_INTRODUCTION}\n\n{render_table(('Field', 'Description'), rows)}\n"
+    table = render_table(("Field", "Description"), rows)
+    return get_jinja_environment().get_template("manual/fields.md.j2").render(table=table)
 
 
 def _list_rows(

@@ -25,6 +25,7 @@ PAGE_GROUPS: Final = {
     },
     "Run it": {
         "operations": "renew, upgrade, resize, replace a member, or roll back",
+        "yearly-routine": "know what to do every year, and what runs by itself",
         "change-record": "approve a change, and confirm which hosts ran it",
         "routine-care": "monitor, reboot, reclaim space, or retire a cluster",
         "backups": "take snapshots, and know what else to back up",
@@ -38,8 +39,7 @@ PAGE_GROUPS: Final = {
         "cis-stig-assessment": "show an auditor the result of each rule",
     },
     "Look up": {
-        "fields": "the fields of cluster.yaml",
-        "specification": "what cannot change later, and which versions fit together",
+        "fields": "the fields of cluster.yaml, and the rules for their values",
         "command-reference": "every command and option",
         "commands": "exit codes, repeated commands and file formats",
         "checks": "the preflight and health checks",

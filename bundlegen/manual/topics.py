@@ -8,6 +8,7 @@ from itertools import takewhile
 from typing import Final
 
 from bundlegen.manual.markdown import PageTable, Section, make_anchor
+from bundlegen.manual.moved import list_current_names
 
 _REFERENCE_COLUMNS: Final = {("checks", "Check"), ("fields", "Field"), ("commands", "Code")}
 """The tables in which each row is a topic, by their page and the title of their first column."""
@@ -20,9 +21,11 @@ def find_topic(sections: Sequence[Section], topic: str) -> list[Section]:
     repository, such as ``docs/recovery.md#a-host-is-down``, are accepted too, because earlier releases print them.
     """
     name = re.sub(r"^docs/|\.md\b", "", topic).replace("#", "/").lower()
-    selected = [section for section in sections if section.topic == name] or [
-        section for section in list_task_sections(sections) if section.anchor == make_anchor(name)
-    ]
+    selected = (
+        [section for section in sections if section.topic == name]
+        or [section for section in sections if section.topic in list_current_names(name)]
+        or [section for section in list_task_sections(sections) if section.anchor == make_anchor(name)]
+    )
     subtrees = [part for section in selected for part in _list_subtree(sections[sections.index(section) :])]
     return [*subtrees, *_find_reference_rows(sections, topic.lower())]
 

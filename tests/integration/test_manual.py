@@ -266,8 +266,8 @@ def run_commands(directory: Path, text: str) -> str:
 
 
 def merge_into_spec(path: Path, text: str) -> None:
-    """Merge a YAML fragment into the specification at ``path``."""
-    document = yaml.safe_load(path.read_text())
+    """Merge a YAML fragment into the specification at ``path``, which need not exist."""
+    document = yaml.safe_load(path.read_text()) if path.exists() else {}
     path.write_text(yaml.safe_dump(deep_merge(document, yaml.safe_load(text)), sort_keys=False))
 
 

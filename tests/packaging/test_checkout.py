@@ -43,6 +43,8 @@ def test_documented_developer_commands_pass_a_dry_run() -> None:
     ]
     lines = [line.partition(" #")[0] for line in "".join(blocks).splitlines()]
     for line in [*lines, *manual.inline_commands_for("checkout")]:
+        if line.startswith("pipx"):
+            continue  # It has no dry run. test_install_page.py runs it.
         dry_run_options = "--collect-only --quiet -p no:cacheprovider" if "pytest" in line else "--dry-run"
         result = run("bash", "-c", f"{line} {dry_run_options}")
         assert result.returncode == 0, f"{line}\n{result.stdout}{result.stderr}"

@@ -42,14 +42,26 @@ def test_installation_from_the_wheel_provides_the_command(section: str, wheel: P
     assert run_section(section, tmp_path) == f"bundlegen {bundlegen.__version__}"
 
 
+def install_tool(tool: str, home: Path) -> dict[str, str]:
+    """Install pipx or uv into ``home/tools``, and return the variables that keep its files in ``home``."""
+    subprocess.run([sys.executable, "-m", "venv", home / "tools"], check=True)
+    subprocess.run([home / "tools/bin/pip", "install", "--quiet", tool], check=True)
+    directories = {name: str(home / name) for name in ("PIPX_HOME", "PIPX_MAN_DIR", "XDG_DATA_HOME", "UV_CACHE_DIR")}
+    return directories | dict.fromkeys(("PIPX_BIN_DIR", "UV_TOOL_BIN_DIR"), f"{home}/.local/bin")
+
+
+def test_install_command_of_the_readme_works_in_a_clone(tmp_path: Path) -> None:
+    (commands,) = (text for kind, text in read_code_blocks("README.md") if kind == "sh checkout")
+    environment = os.environ | install_tool("pipx", tmp_path) | {"PATH": f"{tmp_path}/tools/bin:{os.defpath}"}
+    clone = copy_project(tmp_path / "clone")
+    subprocess.run(["bash", "-euc", commands.splitlines()[0]], cwd=clone, env=environment, check=True)
+    version = subprocess.check_output([tmp_path / ".local/bin/bundlegen", "--version"], text=True)
+    assert version == f"bundlegen {bundlegen.__version__}\n"
+
+
 @pytest.mark.parametrize("tool", ["pipx", "uv"])
 def test_installation_from_a_git_url_provides_the_command(tool: str, tmp_path: Path) -> None:
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "tools"], check=True)
-    subprocess.run([tmp_path / "tools/bin/pip", "install", "--quiet", tool], check=True)
-    directories = {
-        name: str(tmp_path / name) for name in ("PIPX_HOME", "PIPX_MAN_DIR", "XDG_DATA_HOME", "UV_CACHE_DIR")
-    }
-    directories |= dict.fromkeys(("PIPX_BIN_DIR", "UV_TOOL_BIN_DIR"), f"{tmp_path}/.local/bin")
+    directories = install_tool(tool, tmp_path)
     project = copy_project(tmp_path / "repository")
     identity = ("-c", "user.name=Test", "-c", "user.email=test@example.net")
     for arguments in (("init", "-q"), ("add", "--", ":!.venv"), (*identity, "commit", "-qm", "Import")):

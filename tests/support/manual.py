@@ -26,7 +26,7 @@ BLOCK_KINDS = {
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("README.md", "getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
+NEW_MEMBER_PAGES = ("getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
 SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
 # tests/e2e/test_air_gap_guide.py
 E2E_PAGES = {"air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}

@@ -8,7 +8,7 @@ import pytest
 
 from bundlegen.manual.fields import render_fields_page
 from bundlegen.spec.validate import validate_spec
-from tests.support.specs import ROOT, minimal_spec_data
+from tests.support.specs import minimal_spec_data
 
 IMMUTABLE = "Cannot be changed after the cluster is created."
 
@@ -31,7 +31,7 @@ def test_generated_row_states_default_values_and_immutability(field: str, ending
 
 
 def test_reserved_kubelet_fields_are_documented() -> None:
-    text = (ROOT / "docs" / "specification.md").read_text("utf-8")
+    text = render_fields_page().partition("## Extra kubelet configuration")[2].partition("##")[0]
     for name in ("staticPodPath", "staticPodURL", "address", "authentication", "authorization", "apiVersion", "kind"):
         result = validate_spec(minimal_spec_data(kubelet={"extraConfig": {name: "x"}}))
         assert [finding.field for finding in result.problems] == [f"kubelet.extraConfig.{name}"]

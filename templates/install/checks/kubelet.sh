@@ -15,7 +15,7 @@ check_kubelet() {
     hint="Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to its path and rebuild the bundle."
     if is_bare_host_without_binaries; then
       hint+=$'\n'"Alternatively, the bundles can carry kubelet, kubeadm and containerd, if no host has run this change."
-      hint+=$'\n'"On the workstation, follow \"Bare hosts\" in the README: run \`bundlegen downloads\` and its script,"
+      hint+=$'\n'"On the workstation, run \`bundlegen downloads\` and its script (see \`bundlegen help air-gap\`),"
       hint+=$'\n'"then: bundlegen build --amend ${CONF[CHANGE]}"
     fi
     fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
