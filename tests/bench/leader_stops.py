@@ -1,11 +1,12 @@
 """Benchmark of the gap in writes when the leader stops: after a power cut, a clean shutdown and a restart by a bundle.
 
-To run it alone: ``python -m tests.bench.leader_stops``.
+To run it alone: ``python -m tests.bench.leader_stops [RUNS]``.
 """
 
 from __future__ import annotations
 
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Callable
@@ -77,4 +78,4 @@ def measure_stop(running: RunningCluster, stop: Callable[[Host], object], *, boo
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
-        main(Path(name))
+        main(Path(name), *map(int, sys.argv[1:]))

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from tests.bench import real_host
+from tests.bench.hosts import SERVES
 from tests.bench.timing import spread
 from tests.e2e.rig import images
 from tests.e2e.rig.rootfs import rootfs
@@ -27,7 +28,7 @@ from tests.support.e2e.old_cluster import OldCluster
 
 DATABASE_MIB = 200
 RUNS = 3
-GOAL = 0.7
+GOAL = 0.9
 STEPS = ("stop the API server, take and copy the snapshot", "restore and start the members", "start the API server")
 PKI = layout.PKI_DIR
 MANIFEST = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"
@@ -42,11 +43,12 @@ STOP = f"""mv {MANIFEST} /root/
 while ss -Hltn sport = 6443 | grep -q .; do sleep 0.2; done
 pkill -KILL -x kube-apiserver || true
 """
-RESTORE = f"""/root/etcdutl snapshot restore /root/manual.db --data-dir /var/lib/etcd --name "$1" \\
+RESTORE = f"""{SERVES}
+/root/etcdutl snapshot restore /root/manual.db --data-dir /var/lib/etcd --name "$1" \\
   --initial-advertise-peer-urls "https://$2:2380" --bump-revision 1000000000 --mark-compacted \\
   --initial-cluster {",".join(f"{name}=https://{address}:2380" for name, address in MEMBERS.items())}
 {BINARY_DIR}/kubeadm init phase etcd local --config {layout.KUBEADM_CONFIG}
-until ss -Hltn sport = 2379 | grep -q .; do sleep 0.2; done
+until serves; do sleep 0.2; done
 """
 SWITCH = f"""sed -E -e '/--etcd-(ca|cert|key)file=/s|{PKI}|{PKI}/new|' \\
   -e 's|(--etcd-servers=).*|\\1{",".join(f"https://{address}:2379" for address in MEMBERS.values())}|' \\
@@ -143,7 +145,7 @@ def stop_by_hand(move: Move) -> None:
 
 
 def restore_by_hand(move: Move) -> None:
-    """Restore the snapshot and start etcd, on all members at the same time."""
+    """Restore the snapshot and wait until etcd serves, on all members at the same time."""
     at_once(
         [
             partial(move.members[name].exec, ["bash", "-euc", RESTORE, "restore", name, address], timeout=400)

@@ -1,13 +1,15 @@
 """How the time and the memory of a restore grow with the database, on one prepared host.
 
-To run it alone: ``python -m tests.bench.restores``. Each size is measured once.
+To run it alone: ``python -m tests.bench.restores [MIB...]``. Each size is measured once.
 """
 
 from __future__ import annotations
 
 import json
 import subprocess
+import sys
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from bundlegen import layout
@@ -58,7 +60,7 @@ echo "${peak}"
 """
 
 
-def main(work: Path) -> None:
+def main(work: Path, sizes_mib: Sequence[int] = SIZES_MIB) -> None:
     """Print the times, their ratio, and the installer's memory for each size."""
     programs = real_host.find_binaries("a large restore")
     if programs is None:
@@ -76,7 +78,7 @@ def main(work: Path) -> None:
     change = directory / json.loads(run_bundlegen(["restore", "cluster.yaml", "--json"], directory).stdout)["folder"]
     with Session() as session:
         host = real_host.boot_prepared_host(session, programs)
-        for size_mib in SIZES_MIB:
+        for size_mib in sizes_mib:
             compare(host, host.put(change / "infra0.run"), size_mib)
             host.reset()
 
@@ -87,11 +89,9 @@ def compare(host: Host, bundle: str, size_mib: int) -> None:
         host.put(images.etcd_programs() / "usr/bin" / tool)
     host.exec(["bash", "-ec", MAKE_SNAPSHOT, "fill", str(size_mib)], timeout=1800)
     host.exec(["sh", bundle, "--", "prepare"])
-    theirs = timed(lambda: host.exec(["bash", "-ec", RESTORE], timeout=900))
+    theirs, _ = measure(host, ["bash", "-ec", RESTORE])
     host.exec(["bash", "-ec", CLEAR_MEMBER])
-    probe = host.start(["bash", "-c", MEMORY_PROBE], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    ours = timed(lambda: host.exec(["sh", bundle, "--", "--snapshot", "/root/final.db"], timeout=900))
-    peak_mib = int(probe.communicate()[0]) / 1024
+    ours, peak_mib = measure(host, ["sh", bundle, "--", "--snapshot", "/root/final.db"])
     print(
         f"the restore of one member with {size_mib} MiB: {ours:.1f} s; by hand {theirs:.1f} s; "
         f"ratio {ours / theirs:.2f}; the installer's peak memory {peak_mib:.0f} MiB",
@@ -99,6 +99,13 @@ def compare(host: Host, bundle: str, size_mib: int) -> None:
     )
 
 
+def measure(host: Host, argv: Sequence[str]) -> tuple[float, float]:
+    """Return a command's duration in seconds, and its peak memory in MiB. The probe slows both sides equally."""
+    probe = host.start(["bash", "-c", MEMORY_PROBE], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    seconds = timed(lambda: host.exec(argv, timeout=900))
+    return seconds, int(probe.communicate()[0]) / 1024
+
+
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
-        main(Path(name))
+        main(Path(name), [*map(int, sys.argv[1:])] or SIZES_MIB)

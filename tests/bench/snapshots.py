@@ -1,5 +1,6 @@
 """The time and memory that a snapshot of a large database takes on a real host, compared with etcdctl.
 
+To run it alone: ``python -m tests.bench.snapshots``.
 Set BUNDLEGEN_BENCH_SNAPSHOT_MIB to use a database of another size than 1 GiB.
 """
 
@@ -8,6 +9,7 @@ from __future__ import annotations
 import os
 import statistics
 import subprocess
+import tempfile
 from pathlib import Path
 
 from tests.bench import real_host
@@ -63,7 +65,7 @@ def main(work: Path) -> None:
     our_median, their_median = statistics.median(ours), statistics.median(theirs)
     print(
         f"a snapshot of {size_mib} MiB: {our_median:.1f} s ({spread(ours)}); etcdctl {their_median:.1f} s "
-        f"({spread(theirs)}); ratio {our_median / their_median:.2f} (goal 1.30 at 1024 MiB); "
+        f"({spread(theirs)}); ratio {our_median / their_median:.2f} (goal 1.15 at 1024 MiB); "
         f"peak memory {peak_mib:.0f} MiB (goal 100)",
         flush=True,
     )
@@ -77,3 +79,8 @@ def measure_memory(host: Host) -> float:
     host.exec(OURS, timeout=900)
     output, _ = probe.communicate()
     return int(output) / 1024
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
+        main(Path(name))
