@@ -11,7 +11,7 @@ RESTORING = """
 CONF[OPERATION]=restore CONF[SNAPSHOT_SHA256]=good SNAPSHOT_CHECKSUM=good CALLER_PWD=${PWD}
 STARTING_DATA=restore; without has_restored_data has_other_move_in print_recorded_token
 prints initial_cluster_id a1
-prints print_stream_checksum good
+prints print_snapshot_checksum good
 """
 
 
@@ -136,52 +136,86 @@ def test_restore_needs_every_old_member_to_be_stopped():
 
 def test_restore_needs_the_snapshot_that_the_bundle_names():
     setup = f"""{RESTORING}
-    : > snapshot.db
+    files snapshot.db two/1.db two/2.db
     stat() {{ printf 100; }}
-    CONF[QUOTA_BYTES]=100 CONF[ETCD_IMAGE]=etcd:3.5.21-0
-    sed() {{ :; }}
-    given print_snapshot_pages print_embedded_checksum
-    given is_snapshot_intact print_database_revision; prints print_database_version 3.5.0
+    CONF[QUOTA_BYTES]=100 CONF[ETCD_IMAGE]=etcd:3.5.21-0 VERB=preflight
+    given has_snapshot_size is_snapshot_intact print_database_revision; prints print_database_version 3.5.0
     stub get_etcd_image 'printf -v "$1" %s "${{CONF[ETCD_IMAGE]}}"'
     """
+    unusable = (
+        "without has_snapshot_size",
+        "without print_database_revision",
+        "prints print_database_version 3.6.0",
+        "given is_moving_in; CONF[QUOTA_BYTES]=99",
+        "STARTING_DATA=other-restore",
+    )
     table = {
         "": "ok",
-        "prints print_stream_checksum other": "refused",
-        "prints print_stream_checksum other; SNAPSHOT_OPTION=snapshot.db": "refused",
-        "prints print_stream_checksum other; VERB=stop": "ok",
-        "prints print_stream_checksum other; STARTING_DATA=keep": "ok",
-        "STARTING_DATA=other-restore": "refused",
-        "without print_database_revision": "refused",
-        "SNAPSHOT_CHECKSUM=''": "refused",
-        "prints print_database_version 3.6.0": "refused",
+        "prints print_snapshot_checksum other": "refused",
+        "prints print_snapshot_checksum other; SNAPSHOT_OPTION=snapshot.db": "refused",
+        "prints print_snapshot_checksum other; VERB=prepare": "warning",
+        "prints print_snapshot_checksum other; VERB=stop; prints print_database_version 3.6.0": "ok",
+        "prints print_snapshot_checksum other; STARTING_DATA=keep": "ok",
+        "prints print_snapshot_checksum other; STARTING_DATA=move-back": "ok",
+        "without is_snapshot_intact": "refused",
+        "SNAPSHOT_CHECKSUM='' VERB=install": "refused",
         "prints print_database_version 3.4.0": "ok",
         "given is_moving_in": "ok",
-        "given is_moving_in; without is_snapshot_intact": "refused",
-        "given is_moving_in; CONF[QUOTA_BYTES]=99": "refused",
-        "prints print_stream_checksum other; CONF[SNAPSHOT_SHA256]=": "refused",
-        "prints print_stream_checksum other; STARTING_DATA=move-back": "ok",
         "CONF[QUOTA_BYTES]=99": "ok",
+        **{f"{row}; VERB={verb}": "refused" for row in unusable for verb in ("preflight", "stop", "install")},
+        # During the downtime, a file is read only to choose among several.
+        "spy print_snapshot_checksum is_snapshot_intact; VERB=install": "ok",
+        "spy print_snapshot_checksum is_snapshot_intact; VERB=stop": "ok",
+        "stub print_snapshot_checksum '[[ $1 == */2.db ]] && printf good'; VERB=install CALLER_PWD=two": "ok",
+        "prints print_snapshot_checksum other; VERB=install CALLER_PWD=two": "refused",
     }
     assert_decisions("check snapshot", setup, table)
 
 
-def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
+def test_snapshot_is_verified_by_the_restore_or_else_by_reading_it():
     setup = f"""{RESTORING}
-    CONF[DATA_DIR]=${{PWD}} JOURNAL_DIR=journal
-    command -p mkdir .bundlegen-restore; : > .bundlegen-restore/snapshot.db
-    given remove_restore_work_dir create_restore_work_dir create_data_dir journal_append
-    given require_restore_space restore_snapshot
-    EMBEDDED_CHECKSUM=end; prints print_embedded_checksum end
-    spy move_data_aside move_data_back
-    stub has_restored_data '(($# > 0))'
+    isolate stage_restored_data; given has_runtime_image; TASK=restore
+    stub get_etcd_image 'printf -v $1 etcd'; stub link_snapshot 'printf -v $2 link'
+    spy restore_snapshot discard_restore_work_dir require_verified_snapshot
     """
     table = {
-        "": "move_data_aside place_restored_data",
+        "": "restore_snapshot",
+        "without restore_snapshot": "discard_restore_work_dir require_verified_snapshot",
+        "without has_runtime_image": "require_verified_snapshot",
+        "refusing require_restore_space": "refused",
+        "STARTING_DATA=keep": "ok",
+    }
+    assert_decisions("stage_restored_data", setup, table)
+
+
+def test_restored_data_counts_only_if_it_is_from_the_named_and_unchanged_snapshot():
+    setup = f"""{RESTORING}
+    STATE=before; stub print_snapshot_state 'echo ${{STATE}}'; given run_restore_tool has_restored_data
+    """
+    table = {
+        "": "yes",
+        "without run_restore_tool": "no",
+        "prints print_snapshot_checksum other": "no",
+        "without print_snapshot_checksum": "no",
+        "without has_restored_data": "no",
+        "stub run_restore_tool STATE=after": "refused",
+    }
+    assert_decisions("ask restore_snapshot snapshot.db", setup, table)
+
+
+def test_restore_moves_the_old_data_aside_only_for_verified_new_data():
+    setup = f"""{RESTORING}
+    CONF[DATA_DIR]=${{PWD}}
+    given create_restore_work_dir create_data_dir journal_append require_restore_space
+    stub copy_snapshot_to_work_dir 'printf -v $2 copy'; spy restore_snapshot move_data_aside move_data_back
+    """
+    table = {
+        "": "restore_snapshot move_data_aside place_restored_data",
+        "RESTORE_WORK_DIR=staged": "move_data_aside place_restored_data",
         "STARTING_DATA=keep": "ok",
         "STARTING_DATA=move-back": "move_data_aside move_data_back",
-        "prints print_embedded_checksum other": "failed",
-        "without has_restored_data": "failed",
-        "stub require_restore_space 'fail full'": "failed",
+        "without restore_snapshot": "failed",
+        "refusing require_restore_space": "refused",
     }
     assert_decisions("restore_data", setup, table)
 

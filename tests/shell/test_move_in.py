@@ -55,6 +55,19 @@ def test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back(host):
     assert not host.path(DATA_MARKER).exists()
 
 
+@pytest.mark.long("test_data_tables.py covers the decision every day")
+def test_snapshot_that_changes_during_the_restore_is_refused(host):
+    before, snapshot = host.tree(), put_snapshot(host)
+    result = host.run_with_fault(
+        host.unpack(move_in_payload()),
+        *("--snapshot", snapshot),
+        at=" snapshot restore ",
+        strike=lambda host: put_snapshot(host, OTHER_SNAPSHOT),
+    )
+    assert (result.fault_injected, result.returncode) == (True, 11), result.output
+    assert host.tree() == before
+
+
 def test_amended_move_refuses_the_data_of_the_earlier_build_until_it_is_rolled_back(host):
     snapshot, amended = put_snapshot(host), move_in_payload("2-restore", RESTORE_REVISION=str(4 * 10**9))
     host.expect_exit(0, move_in_payload(RESTORE_REVISION=str(2 * 10**9)), "--snapshot", snapshot)

@@ -54,14 +54,24 @@ def test_restore_accepts_a_running_peer_only_if_it_is_restored(three):
     run_restore(three, "--snapshot", snapshot)
 
 
+DAMAGED_SNAPSHOT = VALID_SNAPSHOT[:-100] + bytes(68) + VALID_SNAPSHOT[-32:]
+
+
 @pytest.mark.parametrize(
-    "content", [DATABASE, pytest.param(VALID_SNAPSHOT[:-1], marks=LONG), pytest.param(None, marks=LONG)]
+    ("content", "named"),
+    [
+        pytest.param(make_snapshot("3.5.0"), VALID_SNAPSHOT, id="wrong"),
+        pytest.param(DAMAGED_SNAPSHOT, DAMAGED_SNAPSHOT, id="damaged", marks=LONG),
+        pytest.param(DATABASE, VALID_SNAPSHOT, id="database", marks=LONG),
+        pytest.param(VALID_SNAPSHOT[:-512], VALID_SNAPSHOT, id="truncated", marks=LONG),
+        pytest.param(None, VALID_SNAPSHOT, id="missing", marks=LONG),
+    ],
 )
-def test_restore_refuses_wrong_or_missing_snapshot(three, content):
-    run_restore(three, "stop")
+def test_restore_refuses_wrong_or_missing_snapshot(three, content, named):
+    three.expect_exit(0, restore_payload(named), "stop")
     kill_peers(three, *PEER_NAMES)
     arguments = ("--snapshot", put_snapshot(three, content)) if content else ()
-    assert "snapshot" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), *arguments)
+    assert "snapshot" in three.expect_refusal(restore_payload(named), *arguments)
 
 
 @pytest.mark.long("e2e/test_restore.py simulates a power failure at this step")

@@ -63,9 +63,10 @@ def test_stop_fails_if_etcd_or_kubelet_keeps_running():
     assert_decisions("stop_member_processes", setup, table)
 
 
-def test_restore_needs_space_for_two_copies_and_a_wal():
-    table = {"free_kib 328*1024+1": "ok", "free_kib 328*1024": "failed"}
-    assert_decisions("require_restore_space snapshot.db", "stat() { echo $((100 << 20)); }", table)
+def test_restore_needs_space_for_the_database_and_a_wal():
+    table = {"free_kib 228*1024+1; files=1": "ok", "free_kib 228*1024; files=1": "refused"}
+    table |= {"free_kib 328*1024+1; files=2": "ok", "free_kib 328*1024; files=2": "refused"}
+    assert_decisions("require_restore_space ${files}", "stat() { echo $((100 << 20)); }", table)
 
 
 def test_restore_moves_the_revision_past_every_revision_that_clients_have_seen():
@@ -79,14 +80,14 @@ def test_restore_moves_the_revision_past_every_revision_that_clients_have_seen()
     CONF[RESTORE_REVISION]=0
     """
     table = {
-        "": "1000000000",
-        "CONF[RESTORE_REVISION]=3000000500": "3000000000",
-        "without run_in_image": "failed",
-        "without print_database_revision": "failed",
-        "old_tool 3.5.9-0": "warning",
-        "old_tool 3.5.10-0": "failed",
+        "": "1000000000 yes",
+        "CONF[RESTORE_REVISION]=3000000500": "3000000000 yes",
+        "without run_in_image": "no",
+        "without print_database_revision": "no",
+        "old_tool 3.5.9-0": "warning yes",
+        "old_tool 3.5.10-0": "no",
     }
-    assert_decisions("restore_snapshot work", setup, table)
+    assert_decisions("ask run_restore_tool snapshot.db", setup, table)
 
 
 def test_data_counts_as_restored_only_with_a_database_and_the_new_cluster_id():
@@ -105,9 +106,10 @@ def test_etcd_that_kubelet_is_about_to_start_does_not_count_as_stopped():
     assert_decisions("stop_etcd ${written}", setup, {"written=41": "running stopped", "written=40": "ok"})
 
 
-def test_restore_tool_verifies_the_copy_of_the_snapshot():
-    setup = "isolate restore_snapshot; stub get_etcd_image 'printf -v $1 etcd'"
-    assert_decisions("restore_snapshot work", setup, {"stub run_in_image '[[ $* != *--skip-hash-check* ]]'": "ok"})
+def test_restore_tool_verifies_the_snapshot_and_cannot_modify_it():
+    setup = "isolate run_restore_tool; stub get_etcd_image 'printf -v $1 etcd'"
+    table = {"stub run_in_image '[[ $* != *--skip-hash-check* && $3 == *snapshot.db:ro ]]'": "yes"}
+    assert_decisions("ask run_restore_tool snapshot.db", setup, table)
 
 
 def test_snapshot_that_cannot_be_read_to_its_end_is_not_moved_in():

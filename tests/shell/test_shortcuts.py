@@ -3,7 +3,6 @@
 import hashlib
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
-from tests.support.etcd_database import make_snapshot
 from tests.support.shell.functions import run_with_functions
 
 # Nothing connects: the stub of `timeout` counts the attempts, and hangs for every member but the first.
@@ -74,16 +73,6 @@ def test_prepared_checksum_is_dropped_after_an_edit_that_keeps_size_and_modifica
     installer = build_install_script().replace(b"=/opt/bundlegen/bin", b"=%b/bin" % tmp_path)
     installer = installer.replace(b"=/run/bundlegen-prepared", b"=%b/prepared" % tmp_path)
     assert run_with_functions(installer, PREPARED_BINARIES) == [hashlib.sha256(b"old").hexdigest(), "read again"]
-
-
-def test_snapshot_checksum_covers_the_embedded_checksum_that_is_kept(tmp_path):
-    snapshot, file = make_snapshot("3.5.0"), tmp_path / "final.db"
-    file.write_bytes(snapshot)
-    script = 'hash_snapshot "$1" checksum; echo "${checksum}"; echo "${EMBEDDED_CHECKSUM}"'
-    checksum = hashlib.sha256(snapshot).hexdigest()
-    assert run_with_functions(build_install_script(), script, file) == [checksum, snapshot[-32:].hex()]
-    swapped_end = "print_embedded_checksum() { printf %064d 0; }\n"
-    assert run_with_functions(build_install_script(), swapped_end + script, file)[0] != checksum
 
 
 EDITED_MANIFEST = """

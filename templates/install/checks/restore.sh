@@ -1,8 +1,6 @@
 # shellcheck shell=bash
 # Checks for a restore. The cluster ID distinguishes members of the old cluster from members of the restored cluster.
 
-SNAPSHOT_FILE='' # The snapshot that check_snapshot found.
-
 readonly CLUSTER_ID_ATTEMPTS=15
 
 # Prints the result of get_cluster_id_at, after waiting for a member that does not report its cluster ID yet. A member
@@ -138,102 +136,4 @@ check_restorer() {
   else
     fail_check "${tool} is not installed, but it is needed to run the tools in the etcd image" "Install ${tool}."
   fi
-}
-
-# Checks that the snapshot to restore is on this host. Must run after check_data_dir.
-# Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
-# Globals: sets SNAPSHOT_FILE and EMBEDDED_CHECKSUM.
-check_snapshot() {
-  local candidate checksum mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
-  local -a candidates=()
-  if [[ ${STARTING_DATA} == other-restore ]]; then
-    report_data_from_other_snapshot
-    return 0
-  elif [[ ${STARTING_DATA} == @(keep|move-back|stranded) ]]; then
-    pass_check_by_default snapshot "this member has already been restored from the snapshot"
-    return 0
-  elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
-    fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \
-      "Give every member the same file: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
-    return 0
-  elif is_snapshot_undecided; then
-    record_not_checked snapshot "the snapshot is needed only when the bundle runs" "To check one, add --snapshot FILE."
-    return 0
-  fi
-  if [[ -n ${SNAPSHOT_OPTION} ]]; then
-    candidates=("${SNAPSHOT_OPTION}")
-  else
-    if [[ -n ${BUNDLE_FILE} ]]; then
-      candidates=("${BUNDLE_FILE%/*}"/*.db)
-    fi
-    candidates+=("${CALLER_PWD%/}"/*.db "${HOST_STATE_DIR}"/snapshots/*.db)
-    if [[ -n ${CONF[BACKUP_DIR]} ]]; then
-      candidates+=("${CONF[BACKUP_DIR]}"/*.db)
-    fi
-  fi
-  for candidate in "${candidates[@]}"; do
-    [[ -f ${candidate} ]] || continue
-    sanitize_line "${candidate}"
-    # Without a checksum in the bundle, SNAPSHOT_CHECKSUM was read from this very file.
-    if [[ -z ${CONF[SNAPSHOT_SHA256]} && -n ${SNAPSHOT_OPTION} ]] \
-      || { hash_snapshot "${candidate}" checksum && [[ ${checksum} == "${SNAPSHOT_CHECKSUM}" ]]; }; then
-      SNAPSHOT_FILE=${candidate}
-      report_unusable_snapshot "${candidate}" "${SANITIZED_LINE}"
-      return 0
-    fi
-    mismatches+=" ${SANITIZED_LINE}"
-  done
-  if [[ ${VERB} == stop ]]; then
-    record_not_checked snapshot "the snapshot is needed only after all members have stopped" "Copy it to this host."
-    return 0
-  elif [[ ${VERB} == prepare ]]; then
-    FAILURE_VERDICT=warning
-  fi
-  mismatches=${mismatches:+; these files do not match:${mismatches}}
-  fail_check "cannot find the snapshot (SHA-256 ${SNAPSHOT_CHECKSUM})${mismatches}" \
-    "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
-}
-
-# Fails the current check because this member's data was moved in from another snapshot or by another build.
-report_data_from_other_snapshot() {
-  local change hint
-  if has_other_move_in; then
-    change=$(installed_conf_value CHANGE) || change='an earlier change'
-    hint="To keep that data, use the bundles and the snapshot of ${change} on all members."
-    hint+=$'\n'"To start over, as after a rehearsal, run this on every member that was restored, and then this bundle."
-    if is_same_host_installed; then
-      hint+=" It moves the data aside and deletes nothing: ${INSTALLED_COMMAND} rollback"
-    else
-      hint+=" It moves the data aside and deletes nothing: $(print_verb_command uninstall --local)"
-    fi
-  else
-    hint="To keep that data, run the bundle that restored it, without --snapshot."
-    hint+=$'\n'"To start from the snapshot, move ${SET_ASIDE_DIRS[*]} elsewhere."
-  fi
-  fail_check "this member has data from a different snapshot or build, so it could not join the other members" \
-    "${hint}"$'\n'"$(print_diagnose_hint 'If Kubernetes has already used it')"
-}
-
-# Fails the current check if the bundle's etcd cannot run on a snapshot, and passes it otherwise.
-# Arguments: the snapshot file; its name for messages.
-report_unusable_snapshot() {
-  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
-  rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
-  get_etcd_image image
-  if ! parse_number size "$(stat -L -c %s -- "${file}")" || { is_moving_in && ! is_snapshot_intact "${file}"; }; then
-    fail_check "${name} is not an intact snapshot: the checksum at its end is missing or incorrect" \
-      "Copy it again, and decompress it if necessary. A copy of etcd's database file (member/snap/db) is no snapshot."
-  elif ! print_database_revision "${file}" > /dev/null; then
-    fail_check "cannot read the revision of ${name}, so its database is damaged or has an unknown format" \
-      "Use another snapshot."
-  elif is_moving_in && ((size > CONF[QUOTA_BYTES])); then
-    fail_check "${name} has $((size / 1024 / 1024)) MiB, which exceeds the quota, so etcd would reject all writes" \
-      "${rebuild} with a larger quota-backend-bytes in etcd.extraArgs."
-  elif version=$(print_database_version "${file}") && bundle_version=$(get_image_version "${image}") \
-    && parse_number snapshot_minor "$(get_etcd_minor "${version}")" \
-    && parse_number bundle_minor "$(get_etcd_minor "${bundle_version}")" && ((snapshot_minor > bundle_minor)); then
-    fail_check "${name} is from etcd ${version%.*}, and etcd ${bundle_version} cannot run on its data" \
-      "${rebuild} with etcd ${version%.*} in the specification, or use a snapshot from before the upgrade."
-  fi
-  pass_check_by_default snapshot "${name} is the snapshot to restore (checksum ${SNAPSHOT_CHECKSUM})"
 }

@@ -23,23 +23,34 @@ write_snapshot() {
   publish_snapshot "${PARTIAL_SNAPSHOT}" "${file}"
 }
 
-# Saves a snapshot with etcdctl. The file gets its final name only after its checksum has been verified.
+# Saves a snapshot with etcdctl, and computes its checksums while it is written. The file gets its final name only after
+# the embedded checksum has been verified.
 # Arguments: the path of the new snapshot.
-# Globals: PARTIAL_SNAPSHOT
+# Globals: PARTIAL_SNAPSHOT, SAVED_SNAPSHOT_CHECKSUM
 # Returns: 1 if the snapshot was not saved. A warning then gives etcdctl's reason.
 write_snapshot_with_etcdctl() {
-  local file=$1 log_file status=0
+  local file=$1 partial log_file part_fd pages_fd whole_fd pages_checksum='' status=0
   name_partial_snapshot "${file}"
   # The container can write only to this new directory, so it cannot damage other snapshots.
   create_partial_snapshot_dir || return 1
-  log_file=${PARTIAL_SNAPSHOT}/log
-  if run_etcdctl none "${PARTIAL_SNAPSHOT}" "--command-timeout=${SNAPSHOT_TIMEOUT_SECONDS}s" \
-    snapshot save "${PARTIAL_SNAPSHOT}/snapshot" > "${log_file}" 2>&1; then
-    publish_snapshot "${PARTIAL_SNAPSHOT}/snapshot" "${file}" || status=1
-  else
+  partial=${PARTIAL_SNAPSHOT}/snapshot log_file=${PARTIAL_SNAPSHOT}/log
+  # etcdctl writes to this file, and renames it when it is complete (etcd client/v3/snapshot/v3_snapshot.go).
+  exec {part_fd}> "${partial}.part" || return 1
+  exec {pages_fd}< <(hash_growing_file "/dev/fd/${part_fd}" 32 "${partial}.part" 2> /dev/null 9>&-)
+  exec {whole_fd}< <(hash_growing_file "/dev/fd/${part_fd}" 0 "${partial}.part" 2> /dev/null 9>&-)
+  run_etcdctl none "${PARTIAL_SNAPSHOT}" "--command-timeout=${SNAPSHOT_TIMEOUT_SECONDS}s" \
+    snapshot save "${partial}" > "${log_file}" 2>&1 || status=1
+  rm -f -- "${partial}.part"
+  read -r -u "${pages_fd}" pages_checksum && read -r -u "${whole_fd}" SAVED_SNAPSHOT_CHECKSUM || pages_checksum=unknown
+  exec {part_fd}>&- {pages_fd}<&- {whole_fd}<&-
+  if ((status != 0)); then
     warn "etcdctl could not save the snapshot: $(tail -n 1 -- "${log_file}" | head -c 300)" \
       "Trying etcd's HTTP gateway instead, which is slower."
-    status=1
+  elif has_snapshot_size "${partial}" && [[ ${pages_checksum} == "$(print_embedded_checksum "${partial}")" ]]; then
+    flush_paths "${partial}" && rename_snapshot "${partial}" "${file}" || status=1
+  else
+    # This etcdctl may have written to another file than the one that was followed.
+    publish_snapshot "${partial}" "${file}" || status=1
   fi
   remove_partial_snapshot
   return "${status}"
@@ -70,7 +81,14 @@ publish_snapshot() {
   is_snapshot_intact "${partial}" && flush_paths "${partial}" || status=1
   read -r SAVED_SNAPSHOT_CHECKSUM _ <&"${checksum_fd}" || status=1
   exec {checksum_fd}<&-
-  ((status == 0)) || return 1
+  ((status == 0)) && rename_snapshot "${partial}" "${file}"
+}
+
+# Gives a verified and flushed snapshot its final name.
+# Arguments: the temporary file; the final path.
+# Returns: nonzero if the path already exists.
+rename_snapshot() {
+  local partial=$1 file=$2
   mv -nT -- "${partial}" "${file}" || return 1
   # mv -n may report success without moving anything if the target exists.
   [[ ! -e ${partial} ]] || return 1

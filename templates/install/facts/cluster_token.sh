@@ -13,36 +13,31 @@ readonly MIN_REVISION_BUMP=1000000000
 
 SNAPSHOT_OPTION=''   # The value of --snapshot.
 SNAPSHOT_CHECKSUM='' # The checksum that names the snapshot of this run. Empty if it is unknown.
-EMBEDDED_CHECKSUM='' # The checksum at the end of the file that this run restores.
 
 # Succeeds if this bundle starts a new cluster from a snapshot.
 is_moving_in() {
   [[ ${CONF[MOVES_IN]} == yes ]]
 }
 
-# Determines which snapshot this run restores. A bundle that was built for one names it by the SHA-256 of the file. Any
-# other uses the checksum that etcd has embedded in the given file, which can be read without a pass over the data.
-# Globals: sets SNAPSHOT_CHECKSUM and EMBEDDED_CHECKSUM.
+# Determines which snapshot this run restores: the one that the bundle was built for, or else the one given to it.
+# Globals: sets SNAPSHOT_CHECKSUM.
 load_snapshot_checksum() {
   SNAPSHOT_CHECKSUM=${CONF[SNAPSHOT_SHA256]}
   if is_moving_in && [[ -z ${SNAPSHOT_CHECKSUM} && -n ${SNAPSHOT_OPTION} ]]; then
-    SNAPSHOT_CHECKSUM=$(print_embedded_checksum "${SNAPSHOT_OPTION}") || die_usage "--snapshot: cannot read the file"
-    EMBEDDED_CHECKSUM=${SNAPSHOT_CHECKSUM}
+    SNAPSHOT_CHECKSUM=$(print_snapshot_checksum "${SNAPSHOT_OPTION}") || die_usage "--snapshot: cannot read the file"
   fi
 }
 
-# Computes the checksum of a snapshot file, and keeps the checksum that etcd embedded at its end. The end is read only
-# once, so the two belong together even if the file changes. etcd's restore tool verifies the embedded checksum, so a
-# copy with the same end need not be hashed again.
-# Arguments: the file; result variable.
-# Globals: sets EMBEDDED_CHECKSUM.
-# Returns: 1 if the file cannot be read.
-hash_snapshot() {
-  local _file=$1 _result=$2 _ending _checksum
-  EMBEDDED_CHECKSUM=$(print_embedded_checksum "${_file}" 2> /dev/null) || return 1
-  _ending=$(sed -E 's/../\\x&/g' <<< "${EMBEDDED_CHECKSUM}")
-  _checksum=$({ print_snapshot_pages "${_file}" && printf '%b' "${_ending}"; } | print_stream_checksum) || return 1
-  printf -v "${_result}" '%s' "${_checksum}"
+# Prints the checksum that names a snapshot. For a bundle that was built for one, that is the SHA-256 of the file. Any
+# other uses the checksum that etcd has embedded, which needs no pass over the data. The restore tool verifies it.
+# Arguments: the file.
+print_snapshot_checksum() {
+  local file=$1
+  if [[ -n ${CONF[SNAPSHOT_SHA256]} ]]; then
+    print_stream_checksum < "${file}"
+  else
+    print_embedded_checksum "${file}"
+  fi
 }
 
 # Reads the token marker of data that was moved in. Releases up to 0.7 recorded the SHA-256 of the file and no revision.

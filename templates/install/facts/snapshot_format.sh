@@ -24,11 +24,23 @@ decode_snapshot_response() {
 # Tests whether the given snapshot file is complete: whole database pages, followed by their SHA-256
 # (etcd, etcdutl/snapshot/v3_snapshot.go).
 is_snapshot_intact() {
-  local file=$1 size checksum
-  parse_number size "$(stat -L -c %s -- "${file}")" || return 1
-  ((size > 32 && size % 512 == 32)) || return 1
+  local file=$1 checksum
+  has_snapshot_size "${file}" || return 1
   checksum=$(print_snapshot_pages "${file}" | openssl dgst -sha256 -r)
   [[ -n ${checksum} && ${checksum:0:64} == "$(print_embedded_checksum "${file}")" ]]
+}
+
+# Tests whether the given file has the size of whole pages and a checksum. Most truncated snapshots do not.
+has_snapshot_size() {
+  local file=$1 size
+  parse_number size "$(stat -L -c %s -- "${file}")" && ((size > 32 && size % 512 == 32))
+}
+
+# Prints a value that changes when the given snapshot file is modified or replaced. The embedded checksum stands in for
+# the change time on file systems that keep none.
+print_snapshot_state() {
+  local file=$1
+  stat -L -c '%d %i %s %y %z' -- "${file}" && print_embedded_checksum "${file}"
 }
 
 # Prints the given snapshot file without its last 32 bytes.
@@ -44,4 +56,32 @@ print_embedded_checksum() {
   local file=$1 bytes
   bytes=$(tail -c 32 -- "${file}" | od -An -v -tx1) || return 1
   printf '%s' "${bytes//[[:space:]]/}"
+}
+
+# Prints the SHA-256 of a file to which another process appends, without waiting for that process to finish first.
+# Arguments: the file; how many bytes to leave out at its end; a path that exists until the file is complete.
+# Returns: 1 if the file cannot be read.
+hash_growing_file() {
+  local checksum
+  checksum=$(follow_file "$@" | print_stream_checksum) && printf '%s\n' "${checksum}"
+}
+
+# Prints a file while it grows.
+# Arguments: the same as for hash_growing_file.
+follow_file() {
+  local file=$1 omitted_bytes marker=$3 is_complete=no size position=0
+  parse_number omitted_bytes "$2" || return 1
+  while [[ ${is_complete} == no ]]; do
+    sleep 0.1
+    if [[ ! -e ${marker} || ! -d /proc/$$ ]]; then
+      is_complete=yes
+    fi
+    parse_number size "$(stat -L -c %s -- "${file}")" || return 1
+    size=$((size - omitted_bytes))
+    if ((size > position)); then
+      dd if="${file}" bs=128K iflag=skip_bytes,count_bytes,fullblock skip="${position}" count="$((size - position))" \
+        status=none || return 1
+      position=$((size))
+    fi
+  done
 }

@@ -26,6 +26,7 @@ do_install() {
 
   begin_phase preflight
   require_preflight_pass
+  stage_restored_data
   if ! has_task_property no-restart; then
     keep_open_database
   fi

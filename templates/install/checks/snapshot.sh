@@ -1,0 +1,155 @@
+# shellcheck shell=bash
+# The check of the snapshot that a restore uses.
+#
+# `stop` and `install` run during the downtime, so they read all of a file only if they must. The restore itself
+# verifies the checksums before it changes anything.
+
+SNAPSHOT_FILE='' # The snapshot that check_snapshot found.
+
+# Checks that the snapshot to restore is on this host. Must run after check_data_dir.
+# Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
+# Globals: sets SNAPSHOT_FILE.
+check_snapshot() {
+  if [[ ${STARTING_DATA} == other-restore ]]; then
+    report_data_from_other_snapshot
+  elif [[ ${STARTING_DATA} == @(keep|move-back|stranded) ]]; then
+    pass_check_by_default snapshot "this member has already been restored from the snapshot"
+  elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
+    fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \
+      "Give every member the same file: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
+  elif is_snapshot_undecided; then
+    record_not_checked snapshot "the snapshot is needed only when the bundle runs" "To check one, add --snapshot FILE."
+  elif [[ ${VERB} == install ]] && find_likely_snapshot; then
+    sanitize_line "${SNAPSHOT_FILE}"
+    pass_check_by_default snapshot "${SANITIZED_LINE} is usable, and is verified before anything is changed"
+  else
+    verify_snapshot
+  fi
+}
+
+# Lists the files that may be the snapshot, the likeliest first.
+# Arguments: the name of the array that receives the paths.
+list_snapshot_candidates() {
+  local -n _candidates=$1
+  local _file
+  local -a _files=("${SNAPSHOT_OPTION}")
+  if [[ -z ${SNAPSHOT_OPTION} ]]; then
+    _files=(${BUNDLE_FILE:+"${BUNDLE_FILE%/*}"/*.db} "${CALLER_PWD%/}"/*.db "${HOST_STATE_DIR}"/snapshots/*.db)
+    _files+=(${CONF[BACKUP_DIR]:+"${CONF[BACKUP_DIR]}"/*.db})
+  fi
+  _candidates=()
+  for _file in "${_files[@]}"; do
+    # The bundle's directory is usually the working directory too.
+    if [[ -f ${_file} && ! ${_file} -ef ${_candidates[0]-} ]]; then
+      _candidates+=("${_file}")
+    fi
+  done
+}
+
+# Finds the snapshot without reading all of it: the only file in the first directory that has any, if it looks usable.
+# Globals: sets SNAPSHOT_FILE.
+# Returns: 1 if there is no such file.
+find_likely_snapshot() {
+  local -a candidates
+  list_snapshot_candidates candidates
+  ((${#candidates[@]} > 0)) || return 1
+  if ((${#candidates[@]} > 1)) && [[ ${candidates[0]%/*} == "${candidates[1]%/*}" ]]; then
+    return 1
+  fi
+  SNAPSHOT_FILE=${candidates[0]}
+  [[ -z $(describe_unusable_snapshot "${SNAPSHOT_FILE}" '') ]]
+}
+
+# Finds the snapshot by its checksum, and records the verdict of the snapshot check. Both checksums of a file are
+# computed at the same time.
+# Globals: sets SNAPSHOT_FILE.
+verify_snapshot() {
+  local candidate name problem checksum intact_fd is_intact mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
+  local -a candidates
+  list_snapshot_candidates candidates
+  for candidate in "${candidates[@]}"; do
+    sanitize_line "${candidate}"
+    name=${SANITIZED_LINE}
+    problem=$(describe_unusable_snapshot "${candidate}" "${name}")
+    # Only a file that is unusable can keep `stop` from going ahead.
+    if [[ ${VERB} == stop && -z ${problem} ]]; then
+      continue
+    fi
+    exec {intact_fd}< <(is_snapshot_intact "${candidate}" 2> /dev/null 9>&- && printf yes)
+    checksum=$(print_snapshot_checksum "${candidate}" 2> /dev/null) || true
+    read -r -u "${intact_fd}" is_intact || true
+    exec {intact_fd}<&-
+    if [[ ${checksum} != "${SNAPSHOT_CHECKSUM}" ]]; then
+      mismatches+=" ${name}"
+      continue
+    elif [[ ${is_intact} != yes ]]; then
+      problem=$(describe_damaged_snapshot "${name}")
+    fi
+    SNAPSHOT_FILE=${candidate}
+    if [[ -n ${problem} ]]; then
+      fail_check "${problem%%$'\n'*}" "${problem#*$'\n'}"
+    fi
+    pass_check_by_default snapshot "${name} is the snapshot to restore (checksum ${SNAPSHOT_CHECKSUM})"
+    return 0
+  done
+  if [[ ${VERB} == stop ]]; then
+    record_not_checked snapshot "the snapshot is needed only after all members have stopped" "The restore verifies it."
+    return 0
+  elif [[ ${VERB} == prepare ]]; then
+    FAILURE_VERDICT=warning
+  fi
+  mismatches=${mismatches:+; these files do not match:${mismatches}}
+  fail_check "cannot find the snapshot (SHA-256 ${SNAPSHOT_CHECKSUM})${mismatches}" \
+    "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
+}
+
+# Prints why the bundle's etcd cannot run on a snapshot, as far as a few of its pages show.
+# Arguments: the snapshot file; its name for messages.
+# Outputs: a line with the problem, followed by the remedy. Nothing if there is no problem.
+describe_unusable_snapshot() {
+  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
+  rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
+  get_etcd_image image
+  if ! has_snapshot_size "${file}" || ! parse_number size "$(stat -L -c %s -- "${file}")"; then
+    describe_damaged_snapshot "${name}"
+  elif ! print_database_revision "${file}" > /dev/null; then
+    printf '%s\n' "cannot read the revision of ${name}, so it is damaged or has an unknown format" \
+      "Copy it again, or use another snapshot."
+  elif is_moving_in && ((size > CONF[QUOTA_BYTES])); then
+    printf '%s\n' "${name} has $((size / 1024 / 1024)) MiB, which exceeds the quota, so etcd would reject all writes" \
+      "${rebuild} with a larger quota-backend-bytes in etcd.extraArgs."
+  elif version=$(print_database_version "${file}") && bundle_version=$(get_image_version "${image}") \
+    && parse_number snapshot_minor "$(get_etcd_minor "${version}")" \
+    && parse_number bundle_minor "$(get_etcd_minor "${bundle_version}")" && ((snapshot_minor > bundle_minor)); then
+    printf '%s\n' "${name} is from etcd ${version%.*}, and etcd ${bundle_version} cannot run on its data" \
+      "${rebuild} with etcd ${version%.*} in the specification, or use a snapshot from before the upgrade."
+  fi
+}
+
+# Prints the problem and the remedy for a file that does not end with the checksum of its pages.
+# Arguments: its name for messages.
+describe_damaged_snapshot() {
+  local name=$1
+  printf '%s\n' "${name} is not an intact snapshot: the checksum at its end is missing or incorrect" \
+    "Copy it again, and decompress it if necessary. A copy of etcd's database file (member/snap/db) is no snapshot."
+}
+
+# Fails the current check because this member's data was moved in from another snapshot or by another build.
+report_data_from_other_snapshot() {
+  local change hint
+  if has_other_move_in; then
+    change=$(installed_conf_value CHANGE) || change='an earlier change'
+    hint="To keep that data, use the bundles and the snapshot of ${change} on all members."
+    hint+=$'\n'"To start over, as after a rehearsal, run this on every member that was restored, and then this bundle."
+    if is_same_host_installed; then
+      hint+=" It moves the data aside and deletes nothing: ${INSTALLED_COMMAND} rollback"
+    else
+      hint+=" It moves the data aside and deletes nothing: $(print_verb_command uninstall --local)"
+    fi
+  else
+    hint="To keep that data, run the bundle that restored it, without --snapshot."
+    hint+=$'\n'"To start from the snapshot, move ${SET_ASIDE_DIRS[*]} elsewhere."
+  fi
+  fail_check "this member has data from a different snapshot or build, so it could not join the other members" \
+    "${hint}"$'\n'"$(print_diagnose_hint 'If Kubernetes has already used it')"
+}
