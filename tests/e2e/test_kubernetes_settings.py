@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
+import subprocess
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -30,8 +32,9 @@ COMPONENTS = {
     "controllerManager": "kube-controller-manager",
     "scheduler": "kube-scheduler",
 }
-# The test hosts have no Pod network, so the add-ons cannot run.
-SETTINGS = {"encryptionAlgorithm": "ECDSA-P256", "dns": {"disabled": True}, "proxy": {"disabled": True}}
+# The test hosts have no Pod network, so the add-ons cannot run. `kubeadm upgrade` refuses a cluster without CoreDNS, so
+# its Pods exist, but are never scheduled.
+SETTINGS = {"encryptionAlgorithm": "ECDSA-P256", "proxy": {"disabled": True}}
 LOOPBACK_NETWORK = {"cniVersion": "0.3.1", "name": "none", "plugins": [{"type": "loopback"}]}
 
 
@@ -79,7 +82,8 @@ def make_section(settings: dict[str, Any]) -> dict[str, Any]:
 
 
 def make_images(version: str) -> Path:
-    tags = [f"registry.k8s.io/{name}:{version}" for name in COMPONENTS.values()]
+    command = [binaries.of_version(version).kubeadm, "config", "images", "list", f"--kubernetes-version={version}"]
+    tags = re.findall(r".*/(?:kube-|coredns:).*", subprocess.check_output(command, text=True))
     return images.control_plane_archive(tags, kubernetes.control_plane_programs(version))
 
 
@@ -103,8 +107,6 @@ def site(session: Session, tmp_path_factory: pytest.TempPathFactory) -> Site:
     (plane,) = session.boot([HostSpec("cp0", ("10.0.0.21/24",))], layers, (*components, *pause))
     install_package(plane, kubernetes.kubectl(kubernetes.NEWEST) / "kubectl")
     plane.exec(["sysctl", "-w", "net.ipv4.ip_forward=1"])
-    # kubeadm upgrades only nodes that are ready, which they are once containerd has a network configuration.
-    plane.write("/etc/cni/net.d/none.conflist", json.dumps(LOOPBACK_NETWORK))
     site = Site(cluster, {"infra0": member, "cp0": plane})
     site.follow_steps()
     return site
@@ -112,9 +114,11 @@ def site(session: Session, tmp_path_factory: pytest.TempPathFactory) -> Site:
 
 def test_printed_steps_upgrade_kubernetes_to_the_next_minor_version(site: Site) -> None:
     plane, newer = site.hosts["cp0"], binaries.of_version(kubernetes.NEWEST)
-    plane.exec([*KUBECTL, "wait", "--for=condition=Ready", "node/cp0", "--timeout=180s"], timeout=200)
     # Without a schedulable node, kubeadm skips its trial Job, which would need a Pod network.
     plane.exec([*KUBECTL, "cordon", "cp0"])
+    # kubeadm upgrades only nodes that are ready, which they are once containerd has a network configuration.
+    plane.write("/etc/cni/net.d/none.conflist", json.dumps(LOOPBACK_NETWORK))
+    plane.exec([*KUBECTL, "wait", "--for=condition=Ready", "node/cp0", "--timeout=180s"], timeout=200)
     site.change = site.change.edit_and_build(kubernetesVersion=kubernetes.NEWEST)
 
     def install_kubeadm(step: dict[str, Any]) -> None:
