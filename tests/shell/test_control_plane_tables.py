@@ -196,3 +196,50 @@ def test_verbs_that_only_report_run_their_guards():
         "REPORT_FILE=file; refusing require_usable_report_file; do_health": "refused",
     }
     assert_decisions("", setup, table, control_plane=True)
+
+
+def test_rollback_undoes_every_entry_and_restarts_a_stacked_etcd_unless_it_is_an_uninstall():
+    setup = """
+    isolate roll_back_journals; UNDO_LINES=('file 1 a' 'absent b'); VERB=rollback
+    spy_arguments restore_original_file; spy keep_stacked_etcd_stopped
+    """
+    table = {
+        "": "a b",
+        "given has_switch_journal": "a b",
+        "VERB=uninstall": "a b",
+        "VERB=uninstall; given has_switch_journal": "keep_stacked_etcd_stopped a b",
+    }
+    assert_decisions("roll_back_journals journal", setup, table, control_plane=True)
+
+
+def test_interrupted_first_install_is_finished_if_kubeadm_has_run_since():
+    setup = """
+    isolate recover_interrupted_run finish_first_install; without find_pending_rollback
+    given has_interrupted_transaction is_runtime_removed_by_rollback has_api_server_manifest
+    spy roll_back_and_discard_journals write_journal close_transaction
+    """
+    table = {
+        "": "write_journal close_transaction",
+        "without write_journal": "failed",
+        "without has_api_server_manifest": "roll_back_and_discard_journals",
+        "without is_runtime_removed_by_rollback": "roll_back_and_discard_journals",
+    }
+    assert_decisions("recover_interrupted_run", setup, table, control_plane=True)
+
+
+def test_parked_api_server_keeps_its_host_a_control_plane():
+    setup = "without has_api_server_manifest is_switch_needed; given is_api_server_parked"
+    table = {
+        "": "yes",
+        "without is_api_server_parked": "no",
+        "without is_api_server_parked; given has_api_server_manifest": "yes",
+        "HOST_STATE_DIR=new": "no",
+        "HOST_STATE_DIR=new; given is_switch_needed": "yes",
+    }
+    assert_decisions("ask is_control_plane", setup, table, control_plane=True)
+
+
+def test_health_fails_if_a_check_does():
+    setup = "isolate do_health; METRIC_VALUES[api_server_ready]=0"
+    table = {"": "ok", "stub run_host_health_checks FAILED_CHECK_COUNT=1": "unhealthy"}
+    assert_decisions("do_health", setup, table, control_plane=True)

@@ -16,6 +16,8 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
     stub finish_step 'show $1'
     """
     rest = "link_running_api_server link_stored_config linked"
+    refuses_urls = "stub require_current_members '[[ -z $1 ]] || refuse stub'"
+    sources = ("list_configured_etcd_urls", "list_config_endpoints")
     table = {
         "": f"replace_manifest {rest}",
         "without is_same_host_installed": "refused",
@@ -32,7 +34,8 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
         "without write_private_file": "refused",
         "without write_state_file": "unhealthy",
         **each_refuses("require_current_members"),
-        "stub require_current_members '[[ -z $1 ]] || refuse stub'; prints list_config_endpoints url": "refused",
+        **{f"{refuses_urls}; prints {source} url": "refused" for source in sources},
+        f"{refuses_urls}; prints list_config_endpoints url; without load_stored_config": f"replace_manifest {rest}",
     }
     assert_control_plane("do_link", setup, table)
 
@@ -64,6 +67,9 @@ def test_ca_is_outdated_if_its_file_is_newer_than_the_process():
         "": "yes yes no",
         "offset=-600": "no no yes",
         "given get_api_server_pid": "no no yes",
+        "prints get_api_server_pid 0": "no no yes",
+        "stat() { echo unknown; }": "no no yes",
+        "CA_FILE=missing.crt": "no no yes",
         "CA_FILE=both.crt": "yes no no",
         "offset=-600; without has_link_flags": "no no no",
         "offset=-600; given has_unlinked_process": "no no no",
@@ -83,6 +89,8 @@ def test_rollback_makes_the_api_server_load_the_previous_ca_and_members():
         "": relink,
         "ORIGINAL_FILES[ca.crt]=old.crt": f"touch_ca_file {relink}",
         "dir=other": "ok",
+        "dir='other linked'": relink,
+        "without is_control_plane": "ok",
         "given is_api_server_parked": "link_files",
         "MEMBER_ERRORS=([m1]=timeout)": "link_files warning",
         "without link_files": "report_rollback_error link_running_api_server link_stored_config",
@@ -97,7 +105,13 @@ def test_link_fails_if_kubeadm_would_still_use_the_previous_members():
     isolate link_stored_config try_linking_stored_config; given has_cluster_access; STORED_CONFIG=config VERB=link
     """
     steps = ("has_cluster_access", "load_stored_config", "print_linked_config", "replace_stored_config")
-    table = {"": "ok", **each_refuses("require_current_members")} | {f"without {step}": "unhealthy" for step in steps}
+    table = {
+        "": "ok",
+        **each_refuses("require_current_members"),
+        **{f"without {step}": "unhealthy" for step in steps},
+        "without replace_stored_config; given is_config_linked": "ok",
+        "without replace_stored_config; STORED_CONFIG=''": "ok",
+    }
     assert_control_plane("link_stored_config", setup, table)
 
 
@@ -109,6 +123,7 @@ def test_endpoints_move_only_toward_the_live_member_list():
     current() { urls=$(printf 'https://10.0.0.%s:2379\n' "$@"); }
     MEMBER_LIST=''
     """
+    only_last_answers = "HTTP_STATUS_BY_MEMBER=([m1]='' [m2]=200) HTTP_BODY_BY_MEMBER[m2]=${HTTP_BODY_BY_MEMBER[m1]}"
     table = {
         "live m1 m2; current 1": "ok",
         "live m1 m2+unstarted; current 1": "ok",
@@ -121,6 +136,10 @@ def test_endpoints_move_only_toward_the_live_member_list():
         "live m1 m2 m3; current 1 2 3; prints list_addresses_before_removal 10.0.0.3": "ok",
         "live m1 m2 m3; current 1 2 3; prints list_addresses_before_removal 10.0.0.33": "refused",
         "live m1 m2; current 1; HTTP_STATUS_BY_MEMBER[m1]=503": "refused",
+        f"live m1 m2; current 1; {only_last_answers}": "ok",
+        "live m3; current 1 3; members m1 m2": "refused",
+        "live m1; current 1; HTTP_STATUS_BY_MEMBER[m2]=200": "ok",
+        "live m1 m2; current 1 2 3; HTTP_BODY_BY_MEMBER[m1]={}": "refused",
         "live m1 m2; current 1; HTTP_BODY_BY_MEMBER[m1]={}": "refused",
         "live m1 m2; current 1 2; HTTP_STATUS_BY_MEMBER[m1]=503": "ok",
         "live m1 m2; current 1; HTTP_STATUS_BY_MEMBER[m1]=503; without is_api_server_ready": "ok",
@@ -187,3 +206,18 @@ def test_nothing_but_the_etcd_section_names_the_members_in_a_linked_configuratio
     ask is_config_linked <<< "${config}"; [[ ${config} != *url* ]]; [[ ${config} != *kept* ]] || show kept
     """
     assert_control_plane(call, setup, table)
+
+
+def test_only_the_link_verb_marks_the_newest_change_for_a_rollback_of_the_link():
+    setup = "prints list_generations newest; spy_arguments write_state_file; VERB=link"
+    table = {"": "newest/linked", "VERB=rollback": "ok", "given list_generations": "ok"}
+    assert_control_plane("journal_link", setup, table)
+
+
+def test_flags_are_read_again_after_the_manifest_has_changed():
+    setup = """
+    files manifest; CACHED_API_SERVER_FLAGS=--cached CACHED_API_SERVER_MANIFEST=$'manifest\\n'
+    prints list_api_server_arguments $'1\\t--read\\n'; real_programs awk
+    """
+    table = {"": "--cached", "CACHED_API_SERVER_MANIFEST=older": "--read", "CACHED_API_SERVER_FLAGS=''": "--read"}
+    assert_control_plane("show $(list_api_server_flags manifest)", setup, table)

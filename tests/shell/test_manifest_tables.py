@@ -20,6 +20,8 @@ def test_manifest_is_recorded_before_it_is_written_and_stays_only_if_its_pod_wor
         "without write_state_file": "save_previous_version unhealthy",
         "without is_kubelet_running": "refused",
         "without is_kubelet_running; given print_component_pid": f"{written} warn_unconfirmed",
+        "given print_component_pid; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
+        "returns is_kubelet_running 0 1; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
     }
     assert_control_plane("replace_manifest pod new; show ${COMPONENT_IN_PROGRESS}", setup, table)
 
@@ -50,7 +52,7 @@ def test_component_is_healthy_only_if_it_runs_and_answers():
         "": "yes",
         "answer=500": "no",
         "answer=403": "yes",
-        "without read_http_response": "no",
+        "without read_http_response; HTTP_STATUS=200": "no",
         "without read_http_response; prints list_process_flags --secure-port=0": "yes",
         "given print_component_pid": "no",
         "name=kube-apiserver": "no",
@@ -84,6 +86,8 @@ def test_next_run_puts_back_only_its_own_edit_and_only_if_the_pod_does_not_work(
     record() { echo "$*" > state/pending-kube-apiserver; }
     """
     valid = "record 7 ${checksum%% *} 1"
+    parked = f"{valid}; prints print_api_server_manifest_path $PARKED_API_SERVER_MANIFEST"
+    parked += "; given is_pending_edit_in_place"
     table = {
         valid: "overwrite_site_file discard_pending_edit warning",
         f"{valid}; returns wait_for_new_pod 1 0": "overwrite_site_file discard_pending_edit",
@@ -91,15 +95,44 @@ def test_next_run_puts_back_only_its_own_edit_and_only_if_the_pod_does_not_work(
         f"{valid}; without is_kubelet_running": "ok",
         f"{valid}; prints print_api_server_manifest_path other": "warning discard_pending_edit",
         f"{valid}; prints print_api_server_manifest_path state/previous/1/kube-apiserver.yaml": "discard_pending_edit",
+        f"{valid}; given wait_for_new_pod; prints print_api_server_manifest_path other": "warning discard_pending_edit",
+        f"{parked}; given wait_for_new_pod": "overwrite_site_file discard_pending_edit",
+        parked: "overwrite_site_file discard_pending_edit",
         "record 7 ${checksum%% *} 2": "warning discard_pending_edit",
         "record 7 ${checksum%% *} ../previous/1": "warning discard_pending_edit",
     }
     assert_control_plane("settle_pending_edits", setup, table)
 
 
+def test_next_run_settles_the_edit_of_every_component():
+    setup = """
+    given is_kubelet_running; without load_pending_edit; spy_arguments revert_edit_and_wait
+    files state/pending-kube-{controller-manager,scheduler}
+    """
+    assert_control_plane("settle_pending_edits", setup, {"": "kube-controller-manager kube-scheduler"})
+
+
+def test_record_of_a_working_manifest_is_gone_for_good_or_the_run_fails():
+    table = {"": "rm flush_paths", "rm() { false; }": "unhealthy", "without flush_paths": "rm unhealthy"}
+    assert_control_plane("discard_pending_edit pod", "spy_programs rm; spy flush_paths", table, real_effects=True)
+
+
+def test_component_is_asked_at_the_address_on_which_it_listens():
+    setup = """
+    prints print_component_pid 7; stub connect_with_credentials 'echo $1:$2'; real_programs awk sed tail
+    stub read_http_response 'read -r; show ${REPLY}; HTTP_STATUS=200'
+    """
+    table = {
+        "prints list_process_flags --bind-address=10.0.0.1": "10.0.0.1:10259",
+        "prints list_process_flags --bind-address=0.0.0.0": "127.0.0.1:10259",
+        "prints list_process_flags --secure-port=1": "127.0.0.1:1",
+    }
+    assert_control_plane("is_component_healthy kube-scheduler", setup, table)
+
+
 def test_exit_puts_back_only_a_manifest_whose_pod_has_not_worked_yet():
-    table = {"": "ok", "COMPONENT_IN_PROGRESS=pod": "pod"}
-    assert_control_plane("revert_edit_in_progress", "spy_arguments revert_edit", table)
+    table = {"": "ok", "COMPONENT_IN_PROGRESS=pod": "revert pod"}
+    assert_control_plane("revert_edit_in_progress", "stub revert_edit 'show revert $1'", table)
 
 
 def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_with_consent():
@@ -113,10 +146,13 @@ def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_wit
     applied = "replace_manifests store_settings require_working_components"
     upgraded = "store_settings upgrade_kubernetes require_working_components upgraded"
     upgrade = "UPGRADES_KUBERNETES=yes; given is_behind_version"
+    refuses_urls = "stub require_current_members '[[ -z $1 ]] || refuse stub'"
+    sources = ("list_configured_etcd_urls", "list_config_endpoints")
     table = {
         "": f"{applied} applied",
         **each_refuses("require_complete_install require_current_members"),
         **{f"without {fact}": "refused" for fact in (*facts, "print_stored_version", "collect_settings")},
+        **{f"{refuses_urls}; prints {source} url": "refused" for source in sources},
         "HOST_STATE_DIR=older": "refused",
         "prints list_lost_setting_names flag": "refused",
         "prints list_lost_setting_names flag; ACCEPTS_LOSS=yes": f"warning {applied} applied",
@@ -189,3 +225,28 @@ def test_every_run_of_a_step_leaves_a_receipt_unless_it_was_refused_or_is_a_repe
         "without is_same_host_installed": "ok",
     }
     assert_control_plane("write_step_receipt", setup, table)
+
+
+def test_every_manifest_with_other_settings_is_replaced():
+    setup = """
+    isolate replace_manifests; prints list_components 'a b c'; stub has_other_settings '[[ $1 != b ]]'
+    stub replace_manifest 'show $1'
+    """
+    table = {"": "a c", "prints list_reordered_flags flag; spy warn_unconfirmed": "a c warn_unconfirmed"}
+    assert_control_plane("replace_manifests", setup, table)
+
+
+def test_serving_certificate_is_replaced_only_by_one_from_the_same_ca():
+    setup = """
+    isolate update_serving_certificate; prints list_configured_names DNS:new; given is_signed_by_ca write_private_file
+    real_programs grep; spy replace_site_file; files pki/ca.key; CONF[PKI_DIR]=pki
+    """
+    table = {
+        "": "replace_site_file",
+        "given is_certificate_valid_for": "ok",
+        "given list_configured_names": "ok",
+        "CONF[PKI_DIR]=external": "warning",
+        "without is_signed_by_ca": "warning",
+        "without write_private_file": "unhealthy",
+    }
+    assert_control_plane("update_serving_certificate", setup, table)

@@ -139,6 +139,9 @@ def test_move_is_refused_if_kubelet_could_start_the_api_server_from_another_file
     table = {
         "": "ok",
         "given defines_pod": "refused refused",
+        "stub defines_pod '[[ $2 == etcd ]]'": "refused refused",
+        "given defines_pod; without is_moving_in": "warning refused",
+        "given defines_pod; HOST_STATE_DIR=state": "warning refused",
         "prints read_kubelet_setting /elsewhere": "refused refused",
         "prints read_kubelet_setting /elsewhere; without is_control_plane has_api_server_ended": "refused refused",
     }
@@ -148,14 +151,20 @@ def test_move_is_refused_if_kubelet_could_start_the_api_server_from_another_file
 def test_api_server_returns_to_the_previous_etcd_only_if_no_peer_uses_the_new_one():
     setup = """
     isolate cancel_stop {wait_for_etcd,start_api_server}_after_rollback; given is_switch_needed is_api_server_parked
-    spy start_api_server; VERB=rollback CONTROL_PLANES=(cp1)
+    spy start_api_server; VERB=rollback CONTROL_PLANES=(cp1); files etcd.yaml
     """
+    stacked = "CONF[STATIC_POD_MANIFEST]=etcd.yaml; without wait_for_api_server find_old_etcd"
     table = {
         "": "start_api_server",
         **each_refuses("require_target_host require_no_switched_peer"),
         "VERB=uninstall": "ok",
         "without is_switch_needed": "ok",
+        "without is_api_server_parked": "ok",
         "without wait_for_api_server": "start_api_server unhealthy",
+        f"{stacked}; CONTROL_PLANES=(m1 m2)": "start_api_server",
+        f"{stacked}; CONTROL_PLANES=(m2 m1)": "start_api_server unhealthy",
+        f"{stacked}; CONTROL_PLANES=(m1 m2); given find_old_etcd": "start_api_server unhealthy",
+        f"{stacked}; CONTROL_PLANES=(m1 m2) CONF[STATIC_POD_MANIFEST]=missing": "start_api_server unhealthy",
     }
     assert_decisions("cancel_stop", setup, table, control_plane=True)
 
@@ -290,3 +299,22 @@ def test_switch_is_unfinished_until_its_marker_is_written():
     table = {"": "no", "HOST_STATE_DIR=unmarked": "yes", "HOST_STATE_DIR=unmarked; without is_switched": "no"}
     setup = "given is_switched; files state/${SWITCH_FINISHED_FILE}"
     assert_decisions("ask is_switch_unfinished", setup, table, control_plane=True)
+
+
+def test_announcement_of_a_peer_counts_on_any_member():
+    setup = """
+    given etcd_request_all print_api_server_lease_request; stub list_announced_addresses 'echo $1'; real_programs grep
+    CONTROL_PLANE_ADDRESS[cp2]=10.0.0.22
+    """
+    table = {
+        "HTTP_BODY_BY_MEMBER=([m1]=10.0.0.22 [m2]='')": "yes",
+        "HTTP_BODY_BY_MEMBER=([m1]='' [m2]=10.0.0.22)": "yes",
+        "HTTP_BODY_BY_MEMBER=([m1]='' [m2]=10.0.0.2)": "no",
+    }
+    assert_decisions("ask is_announced_in_new_etcd cp2", setup, table, control_plane=True)
+
+
+def test_every_process_of_the_api_server_gets_the_signal():
+    setup = "prints list_host_processes '7 8'; given log_effect; kill() { show $3; }"
+    table = {"": "7 8"}
+    assert_decisions("signal_host_processes KILL kube-apiserver", setup, table, control_plane=True, real_effects=True)

@@ -252,11 +252,11 @@ get_api_server_etcd_endpoints() {
 # Returns 0 if the etcd CA file has changed since the running API server started. The API server reads that file only
 # at startup, but reads its client certificate for every connection.
 has_outdated_ca() {
-  local pid process_stat uptime uptime_ticks now start_ticks modified_at
+  local pid process_stat='' uptime uptime_ticks now start_ticks modified_at
   local -a stat_fields
   pid=$(get_api_server_pid)
   [[ -n ${pid} && -f ${CA_FILE} ]] || return 1
-  read_text "/proc/${pid}/stat" process_stat 2> /dev/null || return 1
+  read_text "/proc/${pid}/stat" process_stat 2> /dev/null
   # Of the fields after the process name, the one at index 19 is the start time, in hundredths of a second since boot.
   read -r -a stat_fields <<< "${process_stat##*) }"
   parse_number start_ticks "${stat_fields[19]-}" || return 1
