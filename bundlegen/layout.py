@@ -56,6 +56,10 @@ MAINTAIN_COMMAND: Final = "/usr/local/sbin/bundlegen-maintain"
 MAINTAIN_SERVICE: Final = "/etc/systemd/system/bundlegen-maintain.service"
 MAINTAIN_TIMER: Final = "/etc/systemd/system/bundlegen-maintain.timer"
 SHUTDOWN_SERVICE: Final = "/etc/systemd/system/bundlegen-shutdown.service"
+SCOPE_DROPINS: Final = (
+    "/etc/systemd/system/cri-containerd-.scope.d/10-bundlegen.conf",
+    "/etc/systemd/system/crio-.scope.d/10-bundlegen.conf",
+)
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
 PROFILE_SYSCTL_FILE: Final = "/etc/sysctl.d/zz-bundlegen-kubelet.conf"
@@ -81,6 +85,7 @@ VERSION_DEPENDENT_FILES: Final = (
     MAINTAIN_SERVICE,
     MAINTAIN_TIMER,
     SHUTDOWN_SERVICE,
+    *SCOPE_DROPINS,
 )
 """Files whose content depends on the bundlegen version as well as on the specification."""
 

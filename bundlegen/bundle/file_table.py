@@ -268,6 +268,16 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         restart=NOT_READ_BY_SERVICES,
         render=from_template("bundlegen-shutdown.service.j2"),
     ),
+    *(
+        FileDeclaration(
+            destination=destination,
+            mode=layout.MODE_PLAIN,
+            description="drop-in that stops containers after the handover",
+            restart=Restart("none", "it only orders the units at shutdown"),
+            render=from_template("container-scope.conf.j2"),
+        )
+        for destination in layout.SCOPE_DROPINS
+    ),
     FileDeclaration(
         destination=layout.SNAPSHOT_COMMAND,
         mode=layout.MODE_EXECUTABLE,

@@ -43,8 +43,6 @@ def test_maintenance_of_the_leader_hands_over_defragments_and_leaves_no_lock(run
 def test_leader_is_ready_to_reboot_and_hands_over_before_its_network_goes_down(running: RunningCluster) -> None:
     *others, leader = (running.hosts[name] for name in running.hosts_leader_last())
     stop_network_at_shutdown(leader)
-    # Until a reload, kubelet's slices conflict with shutdown.target, so systemd would stop etcd before the handover.
-    leader.exec(["systemctl", "daemon-reload"])
     leader.exec([HEALTH, "--before-reboot", "--no-hash"])
     handovers = count_log_lines(others, "received MsgTimeoutNow")
     shut_down(leader)

@@ -36,6 +36,7 @@ SHARED_FILE_MODES = {
     layout.MAINTAIN_SERVICE: 0o644,
     layout.MAINTAIN_TIMER: 0o644,
     layout.SHUTDOWN_SERVICE: 0o644,
+    **dict.fromkeys(layout.SCOPE_DROPINS, 0o644),
 }
 
 

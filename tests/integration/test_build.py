@@ -59,6 +59,7 @@ def test_bundle_contains_exactly_the_expected_files(change_dir: Path, host: str)
         layout.MAINTAIN_SERVICE: 0o644,
         layout.MAINTAIN_TIMER: 0o644,
         layout.SHUTDOWN_SERVICE: 0o644,
+        **dict.fromkeys(layout.SCOPE_DROPINS, 0o644),
     }
 
 

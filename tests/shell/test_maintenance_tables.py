@@ -140,5 +140,10 @@ def test_shutdown_stops_etcd_only_while_the_system_is_stopping():
         "state=running": "ok",
         "state=stopping": "hand_over_leadership terminate_etcd_process",
         "state=stopping; without has_address": "terminate_etcd_process",
+        # Only an etcd that neither answers nor exits is killed.
+        "state=stopping; without hand_over_leadership wait_for_etcd_process; HTTP_STATUS=200": "terminate_etcd_process",
+        "state=stopping; without hand_over_leadership wait_for_etcd_process; spy_arguments terminate_etcd_process": (
+            "100 100 KILL"
+        ),
     }
     assert_decisions("do_shutdown", setup, table)

@@ -46,8 +46,9 @@ readonly ALLOWED_DESTINATIONS=(
   '/etc/systemd/system/kubelet\.service\.d/[^/]+'
   # The kernel parameters for `profile: cis`.
   '/etc/sysctl\.d/zz-bundlegen-kubelet\.conf'
-  # The systemd units of bundlegen, and the links that enable units in a golden image.
+  # The systemd units of bundlegen, their order with the containers, and the links that enable units in a golden image.
   '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)'
+  '/etc/systemd/system/(cri-containerd|crio)-\.scope\.d/10-bundlegen\.conf'
   '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|containerd|bundlegen-firstboot)\.service'
   # The allowed signers and the first-boot settings.
   '/etc/bundlegen/[^/]+'

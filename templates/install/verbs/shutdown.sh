@@ -4,9 +4,9 @@
 readonly SHUTDOWN_RESCUE_SECONDS=300 # How long a shutdown waits for the snapshot of a deleted database.
 
 # Implements the "shutdown" verb: hands over leadership and stops etcd while the network is still up.
-# Nothing else stops a static Pod until the end of a shutdown. The unit's time limit bounds the whole run.
+# A drop-in orders the containers' scopes so that systemd stops them afterward. The unit's time limit bounds the run.
 do_shutdown() {
-  local pid REQUEST_TIMEOUT_SECONDS=1
+  local pid is_hanging=no REQUEST_TIMEOUT_SECONDS=1
   # The unit also stops when it is restarted or uninstalled.
   if [[ $(systemctl is-system-running 2> /dev/null || true) != stopping ]]; then
     log_info "The system is not shutting down, so etcd keeps running."
@@ -14,8 +14,8 @@ do_shutdown() {
   fi
   [[ -n $(list_etcd_pids) ]] || return 0
   # etcd hands over by itself when it stops, but only after it has waited for its clients to disconnect.
-  if has_address "${CONF[ADDRESS]}"; then
-    hand_over_leadership || true
+  if has_address "${CONF[ADDRESS]}" && ! hand_over_leadership && [[ -z ${HTTP_STATUS} ]]; then
+    is_hanging=yes
   fi
   # A shutdown cannot be refused, but it can wait for the only copy of the data.
   if has_unsaved_open_database; then
@@ -26,5 +26,10 @@ do_shutdown() {
   for pid in $(list_etcd_pids); do
     terminate_etcd_process "${pid}"
   done
-  wait_for_etcd_process stopped 2 || true
+  if ! wait_for_etcd_process stopped 2 && [[ ${is_hanging} == yes ]]; then
+    # systemd would wait for it next. This loses nothing, because etcd flushes each write before it acknowledges it.
+    for pid in $(list_etcd_pids); do
+      terminate_etcd_process "${pid}" KILL
+    done
+  fi
 }

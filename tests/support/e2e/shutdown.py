@@ -6,7 +6,7 @@ from tests.e2e.rig.host import Host
 from tests.support.e2e.running_cluster import wait_until
 
 # The hosts have no network manager. This unit has the ordering of Debian's networking.service.
-# It also ends the pause processes that are left, for which systemd would wait 90 seconds at the end of the shutdown.
+# It also kills the pause processes. Unlike the real ones they ignore SIGTERM, so systemd would wait 90 seconds.
 NETWORK_UNIT = """\
 [Unit]
 DefaultDependencies=no
@@ -27,8 +27,6 @@ WantedBy=multi-user.target
 
 def stop_network_at_shutdown(host: Host) -> None:
     """Make the host take its network down during every shutdown, as a real machine does."""
-    # Unlike the real pause binary, that of the test hosts ignores SIGTERM, and would hold up a shutdown for minutes.
-    host.write("/etc/systemd/system/cri-containerd-.scope.d/stop.conf", "[Scope]\nTimeoutStopSec=2\n")
     host.write("/etc/systemd/system/networking.service", NETWORK_UNIT)
     host.exec(["systemctl", "enable", "--now", "networking.service"])
 
