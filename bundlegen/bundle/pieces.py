@@ -74,16 +74,18 @@ class PayloadPiece(NamedTuple):
                     yield block
 
 
-def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
+def build_configuration_piece(files: Sequence[BundleEntry], *, has_manifest: bool = True) -> PayloadPiece:
     """Build the first piece of a bundle, which contains MANIFEST and all but the image archives and binaries.
 
     Args:
         files: All entries of the bundle, sorted by destination.
+        has_manifest: False for an archive that is not a bundle.
     """
-    manifest = make_entry(layout.MANIFEST, render_manifest(files), layout.MODE_PLAIN, "")
     entries = [entry for entry in files if entry.content is not None]
+    if has_manifest:
+        entries.append(make_entry(layout.MANIFEST, render_manifest(files), layout.MODE_PLAIN, ""))
     shared = [entry for entry in entries if entry.destination in SHARED_SCRIPTS]
-    per_host = [entry for entry in entries if entry.destination not in SHARED_SCRIPTS] + [manifest]
+    per_host = [entry for entry in entries if entry.destination not in SHARED_SCRIPTS]
     content = b"".join(_compress_shared_script(entry.destination, entry.content or b"") for entry in shared)
     body = io.BytesIO()
     for name in _list_directories(per_host):
@@ -92,7 +94,7 @@ def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
         body.write(_build_tar_member(layout.payload_path(entry.destination), entry.content or b""))
     body.write(_TAR_END_MARKER)
     content += gzip.compress(body.getvalue(), _COMPRESSION_LEVEL, mtime=0)
-    unpacked_size = sum(entry.size for entry in entries) + manifest.size
+    unpacked_size = sum(entry.size for entry in entries)
     return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked_size, content=content)
 
 

@@ -18,7 +18,7 @@ from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
 from bundlegen.recovery.result import Answer, Finding, Recovery, SetAsideFile
 from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
-from bundlegen.spec.load import load_spec
+from bundlegen.spec.load import find_allowed_signers_file, load_spec
 from bundlegen.spec.signers import explain_unusable_signer
 from bundlegen.status.recovery_site import load_site
 from bundlegen.store.passphrases import use_passphrases
@@ -73,6 +73,7 @@ def _load_site(arguments: Arguments) -> Site:
     return replace(
         site,
         cluster=apply_default_key_host(site.cluster, site.store, site.history),
+        signers_file=find_allowed_signers_file(site.spec),
         report_paths=paths,
         enrollment_files=tuple(report_files.find_enrollment_files(paths, site.cluster.name, site.history)),
         snapshot=snapshot,
@@ -127,4 +128,4 @@ def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
 
 
 def _builds_files(recovery: Recovery) -> bool:
-    return any(step.place == "workstation" and (step.command or "").startswith("bundlegen ") for step in recovery.steps)
+    return any(step.bundlegen_command and step.bundlegen_command.name != "reconcile" for step in recovery.steps)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import textwrap
 from collections.abc import Iterator, Sequence
 from datetime import UTC
@@ -10,7 +9,7 @@ from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.addresses import format_url_host
+from bundlegen.commands.recovery_visits import Remark, Visit, list_visits
 from bundlegen.commands.shared_findings import is_same_but_for_host, merge_sentences
 from bundlegen.recovery.result import (
     KnownLoss,
@@ -21,17 +20,15 @@ from bundlegen.recovery.result import (
     Overview,
     Place,
     Recovery,
-    RecoveryStep,
     Strategy,
 )
-from bundlegen.system.invocation import quote_path
 from bundlegen.system.text import format_timestamp
 
 _WIDTH: Final = 100
 _PLACES: Final = {
     "workstation": "On the workstation",
-    "control-planes": "On every Kubernetes control plane, as root",
-    "nodes": "On every other Kubernetes node, as root",
+    "control-planes": "On every Kubernetes control plane",
+    "nodes": "On every other Kubernetes node",
 }
 
 
@@ -220,13 +217,13 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     yield from _format_section("Notes:", merge_sentences(recovery.notes, hosts))
     if recovery.missing_reports:
         yield from ("", _wrap(f"The diagnosis needs a new report from {', '.join(recovery.missing_reports)}."))
-    if recovery.steps:
-        transport = " Copy files with scp or on a USB drive." if any(step.copy for step in recovery.steps) else ""
-        yield from ("", f"Steps.{transport} If a result differs, write new reports.")
-    for number, step in enumerate(recovery.steps, start=1):
-        earlier = enumerate(recovery.steps[: number - 1], start=1)
-        model = next((index for index, other in earlier if _is_repetition(step, other)), None)
-        yield from ("", *_format_step(number, step, model))
+    visits = list_visits(cluster, recovery.steps)
+    if visits:
+        yield from ("", "Steps. If a result differs, write new reports.")
+    for number, visit in enumerate(visits, start=1):
+        earlier = enumerate(visits[: number - 1], start=1)
+        model = next((index for index, other in earlier if _is_repetition(visit, other)), None)
+        yield from ("", *_format_visit(number, visit, model))
 
 
 def _format_answers(overview: Overview) -> Iterator[str]:
@@ -249,12 +246,15 @@ def _format_machines(machines: Sequence[MachineRow]) -> Iterator[str]:
     yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
 
-def _is_repetition(step: RecoveryStep, other: RecoveryStep) -> bool:
+def _is_repetition(visit: Visit, other: Visit) -> bool:
     """Return whether a step is described like another one, except for its host."""
-    if not (step.target and other.target and step.target.name and other.target.name) or step.target == other.target:
+    if len(visit.targets) != 1 or len(other.targets) != 1:
         return False
-    first, second = (f"{item.description} {item.expected}" for item in (step, other))
-    return is_same_but_for_host(first, second, (step.target, other.target))
+    targets = (*visit.targets, *other.targets)
+    if targets[0] == targets[1] or not all(target.name for target in targets):
+        return False
+    first, second = (f"{item.description} {item.expected}" for item in (visit, other))
+    return is_same_but_for_host(first, second, targets)
 
 
 def _describe_loss(loss: Loss) -> str:
@@ -268,26 +268,15 @@ def _format_section(heading: str, items: Sequence[str]) -> Iterator[str]:
         yield from ("", heading, *(_wrap(item, "* ") for item in items))
 
 
-def _format_step(number: int, step: RecoveryStep, model: int | None) -> Iterator[str]:
+def _format_visit(number: int, visit: Visit, model: int | None) -> Iterator[str]:
     """Yield the lines of a step. One that repeats the step number ``model`` has only its own place and commands."""
-    place, remote = _PLACES.get(step.place, ""), ""
-    if step.target is not None:
-        machine = f"{step.target.name} ({step.target.address})" if step.target.name else step.target.address
-        place, remote = f"On {machine}, as root", f"root@{format_url_host(step.target.address)}:"
-    yield _wrap(step.description if model is None else f"Like step {model}.", f"{number}. ")
-    if step.copy:
-        yield "  Copy to the host:"
-        yield f"    scp {' '.join(map(quote_path, step.copy))} {shlex.quote(remote)}"
-    yield f"  {place}{':' if step.command else '.'}"
-    if step.command:
-        yield f"    {step.command}"
-    if model is None:
-        yield _wrap(f"Expected: {step.expected}", "  ")
-    if step.fetch:
-        yield "  Copy to the workstation:"
-        yield from (
-            f"    scp {shlex.quote(remote + item.source)} {quote_path(item.destination)}" for item in step.fetch
-        )
+    machines = ", ".join(f"{name} ({address})" if name else address for name, address in visit.targets)
+    place = f"On {machines}" if machines else _PLACES[visit.place]
+    yield _wrap(visit.description if model is None else f"Like step {model}.", f"{number}. ")
+    yield _wrap(f"{place}{':' if visit.lines else '.'}", "  ")
+    yield from (_wrap(line, "  ") if isinstance(line, Remark) else f"    {line}" for line in visit.lines)
+    if model is None and visit.expected:
+        yield _wrap(f"Expected: {visit.expected}", "  ")
 
 
 def _wrap(text: str, prefix: str = "") -> str:

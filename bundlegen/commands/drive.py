@@ -1,24 +1,21 @@
-"""The printed commands that carry files on a USB drive, and run them on a host with sudo."""
+"""The printed commands that put files on a USB drive, and that run ``enroll.run`` or ``report.run`` from there."""
 
 from __future__ import annotations
 
-import re
-import shlex
 from pathlib import Path
 from typing import Final
 
-from bundlegen.record.bundle_commands import WRITE_BACK_OPTION
+from bundlegen.record.bundle_commands import format_bundle_command
+from bundlegen.record.visit import DRIVE_NOTE, format_visit
+from bundlegen.record.visit import MOUNT_POINT as MOUNT_POINT
 from bundlegen.system.invocation import quote_path
 
-MOUNT_POINT: Final = "/mnt/usb"
-DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with its mount point or, if you use scp, a directory. As root, omit sudo."
-_TYPED_DIGITS: Final = 32
+COPY_DESCRIPTION: Final = "Copy it to a USB drive."
+WITH_VERIFIER: Final = "On a host that has bundlegen-apply:"
+WITHOUT_VERIFIER: Final = "On a new or reinstalled machine, or if bundlegen-apply does not work:"
+CHECKSUM_NOTE: Final = "Take the checksum from this screen, never from the drive."
+TYPED_DIGITS: Final = 32
 """How much of a SHA-256 checksum the operator types. Forging a file that matches 128 bits is infeasible."""
-
-
-def name_drive_directory(cluster: str, name: str) -> str:
-    """Return the place on the drive for one of a cluster's output directories. The path needs no quoting."""
-    return f"{MOUNT_POINT}/{cluster}-{name}"
 
 
 def format_copy_command(directory: Path, drive_directory: str) -> str:
@@ -26,30 +23,49 @@ def format_copy_command(directory: Path, drive_directory: str) -> str:
     return f"cp -rT {quote_path(directory)} {drive_directory}"
 
 
-def format_sudo_command(command: str) -> str:
-    """Return the line with which an ordinary user runs a command of root. An ``ssh`` that it pipes to is the user's."""
-    if re.fullmatch(r"[\w ./:=,@+-]+", command.partition(" | ssh ")[0]):
-        return f"sudo {command}"
-    if "'" in command and not re.search(r'["$`!]|\\\\', command):
-        return f'sudo sh -c "{command}"'
-    return f"sudo sh -c {shlex.quote(command)}"
+def list_copy_lines(directory: Path, drive_directory: str) -> list[str]:
+    """Return the lines of the step that copies a directory to the drive, without its heading."""
+    return [DRIVE_NOTE, f"  {format_copy_command(directory, drive_directory)}"]
 
 
-def list_script_lines(script: str, drive_directory: str, checksum: str, *, is_verified: bool) -> list[str]:
-    """Return the lines that tell how to run ``enroll.run`` or ``report.run``, and leave its result on the drive.
+def format_checked_visit(script: str, drive_directory: str, checksum: str, arguments: str) -> str:
+    """Return the line that runs a script on a machine that knows no signer, if it has the checksum that was typed.
 
-    A site that requires signatures does not trust the drive, and a new machine knows no signer. So the operator brings
-    the checksum. It is compared with a local copy, because a drive can return other bytes when it is read again.
+    The checksum is compared with a local copy, because a drive can return other bytes when it is read again.
     """
-    if not is_verified:
-        return [f"  sudo sh {drive_directory}/{script} -- {WRITE_BACK_OPTION}"]
-    copy = f"~/{script[0]}.run"
+    copy = _name_local_copy(script)
     commands = (
         f"sudo cat {drive_directory}/{script} > {copy}",
-        f"sha256sum {copy} | grep {checksum[:_TYPED_DIGITS]}",
-        f"sudo sh {copy} -- --output {drive_directory}",
+        f"(sha256sum {copy} | grep {checksum[:TYPED_DIGITS]} || ! echo wrong checksum)",
+        format_local_visit(script, arguments),
     )
-    return [
-        "Take the checksum from this screen, never from the drive. No output means that it does not match.",
-        f"  {' && '.join(commands)}",
-    ]
+    return " && ".join(commands)
+
+
+def format_local_visit(script: str, arguments: str) -> str:
+    """Return the line that runs the copy of a script that :func:`format_checked_visit` has verified."""
+    return f"sudo sh {_name_local_copy(script)} -- {arguments}"
+
+
+def _name_local_copy(script: str) -> str:
+    return f"~/{script[0]}"
+
+
+def list_script_lines(
+    script: str, drive_directory: str, checksum: str, *, needs_proof: bool, can_be_applied: bool
+) -> list[str]:
+    """Return the lines that tell how to run ``enroll.run`` or ``report.run``, and leave its result on the drive.
+
+    Args:
+        script: The file name.
+        drive_directory: Its directory on the drive.
+        checksum: Its SHA-256.
+        needs_proof: Whether the site requires signatures, and so does not trust the drive.
+        can_be_applied: Whether the script is signed, and some hosts may know the signer.
+    """
+    visit = format_visit(format_bundle_command(script, has_verifier=needs_proof), drive_directory, writes_back=True)
+    if not needs_proof:
+        return [f"  {visit}"]
+    checked_visit = format_checked_visit(script, drive_directory, checksum, f"--output {drive_directory}")
+    lines = [WITH_VERIFIER, f"  {visit}", WITHOUT_VERIFIER] if can_be_applied else []
+    return [*lines, f"  {checked_visit}", CHECKSUM_NOTE]

@@ -13,7 +13,7 @@ from bundlegen import layout
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import list_enrollment_warnings, require_expected_store
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.drive import DRIVE_NOTE, format_copy_command, list_script_lines, name_drive_directory
+from bundlegen.commands.drive import COPY_DESCRIPTION, list_copy_lines, list_script_lines
 from bundlegen.commands.options import OPTIONS
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.host_files import enrollment_import
@@ -22,6 +22,7 @@ from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.host_keys import list_host_keys
+from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import history_file
@@ -74,7 +75,7 @@ def run(arguments: Arguments, console: Console) -> int:
     for urgent_warning in list_enrollment_warnings(cluster, arguments.pki):
         console.warn(urgent_warning)
     directory = arguments.output / cluster.name / layout.ENROLL_DIR
-    checksum, imported = None, set()
+    checksum, imported, is_signed = None, set(), False
     if arguments.paths:
         files, unused = enrollment_import.read_enrollments(arguments.paths)
         for file in unused:
@@ -91,6 +92,7 @@ def run(arguments: Arguments, console: Console) -> int:
             console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")
         warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "enroll")
         checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, archives=archives)
+        is_signed = not warnings
         for warning in warnings:
             console.warn(warning)
 
@@ -110,7 +112,8 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(cluster, hosts, history)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
-        steps = _list_enrollment_steps(cluster, missing, directory, checksum)
+        can_be_applied = is_signed and _may_have_verifier(history)
+        steps = _list_enrollment_steps(cluster, missing, directory, checksum, can_be_applied=can_be_applied)
         console.print_summary("\n".join([_format_hosts(hosts), "", *steps]))
     return EXIT_OK
 
@@ -174,7 +177,15 @@ def _format_hosts(hosts: Sequence[EnrollHostOutput]) -> str:
     return format_table(("HOST", "KEY FINGERPRINT", "STATE"), rows)
 
 
-def _list_enrollment_steps(cluster: Cluster, hosts: Sequence[AnyHostSpec], directory: Path, checksum: str) -> list[str]:
+def _may_have_verifier(history: History) -> bool:
+    """Return whether a change or an earlier enrollment may have given some host the command that verifies a script."""
+    has_trust = history.latest is not None and bool(history.latest.spec.get("trust"))
+    return has_trust or any(offer.verifier for offer in history.key_offers)
+
+
+def _list_enrollment_steps(
+    cluster: Cluster, hosts: Sequence[AnyHostSpec], directory: Path, checksum: str, *, can_be_applied: bool
+) -> list[str]:
     """Return the steps that enroll ``hosts``. Every indented line is a command."""
     drive = name_drive_directory(cluster.name, layout.ENROLL_DIR)
     targets = "each host that is not enrolled" if hosts else "each host that needs new keys, such as a replaced machine"
@@ -182,12 +193,13 @@ def _list_enrollment_steps(cluster: Cluster, hosts: Sequence[AnyHostSpec], direc
         f"Wrote {directory / layout.ENROLL_SCRIPT}. It is the same for all hosts and contains no secrets.",
         f"SHA-256: {checksum}",
         "",
-        "1. Copy it to a USB drive.",
-        DRIVE_NOTE,
-        f"  {format_copy_command(directory, drive)}",
+        f"1. {COPY_DESCRIPTION}",
+        *list_copy_lines(directory, drive),
         "",
         f"2. Run it on {targets}, and write down the key fingerprint that it prints.",
-        *list_script_lines(layout.ENROLL_SCRIPT, drive, checksum, is_verified=cluster.trust is not None),
+        *list_script_lines(
+            layout.ENROLL_SCRIPT, drive, checksum, needs_proof=cluster.trust is not None, can_be_applied=can_be_applied
+        ),
         "It also checks the host. Fix any failed check while you are there.",
         "",
         "3. Import the public keys from the drive, and compare the fingerprints:",
@@ -197,8 +209,10 @@ def _list_enrollment_steps(cluster: Cluster, hosts: Sequence[AnyHostSpec], direc
 
 def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], history: History) -> list[str]:
     """Return what to do after an import. Every indented line is a command."""
+    # With its report, a host that has certificates prints the fingerprint of spare keys, which the table lacks.
+    others = " Ignore the hosts that have certificates." if any(host["state"] == "certified" for host in hosts) else ""
     lines = [
-        f"Compare each fingerprint with the one that {layout.ENROLL_SCRIPT} printed on that host.",
+        f"Compare each fingerprint with the one that its host printed.{others}",
         "If they differ, this is not the file that the host wrote: do not build, and enroll that host again.",
     ]
     existing = {host["name"] for host in hosts if history.latest_change_for(host["name"]) is not None}

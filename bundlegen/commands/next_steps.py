@@ -15,11 +15,13 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
-from bundlegen.commands.drive import DRIVE_NOTE, format_copy_command, format_sudo_command, name_drive_directory
+from bundlegen.commands.drive import list_copy_lines
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.request import DIGEST_PREFIX
+from bundlegen.procedure.completion import format_backup_command
 from bundlegen.record import bundle_commands
 from bundlegen.record.procedure import PLACE_NAMES, Step
+from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.spec.load import find_allowed_signers_file
 from bundlegen.store.entries import STEP_VERBS
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
@@ -55,7 +57,7 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
     """Yield the commands of a step, including those that depend on the workstation's paths."""
     action = step.actions[0]
     if action.copy_files:
-        yield from (DRIVE_NOTE, f"  {format_copy_command(result.directory, drive)}")
+        yield from list_copy_lines(result.directory, drive)
     elif action.copy_snapshot and snapshot and not snapshot.startswith(DIGEST_PREFIX):
         yield f"  cp {quote_path(snapshot)} {drive}/{action.copy_snapshot}"
     elif action.copy_snapshot:
@@ -74,12 +76,10 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
 
 
 def _format_backup_command(result: BuildResult) -> str:
-    """Return the command that archives the store, outside the working directory, which may be a Git repository."""
     invocation, record = get_invocation(), result.record
     spec = invocation.spec or Path(SPEC)
     files = (spec, find_allowed_signers_file(spec), invocation.pki / record.cluster)
-    paths = " ".join(quote_path(file) for file in files if file is not None)
-    return f"(umask 077; tar -czf ~/{record.cluster}-{record.change}-backup.tar.gz {paths})"
+    return format_backup_command(record.cluster, record.change, files)
 
 
 def _list_first_change_advice(result: BuildResult) -> Iterator[str]:
@@ -100,28 +100,15 @@ def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterat
     pace = ", one at a time, and stop if one fails" if is_serial else ""
     if step.bundle_verb:
         yield f"On {', '.join(step.hosts)}{pace}:"
-        yield from (f"  {_adapt_command(step, action.command or '', drive)}" for action in step.actions)
+        yield from (f"  {format_step_visit(step, action.command or '', drive)}" for action in step.actions)
         return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):
         machines = PLACE_NAMES.get(step.place) or ", ".join(action.host for action in actions)
         if command is not None:
-            yield from (f"On {machines}{pace}:", f"  {_adapt_command(step, command, drive)}")
+            yield from (f"On {machines}{pace}:", f"  {format_step_visit(step, command, drive)}")
         elif result.record.operation != "create":
             yield f"Where: {machines}"
-
-
-def _adapt_command(step: Step, command: str, drive: str) -> str:
-    """Rewrite a command for root in the bundle's directory, for a user who may be unable to enter that directory."""
-    if step.bundle_verb in ("install", *STEP_VERBS):
-        separator = " " if " -- " in command else " -- "
-        command += separator + bundle_commands.WRITE_BACK_OPTION
-    if step.kind == "join-parts" or command.startswith(f"sh {bundle_commands.SIGNED_RUNNER} "):
-        command = f"cd {drive} && {command}"
-    elif step.bundle_verb:
-        suffixes = (layout.BUNDLE_SUFFIX, ".db")
-        command = " ".join(f"{drive}/{word}" if word.endswith(suffixes) else word for word in command.split(" "))
-    return format_sudo_command(command)
 
 
 def _format_signers_command(result: BuildResult) -> str | None:

@@ -10,11 +10,12 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.drive import DRIVE_NOTE, format_copy_command, list_script_lines, name_drive_directory
+from bundlegen.commands.drive import COPY_DESCRIPTION, list_copy_lines, list_script_lines
 from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
+from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.store import history_file
@@ -54,16 +55,20 @@ def run(arguments: Arguments, console: Console) -> int:
         return EXIT_OK
 
     drive = name_drive_directory(cluster.name, layout.REPORT_DIR)
+    script_lines = list_script_lines(
+        layout.REPORT_SCRIPT, drive, checksum, needs_proof=cluster.trust is not None, can_be_applied=not warnings
+    )
+    if cluster.pki.has_host_keys:
+        script_lines.append("Write down the key fingerprint that it prints, because a recovery may need it.")
     lines = [
         f"Wrote {script}. It is the same for all machines and contains no secrets.",
         f"SHA-256: {checksum}",
         "",
-        "1. Copy it to a USB drive.",
-        DRIVE_NOTE,
-        f"  {format_copy_command(directory, drive)}",
+        f"1. {COPY_DESCRIPTION}",
+        *list_copy_lines(directory, drive),
         "",
         "2. Run it on every member and control plane that you can reach, and on each new machine.",
-        *list_script_lines(layout.REPORT_SCRIPT, drive, checksum, is_verified=cluster.trust is not None),
+        *script_lines,
         "",
         "3. Diagnose the cluster from the drive. Add --lost HOST for each host whose machine is gone:",
         f"  {Command('diagnose', SPEC, drive)}",

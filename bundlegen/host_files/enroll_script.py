@@ -57,9 +57,9 @@ def write_enroll_script(
     archives that the bundles will name, or None if they are unknown, so that the script cannot check for images.
     """
     name, label = _SCRIPTS[verb]
-    piece = build_configuration_piece(
-        sorted(_list_entries(cluster, now, verb, archives), key=lambda entry: entry.destination)
-    )
+    entries = sorted(_list_entries(cluster, now, verb, archives), key=lambda entry: entry.destination)
+    # With a MANIFEST, the first boot of an image from before 0.8 would take a signed script for its bundle.
+    piece = build_configuration_piece(entries, has_manifest=False)
     header = stub.render_header(f"{label} {cluster.name}", [piece])
     with staging_directory(directory) as staging:
         _, checksum = staging.write(name, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
@@ -70,6 +70,7 @@ def write_enroll_script(
                 (directory / layout.SIGNATURE_FILE).unlink()
         else:
             staging.write(layout.SIGNATURE_FILE, [signature.sign_content(checksums, sign_key)])
+        staging.make_public()
         staging.publish_files(replace=True, replaceable=list(staging.checksums))
     return checksum
 
@@ -97,6 +98,7 @@ def _list_entries(
         layout.INSTALLER: read_template("enroll/select_host.sh").encode(),
         "verb": f"{verb}\n".encode(),
         "state-dir": f"{layout.state_dir(cluster.name)}\n".encode(),
+        layout.BUNDLE_CONF: _render_verifier_conf(cluster.name),
         "member.sh": install_script.build_install_script(),
     }
     if cluster.control_planes:
@@ -125,6 +127,23 @@ def _list_entries(
     files["lines"] = b"".join(line + b"\0" for line in line_numbers)
     files["addresses"] = "".join(f"{host.name} {host.address}\n" for host in cluster.all_hosts).encode()
     return (make_entry(name, content, layout.MODE_PLAIN, "") for name, content in files.items())
+
+
+def _render_verifier_conf(cluster: str) -> bytes:
+    """Return the bundle.conf with which the bundlegen-apply of every release runs the script, once it has verified it.
+
+    That command wants a bundle of its cluster, for an address of the machine, and of no earlier change than the
+    installed one. A script is for any machine and outlasts every change, so it has the loopback address and the highest
+    change number. select_host.sh refuses to run in the place of another file.
+    """
+    values = {
+        "KIND": "script",
+        "CLUSTER": cluster,
+        "CHANGE": cluster,
+        "CHANGE_NUMBER": "9999999",
+        "ADDRESS": "127.0.0.1",
+    }
+    return "".join(f"{key}='{value}'\n" for key, value in values.items()).encode()
 
 
 def _describe_payload(

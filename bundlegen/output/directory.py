@@ -65,6 +65,12 @@ class StagingDirectory:
         self.checksums[name] = digest.hexdigest()
         return size, digest.hexdigest()
 
+    def make_public(self) -> None:
+        """Let every user list the directory, on the workstation and on a drive. Call this only if it has no secrets."""
+        # FAT has no file modes and rejects some of them.
+        with translate_write_errors(self.destination), suppress(PermissionError):
+            self.path.chmod(layout.MODE_EXECUTABLE)
+
     @contextmanager
     def scratch_dir(self) -> Iterator[Path]:
         """Provide a private temporary directory on the same file system, and remove it afterward."""

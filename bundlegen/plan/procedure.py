@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from bundlegen import layout
 from bundlegen.bundle import member
 from bundlegen.bundle.bundle_plan import build_configuration_entries
-from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.render import Renderer
 from bundlegen.plan.host_keys import classify_key_reuse
@@ -15,6 +14,7 @@ from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline, OutlineHost
 from bundlegen.procedure.registry import build_procedure
 from bundlegen.record.builder import list_host_images
+from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.record.procedure import Procedure
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust
@@ -74,8 +74,7 @@ def has_enrolled_verifier(plan: Plan, host: str) -> bool:
     keys = plan.required_certificates.public_keys.get(host)
     if trust is None or classify_key_reuse(host, keys, history):
         return False
-    # print_verifier_checksum in templates/install/verbs/enroll.sh computes the same value.
-    checksum = sha256("".join(f"{line}\n" for line in (trust.signer, *trust.signers)).encode())
+    checksum = compute_verifier_checksum(trust)
     offers = history.key_offers_by_host.get(host, ())
     return any(offer.public_keys == keys and offer.verifier == checksum for offer in offers)
 

@@ -1,26 +1,38 @@
-"""The steps on the workstation that end every change."""
+"""The steps on the workstation that end every change and every recovery."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
 
 from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.steps import do_at
 from bundlegen.record.procedure import Step
+from bundlegen.system.invocation import quote_path
+
+BACKUP_DESCRIPTION: Final = (
+    "Back up the store. Keep the backup on another machine, with any downloads or external CA files."
+)
 
 
 def list_completion_steps(change: Outline) -> tuple[Step, ...]:
     """Return the import of the receipts and the backup. They have no commands, which depend on the workstation."""
     has_secrets = change.has_plain_keys or change.operation == "restore"
     return (
-        *do_at(
-            "workstation",
-            "Import the receipts, and then delete the change from the drive, because it has secrets."
-            if has_secrets
-            else "Import the receipts, which show whether the change is complete.",
-            kind="import-receipts",
-        ),
-        *do_at(
-            "workstation",
-            "Back up the store. Keep the backup on another machine, with any downloads or external CA files.",
-            kind="back-up-store",
-        ),
+        *do_at("workstation", describe_import(has_secrets=has_secrets), kind="import-receipts"),
+        *do_at("workstation", BACKUP_DESCRIPTION, kind="back-up-store"),
     )
+
+
+def describe_import(*, has_secrets: bool) -> str:
+    """Return the description of the step that imports the receipts."""
+    if has_secrets:
+        return "Import the receipts, and then delete the change from the drive, because it has secrets."
+    return "Import the receipts, which show whether the change is complete."
+
+
+def format_backup_command(cluster: str, change: str, paths: Iterable[Path | None]) -> str:
+    """Return the command that archives ``paths``, outside the working directory, which may be a Git repository."""
+    words = " ".join(quote_path(path) for path in paths if path is not None)
+    return f"(umask 077; tar -czf ~/{cluster}-{change}-backup.tar.gz {words})"

@@ -36,12 +36,12 @@ def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
     else:
         packages = ["kubelet", *["kubeadm"] * (change.uses_kubeadm or not is_member), *["kubectl"] * (not is_member)]
         needs += (
-            f" Install {join_with_and(packages)} for Kubernetes {change.kubernetes_version}, and start a container "
-            "runtime such as containerd."
+            f" Install {join_with_and(packages)} for Kubernetes {change.kubernetes_version}, and start containerd, or "
+            "CRI-O with podman installed."
         )
     if host.host_images:
         images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
-        needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or `sudo crictl pull IMAGE`."
+        needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or, for CRI-O, `sudo podman pull IMAGE`."
     if is_member:
         return (
             f"{needs} Open TCP port {change.client_port} to the members and the control planes, and port "

@@ -62,7 +62,7 @@ class CommandBlock(NamedTuple):
     """A command that the operator can paste into a shell.
 
     Attributes:
-        where: The user and directory to run it with, such as ``as root``. Without a host, this is the entire heading.
+        where: The heading, which says where to run it. Empty if ``host`` is set.
         text: The command line.
         expected_output: The lines that the command prints, in order. They may contain ``WILDCARD``.
         host: The host to run it on. Empty if the command does not run on a host of the cluster.

@@ -11,12 +11,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.bundle.entry import sha256
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE, has_signer
 
-WRITE_BACK_OPTION: Final = "--write-back"
-"""The installer's option that leaves the receipts next to the bundle."""
 SIGNERS_FILE: Final = "/root/allowed_signers"
 """The trusted keys on a host without the apply command. A file next to the bundle could be replaced along with it."""
 SIGNED_RUNNER: Final = "/root/run-signed"
@@ -65,6 +64,14 @@ def format_signers_command(trust: Trust) -> str:
     """Return the command that writes the signer's public keys to :data:`SIGNERS_FILE` on a host."""
     lines = (shlex.quote(line) for line in trust.signers if has_signer([line], trust.signer))
     return f"printf '%s\\n' {' '.join(lines)} > {SIGNERS_FILE}"
+
+
+def compute_verifier_checksum(trust: Trust) -> str:
+    """Return the value with which a new host shows that it verifies signatures by ``trust``.
+
+    print_verifier_checksum in templates/install/bundle/commands.sh computes it on the host.
+    """
+    return sha256("".join(f"{line}\n" for line in (trust.signer, *trust.signers)).encode())
 
 
 def format_checksum_command(names: Sequence[str]) -> str:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import count
 
-from bundlegen.record import bundle_commands
+from bundlegen.record import bundle_commands, visit
 from bundlegen.record.blocks import (
-    IN_BUNDLE_DIRECTORY,
     IN_CHANGE_DIRECTORY,
     Block,
     BulletList,
@@ -24,42 +23,34 @@ from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.system import text
-
-_INSTRUCTIONS = {
-    "copy-files": "Any other way to the hosts works too, such as scp.",
-    "import-receipts": "On the workstation, run `bundlegen reconcile cluster.yaml DIRECTORY` with the drive, or with "
-    "another directory that contains the receipts.",
-    "back-up-store": "The store is in `pki/`, and contains the CA key. Include the specification and its allowed "
-    "signers. See `bundlegen help backups`.",
-}
-"""What the record says in place of the commands that depend on the workstation's paths."""
+from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 
 
 def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[DocumentSection]:
     """Yield a section for each part of the procedure. The steps have the same numbers as on the terminal."""
     procedure = change.procedure
     numbers = count(1)
-    preparation = (*_introduce_preparation(change, narrative), *_format_steps(procedure.preparation, numbers))
+    preparation = (*_introduce_preparation(change, narrative), *_format_steps(change, procedure.preparation, numbers))
     yield DocumentSection("before", "Pre-change checks", preparation)
     if procedure.rehearsal:
         yield DocumentSection(
-            "rehearsal", "Rehearsal", (*narrative.rehearsal_notes, *_format_steps(procedure.rehearsal))
+            "rehearsal", "Rehearsal", (*narrative.rehearsal_notes, *_format_steps(change, procedure.rehearsal))
         )
     implementation = (
         *_introduce_implementation(change, narrative),
-        *_format_steps(procedure.implementation, numbers),
+        *_format_steps(change, procedure.implementation, numbers),
     )
     yield DocumentSection("execution", "Implementation plan", implementation)
     verification = (
-        *_format_steps(procedure.verification, numbers),
+        *_format_steps(change, procedure.verification, numbers),
         *narrative.closing_notes,
-        *_format_steps(procedure.completion, numbers),
+        *_format_steps(change, procedure.completion, numbers),
         *render_blocks("receipts", change=change),
     )
     yield DocumentSection("after", "Post-change verification", verification)
     rollback = (
         Paragraph(f"{narrative.rollback_plan} {narrative.rollback_limit}".strip()),
-        *_format_steps(procedure.rollback),
+        *_format_steps(change, procedure.rollback),
         Heading("Limits of a rollback"),
         BulletList(narrative.irreversible_effects),
     )
@@ -108,8 +99,10 @@ def _introduce_implementation(change: ChangeRecord, narrative: Narrative) -> Ite
     yield Table("Hosts in order of execution", ("Order", "Host", "Address", "Bundle", "Action"), rows)
 
 
-def _format_steps(steps: Sequence[Step], numbers: Iterator[int] | None = None) -> Iterator[Block]:
+def _format_steps(change: ChangeRecord, steps: Sequence[Step], numbers: Iterator[int] | None = None) -> Iterator[Block]:
     """Yield the blocks of each step. The required ones take their numbers from ``numbers``, if it is given."""
+    drive = visit.name_drive_directory(change.cluster, change.change)
+    instructions = _list_workstation_instructions(change, drive)
     for step in steps:
         if step.optional:
             yield Heading(f"Optional: {step.description}")
@@ -117,12 +110,23 @@ def _format_steps(steps: Sequence[Step], numbers: Iterator[int] | None = None) -
             yield Heading(step.description if numbers is None else f"{next(numbers)}. {step.description}")
         if step.note:
             yield Paragraph(step.note)
-        if step.kind in _INSTRUCTIONS:
-            yield Paragraph(_INSTRUCTIONS[step.kind])
-        yield from _format_actions(step)
+        if step.kind in instructions:
+            yield Paragraph(instructions[step.kind])
+        yield from _format_actions(step, drive)
 
 
-def _format_actions(step: Step) -> Iterator[Block]:
+def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str, str]:
+    """Return the text for each kind of step whose command depends on the workstation. It assumes the default paths."""
+    return {
+        "copy-files": f"On the workstation, run `cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`. "
+        f"{visit.DRIVE_NOTE}",
+        "import-receipts": f"On the workstation, run `bundlegen reconcile cluster.yaml {drive}`.",
+        "back-up-store": f"The store is in `{DEFAULT_PKI}/`, and contains the CA key. Include the specification and "
+        "its allowed signers. See `bundlegen help backups`.",
+    }
+
+
+def _format_actions(step: Step, drive: str) -> Iterator[Block]:
     """Yield the files that a step copies and its commands, or else the machines that it concerns."""
     if any(action.copy_files for action in step.actions):
         rows = tuple((action.host, _format_file_names(action.copy_files)) for action in step.actions)
@@ -134,15 +138,15 @@ def _format_actions(step: Step) -> Iterator[Block]:
             continue
         if step.place == "workstation":
             yield CommandBlock(IN_CHANGE_DIRECTORY, action.command, step.expected_output)
-        elif step.place == "host":
-            needs_bundle_dir = step.bundle_verb or STEP_KINDS[step.kind].needs_bundle_dir
-            where = f"as root, {IN_BUNDLE_DIRECTORY}" if needs_bundle_dir else "as root"
-            yield CommandBlock(where, action.command, step.expected_output, action.host, step.parallel)
-        else:
-            yield CommandBlock(f"On {PLACE_NAMES[step.place]}, as root", action.command, step.expected_output)
+            continue
+        where = "" if step.place == "host" else f"On {PLACE_NAMES[step.place]}"
+        line = visit.format_step_visit(step, action.command, drive)
+        yield CommandBlock(where, line, visit.list_expected_lines(step), action.host, step.parallel)
+    if snapshot := step.actions[0].copy_snapshot:
+        yield Paragraph(f"Its place on the drive: `{drive}/{snapshot}`")
     for action in step.actions:
         if action.fetch_files:
-            yield Paragraph(f"Then fetch {_format_file_names(action.fetch_files)} from {action.host}.")
+            yield Paragraph(f"{action.host} leaves {_format_file_names(action.fetch_files)} next to its bundle.")
 
 
 def _format_file_names(names: Sequence[str]) -> str:

@@ -30,11 +30,11 @@ def _lay_out_step(step: Sequence[CommandBlock]) -> Iterator[Block]:
     pace = "in any order or at the same time" if first.parallel else "one host at a time"
     if all(command.text == first.text for command in step):
         hosts = join_with_and([command.host for command in step])
-        heading = f"On {hosts}, {pace}, {first.where}" if len(step) > 1 else f"On {hosts}, {first.where}"
+        heading = f"On {hosts}, {pace}" if len(step) > 1 else f"On {hosts}"
         yield CommandBlock(heading, first.text, first.expected_output)
         return
 
-    heading = f"On each listed host, {pace}, {first.where}:"
+    heading = f"On each listed host, {pace}:"
     # A Markdown table needs pipes escaped, and an escaped command could not be pasted from the raw file.
     if any("|" in command.text for command in step):
         yield Paragraph(heading)

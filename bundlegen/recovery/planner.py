@@ -183,6 +183,7 @@ def _conclude(diagnosis: Recovery, runbook: Runbook, strategy: Strategy, loss: L
     site = runbook.site
     if runbook.plans and site.ca_problem and not site.is_passphrase_lost:
         return replace(diagnosis, findings=(*diagnosis.findings, _describe_unusable_ca(site)))
+    runbook.complete()
     return replace(
         diagnosis,
         outcome="recoverable",

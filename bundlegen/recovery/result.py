@@ -5,11 +5,21 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple, TypeAlias
+
+from bundlegen import layout
+from bundlegen.system.invocation import Command
+
+HOST_DIR: Final = "/root"
+"""Where a program puts the files of a step, and runs its command."""
 
 Outcome: TypeAlias = Literal["healthy", "recoverable", "needs-input", "no-data"]
 Strategy: TypeAlias = Literal["none", "repair", "replace", "restore"]
 Place: TypeAlias = Literal["workstation", "host", "control-planes", "nodes"]
+Proof: TypeAlias = Literal["none", "signature", "checksum", "either"]
+"""How a person shows that a file is authentic: not at all, with bundlegen-apply, without it, or as the host allows."""
+Purpose: TypeAlias = Literal["other", "report", "optional-check", "verify-script", "pack-receipts"]
+"""What a step is for, if that matters to a person with a USB drive, who usually needs neither of the last two."""
 
 
 class Target(NamedTuple):
@@ -26,6 +36,28 @@ class Fetch(NamedTuple):
     destination: Path
 
 
+class FileRun(NamedTuple):
+    """The run of a bundle or of report.run.
+
+    Attributes:
+        file: Its path on the workstation.
+        command: The part of the step's command that verifies and runs it.
+        arguments: The verb and the options that a person has to type.
+        writes_back: Whether it can leave its receipts, or the files that the step fetches, next to itself.
+    """
+
+    file: Path
+    command: str
+    arguments: str
+    proof: Proof
+    writes_back: bool
+
+    @property
+    def is_script(self) -> bool:
+        """Whether the file is report.run, and not a bundle."""
+        return self.file.parent.name == layout.REPORT_DIR
+
+
 @dataclass(frozen=True, kw_only=True)
 class RecoveryStep:
     """One thing for the operator to do.
@@ -38,6 +70,9 @@ class RecoveryStep:
         exit_codes: The exit statuses of the command after which the operator continues.
         copy: The files to copy from the workstation to the host first.
         fetch: The files to copy from the host to the workstation afterward.
+        files: All files that the command needs, including those that an earlier step has left on the host.
+        run: The file that the command runs, if any.
+        bundlegen_command: The words of ``command``, if it runs bundlegen.
     """
 
     place: Place
@@ -48,6 +83,10 @@ class RecoveryStep:
     exit_codes: tuple[int, ...] = (0,)
     copy: tuple[Path, ...] = ()
     fetch: tuple[Fetch, ...] = ()
+    files: tuple[Path, ...] = ()
+    run: FileRun | None = None
+    bundlegen_command: Command | None = None
+    purpose: Purpose = "other"
 
 
 class Finding(NamedTuple):

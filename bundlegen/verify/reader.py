@@ -231,7 +231,7 @@ def _parse_bundle(
         if reader.digest.hexdigest() != expected:
             raise _damaged_error(path, f"payload section {number} does not match its checksum")
     for label, script in ((layout.ENROLL_LABEL, layout.ENROLL_SCRIPT), (layout.REPORT_LABEL, layout.REPORT_SCRIPT)):
-        if f'\nlabel="{label} '.encode() in stub and layout.BUNDLE_CONF not in contents.files:
+        if f'\nlabel="{label} '.encode() in stub and layout.MANIFEST not in contents.files:
             has_private_key = any(b"PRIVATE KEY-----" in data for data in contents.files.values())
             raise EnrollScriptError(path, script, has_private_key=has_private_key)
     manifest_text = contents.files.pop(layout.MANIFEST, b"")

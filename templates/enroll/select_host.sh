@@ -7,6 +7,7 @@
 #   addresses   One line for each host: its name and its address.
 #   lines       The distinct lines of all hosts' payload files, each followed by a NUL byte.
 #   hosts/NAME  One line for each file of that host's payload: its path, and its content as START:COUNT ranges of lines.
+#   bundle.conf What bundlegen-apply requires of a signed file before it starts this script.
 #   member.sh, control-plane.sh   The installers.
 set -Eeuo pipefail
 shopt -s inherit_errexit
@@ -14,12 +15,13 @@ shopt -s inherit_errexit
 readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11
 declare -rA HELP=(
   [enroll]='Usage: sh enroll.run [-- OPTIONS]
+       bundlegen-apply enroll.run [-- OPTIONS]
 
 Run this file as root on each host of the cluster. It checks the host, generates its private keys, and writes the
 public keys to HOST.enroll.json. Take that file to the workstation. The private keys never leave the host.
 If the cluster requires signatures, a new host also gets the allowed signers and bundlegen-apply.
 
-Running it again is safe: it generates new keys, and keeps the earlier ones.
+Running it again is safe: it generates new keys with a new fingerprint, and keeps the earlier ones.
 
 Options:
   --write-back  Write the file next to enroll.run, for example on a USB drive.
@@ -38,10 +40,13 @@ Exit status:
   [report]='Usage: sh report.run [-- OPTIONS]
        sh report.run -- [--host NAME] VERB [OPTIONS]
 
+A host that requires signatures runs it with bundlegen-apply in place of sh.
+
 Run this file as root on any machine: a member, a control plane, a copy of one, or a new machine. It writes
 HOST.report.txt, which contains no secrets. Take that file to the workstation, and pass it to bundlegen diagnose.
 
 It restarts nothing. If the hosts generate their own keys, it also enrolls the machine, as enroll.run does.
+If the cluster requires signatures, a new machine also gets the allowed signers and bundlegen-apply.
 
 Options:
   --write-back  Write the files next to report.run, for example on a USB drive.
@@ -191,6 +196,22 @@ assemble_payload() {
   done < "hosts/${HOST}"
 }
 
+# Tells the installer if bundlegen-apply has started this script, which it unpacks to a directory named `payload`.
+# That command accepts a signed file under any name, and the operator may believe that this one is a bundle. So this
+# function exits unless the file has its original name.
+note_verified_start() {
+  unset BUNDLEGEN_IS_APPLIED
+  [[ ${PWD} == */bundlegen-unpack.*/payload ]] || return 0
+  local name=${BUNDLEGEN_FILE-}
+  name=${name##*/}
+  # A FAT drive may change the case of a short name.
+  if [[ ${name,,} != "${VERB}.run" ]]; then
+    die "${EXIT_PREFLIGHT}" "${name} is a renamed copy of ${VERB}.run, so it was not run" \
+      "Copy the files from the workstation again."
+  fi
+  export BUNDLEGEN_IS_APPLIED=yes
+}
+
 # Completes the payload of this host and replaces this script with its installer.
 # Arguments: the command line.
 main() {
@@ -198,6 +219,7 @@ main() {
   export PATH=/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin:/opt/bin LC_ALL=C
   cd -P -- "${BASH_SOURCE[0]%/*}"
   read -r VERB < verb
+  note_verified_start
   parse_arguments "${caller_dir}" "$@"
   umask 077
   if [[ -n ${HOST} ]]; then

@@ -1,4 +1,4 @@
-"""A production cluster and its renewal, by a user with sudo who follows only the printed steps and carries a drive."""
+"""A production cluster, its renewal and an outage, by a user who follows only the printed steps and carries a drive."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import shlex
 import shutil
 import subprocess
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
@@ -36,6 +36,7 @@ class Operator:
     exports: str = ""
     command_count: int = 0
     visits: Counter[str] = field(default_factory=Counter)
+    characters: Counter[str] = field(default_factory=Counter)
 
     def follow(self, output: str) -> None:
         for command in re.findall(r"^  (?!renew )(\S.*)$", output, re.MULTILINE):
@@ -47,7 +48,25 @@ class Operator:
             else:
                 self.follow(self.type(command))
 
-    def type(self, command: str) -> str:
+    def follow_diagnosis(self, output: str) -> None:
+        """Do the steps of a diagnosis that are not optional, and those of each further diagnosis."""
+        checksum = ""
+        for step in re.split(r"^\d+\. ", output.partition("\nSteps.")[2], flags=re.MULTILINE)[1:]:
+            commands = [] if step.startswith("Optional") else re.findall(r"^    (.*)$", step, re.MULTILINE)
+            for name in re.findall(r"(\w+) \([\d.]+\)", step) or [""]:
+                if name and "On a host that has bundlegen-apply" in step:
+                    has_verifier = self.hosts[name].path(layout.APPLY_COMMAND).exists()
+                    self.visit(self.hosts[name], commands[not has_verifier].replace("CHECKSUM", checksum))
+                    continue
+                for command in commands:
+                    if name:
+                        self.visit(self.hosts[name], command)
+                    elif command.startswith("bundlegen diagnose"):
+                        self.follow_diagnosis(self.type(command, expect=6))
+                    else:
+                        checksum = "".join(re.findall(r"SHA-256: (\w{32})", self.type(command))) or checksum
+
+    def type(self, command: str, expect: int = 0) -> str:
         """Run a command on the workstation. The passphrases are given without a prompt."""
         self.command_count += 1
         if command.startswith("export "):
@@ -58,16 +77,19 @@ class Operator:
         result = subprocess.run(
             ["bash", "-ec", script], cwd=self.workstation, env=env, capture_output=True, text=True, check=False
         )
-        assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
+        assert result.returncode == expect, f"{command}\n{result.stdout}{result.stderr}"
+        print(f"$ {command}\n{result.stdout}")
         return result.stdout
 
     def visit(self, host: Host, command: str) -> None:
         """Take the drive to a host, run one command in a login shell, and take the drive away again."""
         self.command_count += 1
         self.visits[host.name] += 1
+        self.characters[host.name] += len(command)
         shutil.move(self.workstation / "drive", host.path(MOUNT_POINT))
         result = host.exec(["runuser", "--login", USER, "--command", command], check=False, timeout=400)
         assert result.returncode == 0, f"{host.name}: {command}\n{result.stdout}{result.stderr}"
+        print(f"{host.name}$ {command}\n{result.stdout}")
         shutil.move(host.path(MOUNT_POINT), self.workstation / "drive")
 
 
@@ -76,12 +98,21 @@ def read_public_keys(hosts):
     return {host.exec(command).stdout for host in hosts}
 
 
-def test_printed_steps_create_and_renew_a_production_cluster(make_cluster, boot, kubernetes_version, tmp_path):
-    machines = make_cluster("prod", built_by=only_write_spec)
+def add_operator(host):
+    host.exec(["useradd", "--create-home", USER])
+    host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+
+
+def read_installed_changes(operator):
+    status = json.loads(operator.type("bundlegen status cluster.yaml --json"))
+    return [host["ran"] for host in status["clusters"][0]["hosts"]]
+
+
+def test_printed_steps_create_renew_and_recover_a_production_cluster(make_cluster, boot, kubernetes_version, tmp_path):
+    machines = make_cluster("prod-etcd", built_by=only_write_spec)
     hosts = boot(machines)
     for host in hosts:
-        host.exec(["useradd", "--create-home", USER])
-        host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+        add_operator(host)
     (tmp_path / "drive").mkdir()
     (tmp_path / "passphrase").touch(0o600)
     (tmp_path / "passphrase").write_text("correct horse battery staple\n")
@@ -89,7 +120,7 @@ def test_printed_steps_create_and_renew_a_production_cluster(make_cluster, boot,
 
     operands = " ".join(f"{host.name}={host.address}" for host in machines.hosts)
     steps = operator.type(
-        f"bundlegen init {operands} --name prod --kubernetes-version {kubernetes_version} --production "
+        f"bundlegen init {operands} --name prod-etcd --kubernetes-version {kubernetes_version} --production "
         "--file cluster.yaml"
     )
     # The test hosts have only kubeadm's default etcd image, and may need kubelet settings.
@@ -108,6 +139,19 @@ def test_printed_steps_create_and_renew_a_production_cluster(make_cluster, boot,
     assert list(operator.visits.values()) == [3, 3, 3]
     assert len(first_keys | read_public_keys(hosts)) == 6
     hosts[0].exec([layout.HEALTH_COMMAND, "--cluster"])
-    status = json.loads(operator.type("bundlegen status cluster.yaml --json"))
-    assert [host["ran"] for host in status["clusters"][0]["hosts"]] == ["2-renew"] * 3
-    assert "pki/prod/ca/ca.key" in operator.type("tar -tzf prod-2-renew-backup.tar.gz")
+    assert read_installed_changes(operator) == ["2-renew"] * 3
+    assert "pki/prod-etcd/ca/ca.key" in operator.type("tar -tzf prod-etcd-2-renew-backup.tar.gz")
+
+    reinstalled = hosts[1]
+    reinstalled.spec = replace(reinstalled.spec, machine="reinstalled")
+    reinstalled.reset()
+    add_operator(reinstalled)
+    operator = Operator(tmp_path, operator.hosts, operator.exports)
+    operator.follow_diagnosis(operator.type("bundlegen diagnose cluster.yaml", expect=6))
+    print(f"{operator.command_count} commands, visits: {operator.visits}, characters: {operator.characters}")
+    assert operator.visits == {"infra0": 1, "infra1": 2, "infra2": 1}
+    assert (operator.characters["infra0"] <= 100, operator.characters["infra1"] <= 300) == (True, True)
+    reinstalled.exec([layout.HEALTH_COMMAND, "--cluster"])
+    assert read_installed_changes(operator) == ["2-renew", "3-replace", "2-renew"]
+    assert "pki/prod-etcd/ca/ca.key" in operator.type("tar -tzf prod-etcd-3-replace-backup.tar.gz")
+    operator.type("! bundlegen withdraw cluster.yaml")

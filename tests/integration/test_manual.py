@@ -37,6 +37,7 @@ from tests.support.builds import (
     write_spec,
 )
 from tests.support.download_server import serve_downloads
+from tests.support.e2e.record_commands import remove_sudo_and_drive
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_commands_for, read_code_blocks
 
@@ -177,10 +178,10 @@ def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_pat
     directory = shutil.copytree(running_cluster, tmp_path / "here")
     page = list(read_code_blocks("control-plane.md"))
     merge_into_spec(directory / "cluster.yaml", next(text for kind, text in page if kind == "yaml"))
-    record = (build_cluster_in_process(directory) / "CHANGE.md").read_text()
+    record = (build_cluster_in_process(directory) / "change.json").read_text()
     commands = [text.strip() for kind, text in page if kind == "sh host" and re.match(r"sh |kubeadm |bundlegen-", text)]
     assert commands
-    assert [command for command in commands if command not in record] == []
+    assert [command for command in commands if remove_sudo_and_drive(command) not in record] == []
 
 
 @pytest.mark.long("the commands themselves run in the test above")

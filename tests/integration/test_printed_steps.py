@@ -200,8 +200,8 @@ def test_restore_steps_copy_the_snapshot_and_stop_all_members_first(tmp_path: Pa
     calls = paste_steps(shell, tmp_path, output)
     drive = "drive/prod-2-restore"
     assert (tmp_path / drive / remote_name).read_bytes() == snapshot
-    runs = [call[2:] for call in calls if call[-1].endswith(("stop", "--no-etcd", "--write-back"))]
-    assert runs[:2] == [[f"{drive}/infra{index}.run", "--", "stop"] for index in (0, 1)]
+    runs = [call[2:] for call in calls if call[-1].endswith(("--no-etcd", "--write-back")) and "prepare" not in call]
+    assert runs[:2] == [[f"{drive}/infra{index}.run", "--", "stop", "--write-back"] for index in (0, 1)]
     assert runs[2][-1].endswith(" uninstall --no-etcd")
     assert runs[3:] == [[f"{drive}/infra{index}.run", "--", "--write-back"] for index in (0, 1)]
     assert calls[-2] == ["sudo", "systemctl", "restart", "kubelet"]
@@ -211,7 +211,7 @@ def test_restore_steps_name_a_snapshot_that_is_already_on_the_hosts(tmp_path: Pa
     write_spec(tmp_path, make_spec_data(1))
     run_bundlegen(tmp_path, "build", "cluster.yaml")
     output = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", f"sha256:{'5' * 64}").stdout
-    assert output.index("5" * 64) < output.index("infra0.run -- stop\n") < output.index("infra0.run -- --write-back\n")
+    assert output.index("5" * 64) < output.index("infra0.run -- stop") < output.index("infra0.run -- --write-back\n")
 
 
 @pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)

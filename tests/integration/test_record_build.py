@@ -18,6 +18,7 @@ from bundlegen.record.blocks import CommandBlock
 from bundlegen.record.bundle_commands import format_checksum_command
 from bundlegen.record.files import load_change_record as read_change
 from tests.support.cli import run_bundlegen
+from tests.support.e2e.record_commands import remove_sudo_and_drive
 from tests.support.prerequisites import require_command
 
 PART_SIZE = 50_000
@@ -123,7 +124,8 @@ def test_transfer_commands_in_record_print_expected_output(directory: Path, chan
     shutil.copytree(change_dir, tmp_path / "change")
     (tmp_path / "change/allowed_signers").write_text(f"board@example.net {key}")
     executed = []
-    for command in document.build_document(change, CREATE.render_narrative(change)).commands():
+    for printed in document.build_document(change, CREATE.render_narrative(change)).commands():
+        command = printed._replace(text=remove_sudo_and_drive(printed.text))
         if command.where.startswith("In the change directory"):
             command_dir = tmp_path / "change"
         elif command.text.startswith(("cat ", "sha256sum ")):

@@ -79,8 +79,8 @@ def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     assert f"  sudo {layout.APPLY_COMMAND} /mnt/usb/prod-2-configure/infra0.run -- --write-back\n" in result.stdout
     for name in ("CHANGE.md", "change.html"):
         text = re.sub(r"</?(wbr|span)[^>]*>", "", (change / name).read_text())
-        assert f"{layout.APPLY_COMMAND} infra0.run" in text
-        assert "sh infra0.run" not in text
+        assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-2-configure/infra0.run" in text
+        assert not re.search(r"\bsh \S*infra0.run", text)
     assert_signed_change_is_reproducible(change, directory)
 
 
@@ -97,7 +97,7 @@ def test_steps_use_ssh_keygen_on_replaced_or_moved_host(directory: Path) -> None
     assert f"sh {SIGNED_RUNNER} infra0.run -- --write-back" in result.stdout, result.stderr
     assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-3-restore/infra1.run -- --write-back" in result.stdout
     text = (directory / "out/prod/3-restore/CHANGE.md").read_text()
-    assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop`" in text
+    assert f"| infra1 | `sudo {layout.APPLY_COMMAND} /mnt/usb/prod-3-restore/infra1.run -- stop --write-back`" in text
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,9 @@ def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_k
 def run_host_steps(output: str, files: Path, home: Path) -> bool:
     """Paste the printed commands for infra0 into a shell in ``files``, and return whether they start the bundle."""
     commands = re.findall(r"^  (sudo .*)$", re.sub(r"/mnt/usb/[\w-]+", str(files), output), re.MULTILINE)
-    (home / "sh").write_text('#!/bin/bash\n[[ $1 == *.run ]] && echo started || exec /bin/sh "$@"\n')
+    (home / "sh").write_text(
+        '#!/bin/bash\n[[ $1 == *.run || $1 == $HOME/[er] ]] && echo started || exec /bin/sh "$@"\n'
+    )
     (home / "sh").chmod(0o755)
     script = "\n".join([f"PATH={home}:$PATH HOME={home}", 'sudo() { "$@"; }', *commands])
     script = script.replace(SIGNERS_FILE, str(home / "signers")).replace(SIGNED_RUNNER, str(home / "runner"))

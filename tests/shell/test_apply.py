@@ -151,6 +151,8 @@ def test_bundle_for_another_host_and_base_bundle_are_refused(target):
         target.put_signed_bundle(payload)
         assert target.apply().returncode == WRONG_HOST
     assert not target.host.path(PKI).exists()
+    target.put_signed_bundle(Payload("infra1", MEMBERS))
+    assert "whose bundle is infra0.run" in target.apply().stderr
 
 
 def test_member_that_lost_its_address_can_only_report_snapshot_and_uninstall(target):

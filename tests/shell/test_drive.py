@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import shutil
 
 import pytest
@@ -9,8 +10,10 @@ import pytest
 from bundlegen import layout
 from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.record.bundle_commands import SIGNED_RUNNER
+from tests.older import OldRelease
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
+from tests.support.shell.hints import read_report_file
 from tests.support.shell.signing import SIGNER
 
 DRIVE = "/media/my drive"
@@ -51,13 +54,15 @@ def reconcile(site, drive, expect):
 
 def test_drive_gets_the_receipts_of_every_outcome_but_only_on_request(host, site, drive):
     other_pod = host.write("/etc/kubernetes/manifests/other.yaml")
-    run(host, INSTALL, expect=11)
+    hint = run(host, INSTALL, expect=11).splitlines()
+    [retry] = (line.partition(": ")[2] for line in hint if line.startswith("To run this bundle again"))
+    assert shlex.split(retry) == ["sudo", *shlex.split(INSTALL)]
     assert not host.path("/var/lib/bundlegen").exists()
     assert reconcile(site, drive, 6) == "failed"
 
     other_pod.unlink()
     before = set(drive.rglob("*"))
-    run(host, f"cd '{DRIVE}' && sh infra0.run")
+    assert "again with: -- --write-back" in run(host, f"cd '{DRIVE}' && sh infra0.run")
     assert set(drive.rglob("*")) == before
 
     assert "Already installed" in run(host, INSTALL)
@@ -108,7 +113,7 @@ def carry(host, site, *words):
 
 
 def enroll(host, site):
-    run(host, *carry(host, site, "enroll"))
+    run(host, carry(host, site, "enroll")[-1])
     run_bundlegen(site, "enroll", "cluster.yaml", str(host.path("/media/prod-enroll")))
 
 
@@ -116,7 +121,7 @@ def test_script_that_was_replaced_on_the_drive_does_not_run(host, site, keys):
     write_production_spec(site, keys)
     [command] = carry(host, site, "enroll")
     host.write("/media/prod-enroll/enroll.run", "echo replaced\n")
-    assert run(host, command, expect=1) == ""
+    assert run(host, command, expect=1) == "wrong checksum\n"
 
 
 def test_enrollment_establishes_the_signer_of_a_new_host_but_not_of_an_installed_one(host, site, keys):
@@ -167,6 +172,50 @@ def test_control_plane_verifies_its_first_bundle_and_leaves_its_receipts(host, s
     assert f"Signed by {SIGNER}" in run(host, f"{command} --ignore etcd --ignore forwarding --ignore system")
     receipts = host.path("/media/prod-create/receipts").iterdir()
     assert {json.loads(file.read_text())["outcome"] for file in receipts} == {"refused", "installed"}
+
+
+def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scripts(host, site, keys):
+    write_production_spec(site, keys)
+    signing = ("--sign-key", str(keys.good))
+    with_verifier, with_checksum = carry(host, site, "report", *signing)
+    run(host, with_verifier, expect=127)
+    assert "Write it down" in run(host, with_checksum)
+    assert read_report_file(host.path("/media/prod-report/infra0.report.txt")).verifier
+    output = run(host, with_verifier)
+    assert (f"Signed by {SIGNER}" in output, "replaces the fingerprint" in output) == (True, True)
+
+    # A script that the trusted key has signed may be an old one, so it must not bring back another signer.
+    signers = host.path(layout.ALLOWED_SIGNERS).read_text()
+    write_production_spec(site, keys, "someone-else")
+    carry(host, site, "enroll", *signing)
+    run(host, f"{layout.APPLY_COMMAND} /media/prod-enroll/enroll.run -- --write-back")
+    assert host.path("/media/prod-enroll/infra0.enroll.json").exists()
+    assert host.path(layout.ALLOWED_SIGNERS).read_text() == signers
+
+    run(host, f"{layout.APPLY_COMMAND} --identify /media/prod-enroll/enroll.run", expect=11)
+    renamed = f"cd /media/prod-enroll && cp enroll.run infra0.run && {layout.APPLY_COMMAND} infra0.run -- --write-back"
+    assert "renamed copy of enroll.run" in run(host, renamed, expect=11)
+
+
+@pytest.mark.parametrize(
+    "version",
+    ["0.7.0", *(pytest.param(old, marks=pytest.mark.long("as for 0.7")) for old in ("0.4.0", "0.5.0", "0.6.0"))],
+)
+def test_verifier_of_an_earlier_release_runs_a_signed_report(host, site, keys, tmp_path, version):
+    trust = {"signer": SIGNER, "signers": [keys.allowed.decode().splitlines()[0]]}
+    write_spec(site, make_spec_data(1, trust=trust, **SANDBOX_FIELDS))
+    signing = ("--sign-key", str(keys.good))
+    assert OldRelease(tmp_path / "release", version).run(["build", "cluster.yaml", *signing], site).returncode == 0
+    shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
+    run(host, "sh /media/infra0.run")
+    with_verifier, _ = carry(host, site, "report", *signing)
+    assert f"Signed by {SIGNER}" in run(host, with_verifier)
+    assert read_report_file(host.path("/media/prod-report/infra0.report.txt")).installed.version == version
+    # The first boot of a golden image installs a file only if this shows a digest.
+    assert "\ndigest \n" in run(host, f"{layout.APPLY_COMMAND} --identify /media/prod-report/report.run")
+    script = host.path("/media/prod-report/report.run")
+    script.write_bytes(script.read_bytes() + b"x")
+    run(host, with_verifier, expect=12)
 
 
 def test_report_travels_on_the_drive(host, site):

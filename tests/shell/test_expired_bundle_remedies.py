@@ -1,6 +1,7 @@
 """Bundles whose certificates expired before they were run."""
 
 import json
+import re
 import shutil
 from contextlib import contextmanager
 from datetime import timedelta
@@ -12,7 +13,7 @@ from tests.shell.test_workstation_remedies import OLD_TAG, Site, find_commands
 from tests.support.builds import run_cli_in_process
 from tests.support.shell.change_payloads import THREE_MEMBERS, replace_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
-from tests.support.shell.hints import follow_diagnose_hint
+from tests.support.shell.hints import DIAGNOSE_HINT
 from tests.support.shell.members import LOCAL_MEMBER, member_list_json, read_membership_requests
 from tests.support.shell.payload import Payload
 
@@ -52,11 +53,14 @@ def test_expired_restore_bundle_is_replaced_by_the_steps_of_diagnose(site):
         path.write_bytes(VALID_SNAPSHOT)
     with long_ago():
         site.type("bundlegen restore cluster.yaml --snapshot snap.db")
-    follow_diagnose_hint(site.host, site.run("2-restore", expect=11), "prod")
+    assert DIAGNOSE_HINT in site.run("2-restore", expect=11)
+    site.type("bundlegen report cluster.yaml")
+    shutil.copy(site.directory / "out/prod/report/report.run", site.host.path("/media"))
+    assert site.host.execute("/bin/sh", "/media/report.run", "--", "--write-back").returncode == 0
     report = shutil.copy(site.host.path("/media/infra0.report.txt"), site.directory)
     result = run_cli_in_process(site.directory, "diagnose", "cluster.yaml", report, "--snapshot", "snap.db", "--json")
     for step in json.loads(result.stdout)["steps"]:
-        if step["place"] == "workstation":
+        if step["place"] == "workstation" and not re.search("reconcile|backup", step["command"]):
             site.type(step["command"])
     site.run("4-restore")
     assert site.host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE

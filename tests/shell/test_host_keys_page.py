@@ -16,10 +16,12 @@ SANDBOX_FIELDS = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": 
 
 
 def run_on_workstation(workstation, drive, commands):
-    """Run the commands with the host's drive."""
-    commands = commands.replace(MOUNT_POINT, str(drive))
+    """Run the commands with the host's drive, the page's variable, and no prompt for a passphrase."""
+    commands = commands.replace(MOUNT_POINT, str(drive)).replace("ssh-keygen ", "ssh-keygen -N '' ")
+    key = workstation / "signing-key"
+    signing = {"BUNDLEGEN_SIGN_KEY": str(key)} if key.exists() else {}
     script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{commands}'
-    env = make_environment(HOME=str(workstation))
+    env = make_environment(HOME=str(workstation), BUNDLEGEN_CA_PASSPHRASE_FILE="passphrase", **signing)
     result = subprocess.run(
         ["bash", "-euc", script], cwd=workstation, env=env, capture_output=True, text=True, check=False
     )
@@ -49,8 +51,9 @@ def follow_page(page, host, workstation):
     host.path("/var/run").symlink_to("/run")
     drive = host.path(USB_DIR)
     drive.mkdir(parents=True, exist_ok=True)
-    (workstation / ".ssh").mkdir(parents=True)
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", workstation / ".ssh/id_ed25519"], check=True)
+    workstation.mkdir()
+    (workstation / "passphrase").touch(0o600)
+    (workstation / "passphrase").write_text("correct horse battery staple\n")
     host_output = ""
     for kind, text in read_code_blocks(page):
         if kind == "sh":
@@ -66,8 +69,7 @@ def follow_page(page, host, workstation):
 def test_production_page_and_a_renewal_certify_the_keys_that_the_host_printed(host, tmp_path):
     workstation = tmp_path / "workstation"
     host_output = follow_page("production.md", host, workstation)
-    renew = "bundlegen renew cluster.yaml --ca-passphrase-file passphrase.txt --sign-key ~/.ssh/id_ed25519"
-    run_on_workstation(workstation, host.path(USB_DIR), renew)
+    run_on_workstation(workstation, host.path(USB_DIR), "bundlegen renew cluster.yaml")
     first, renewed = (
         json.loads((workstation / "out/prod-etcd" / change / "change.json").read_text())["hosts"][0]["keyFingerprint"]
         for change in ("create", "2-renew")

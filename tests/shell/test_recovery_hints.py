@@ -9,7 +9,7 @@ import pytest
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, replace_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
-from tests.support.shell.hints import find_report_command, follow_diagnose_hint
+from tests.support.shell.hints import DIAGNOSE_HINT
 from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, kill_peers, member_list_json, read_membership_requests
 from tests.support.shell.payload import CLUSTER_STATE_DIR, GUARD, HEALTH, KUBELET_CONFIG, PKI, Payload, get_leaf_pair
 
@@ -81,7 +81,7 @@ def test_certificates_renewed_by_kubeadm_are_accepted_only_from_the_cluster_ca(h
 
 
 @pytest.mark.long("it waits for timeouts, and a regression would affect only a hint")
-def test_health_prints_working_report_command_when_quorum_is_lost(host):
+def test_health_refers_to_diagnose_when_quorum_is_lost(host):
     payload = Payload(members=THREE_MEMBERS)
     host.ensure_installed(payload)
     host.set_stub("etcd-mode", "waiting")
@@ -90,8 +90,8 @@ def test_health_prints_working_report_command_when_quorum_is_lost(host):
     report = json.loads(result.stdout)
     assert (result.returncode, report["level"]) == (14, "down")
     [hint] = [entry["hint"] for entry in report["checks"] if entry["name"] == "member"]
-    assert find_report_command(host.expect_exit(14, payload)) == "sh infra0.run -- report"
-    assert follow_diagnose_hint(host, hint).etcd.is_running
+    assert DIAGNOSE_HINT in host.expect_exit(14, payload)
+    assert DIAGNOSE_HINT in hint
 
 
 def test_last_line_of_health_is_one_line_that_leads_to_diagnose(three):
@@ -101,16 +101,16 @@ def test_last_line_of_health_is_one_line_that_leads_to_diagnose(three):
         result = three.execute(HEALTH, *options)
         last_line = result.stdout.splitlines()[-1]
         assert (result.returncode, last_line.startswith(start)) == (exit_code, True), result.stdout
-        assert find_report_command(last_line) == f"bash {CLUSTER_STATE_DIR}/bundle/install.sh report"
+        assert last_line.endswith(DIAGNOSE_HINT)
 
 
 @pytest.mark.long("tests only a hint")
-def test_guard_prints_working_report_command_when_the_data_is_lost(host):
+def test_guard_refers_to_diagnose_when_the_data_is_lost(host):
     host.ensure_installed(Payload())
     shutil.rmtree(host.path("/var/lib/etcd/member"))
     result = host.execute("/bin/bash", "-p", GUARD)
     assert result.returncode == 1
-    assert follow_diagnose_hint(host, result.stderr).data is None
+    assert DIAGNOSE_HINT in result.stderr
 
 
 @pytest.mark.long("it checks only a message")
@@ -134,7 +134,7 @@ def test_install_without_data_or_quorum_refers_to_diagnose(host, payload):
     assert not host.path(CLUSTER_STATE_DIR).exists()
     result = host.install(payload)
     assert result.returncode == 11
-    assert find_report_command(result.stderr) == "sh infra0.run -- report"
+    assert DIAGNOSE_HINT in result.stderr
 
 
 def change_firewall_rules(host, verb, *ports):

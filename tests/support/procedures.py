@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from bundlegen.commands.parser import parse_command_line
 from bundlegen.record.procedure import PLACE_NAMES, Procedure
-from tests.support.e2e.record_commands import parse_record_commands
+from tests.support.e2e.record_commands import parse_record_commands, remove_sudo_and_drive
 from tests.support.site_choices import PLAIN_SITE
 from tests.support.sites import Site
 
@@ -51,7 +51,7 @@ def parse_record_steps(change: Path) -> list[ShownStep]:
         key=lambda step: int(step[0]),
     )
     return [
-        ShownStep(number + title, [(command.host, command.text) for command in parse_record_commands(body)])
+        ShownStep(number + title, [(command.host, command.line) for command in parse_record_commands(body)])
         for number, title, body in steps
     ]
 
@@ -59,23 +59,18 @@ def parse_record_steps(change: Path) -> list[ShownStep]:
 def parse_terminal_steps(output: str) -> list[ShownStep]:
     """Return the steps that a build prints, without the commands that only the workstation's files allow it to add.
 
-    A heading is the entire text of its step. The commands are for root in the bundle's directory, as in the record.
+    A heading is the entire text of its step.
     """
     steps = []
     for body in re.split(r"^(?=\d{1,2}\. )", output, flags=re.MULTILINE)[1:]:
         commands = [("", command) for command in re.findall(r"^  \(cd .*? && (.*)\)$", body, re.MULTILINE)]
         for names, lines in re.findall(r"^On (.*?)(?:, one at a time.*)?:\n((?:  .*\n)+)", body, re.MULTILINE):
             for host, line in zip(names.split(", "), cycle(lines.splitlines())):
-                if not (command := _remove_sudo_and_drive(line)).endswith("> /root/allowed_signers"):
-                    commands.append((host, command))
+                assert line.startswith("  sudo ")
+                if not remove_sudo_and_drive(line.strip()).endswith("> /root/allowed_signers"):
+                    commands.append((host, line.strip()))
         steps.append(ShownStep(" ".join(body.split()), commands))
     return steps
-
-
-def _remove_sudo_and_drive(line: str) -> str:
-    assert line.startswith("  sudo ")
-    command = shlex.split(line)[3] if line.startswith("  sudo sh -c ") else line.removeprefix("  sudo ")
-    return re.sub(r"^cd /mnt/usb/\S+ && |/mnt/usb/\S+/|( --)? --write-back", "", command)
 
 
 def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
@@ -93,9 +88,11 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
     assert plan is None or plan["procedure"] == record["procedure"]
 
     steps = list_stored_steps(Procedure.model_validate(record["procedure"]))
-    assert parse_record_steps(change) == steps
-    for shown, step in zip(parse_terminal_steps(result.stdout), steps, strict=True):
-        assert (shown.heading[: len(step.heading)], shown.commands) == step
+    for shown, recorded, step in zip(
+        parse_terminal_steps(result.stdout), parse_record_steps(change), steps, strict=True
+    ):
+        assert (shown.heading[: len(step.heading)], shown.commands) == recorded
+        assert (recorded.heading, [(host, remove_sudo_and_drive(line)) for host, line in recorded.commands]) == step
     _run_workstation_commands(site, result.stdout)
     for text in re.findall(r"`bundlegen (\S+ cluster\.yaml[^`]*)`", (change / "CHANGE.md").read_text()):
         assert parse_command_line(shlex.split(text)), text

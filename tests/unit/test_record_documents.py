@@ -110,7 +110,7 @@ def test_markdown_fits_a_ticket_for_any_number_of_hosts(count: int, sections_mov
     assert re.findall("^## (.*)$", text, re.MULTILINE) == SECTIONS
     assert "CHANGE-annex.md" in text
     assert ("This section is in `CHANGE-annex.md`" in text) == sections_move
-    assert f"`sh infra{count - 1}.run`" in text + annex
+    assert f"/infra{count - 1}.run -- --write-back`" in text + annex
 
 
 MARKUP = "<script>alert(1)</script> | *b* [x](http://y) _z_ ~s~ # \\ &amp;"

@@ -16,7 +16,7 @@ from bundlegen.record import blocks, document
 from bundlegen.record.procedure import PLACE_NAMES
 from tests.support import records
 from tests.support.document_facts import parse_markdown_blocks
-from tests.support.e2e.record_commands import PrintedCommand, parse_record_commands
+from tests.support.e2e.record_commands import PrintedCommand, parse_record_commands, remove_sudo_and_drive
 from tests.support.records import make_narrative, render_record_documents
 
 SHA256 = re.compile(r"[0-9a-f]{64}")
@@ -28,12 +28,14 @@ def list_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
 
 def list_install_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
     """Return the commands that install a bundle."""
-    return [command for command in list_commands(record) if re.fullmatch(r"sh infra\d\.run", command.text)]
+    return [command for command in list_commands(record) if command.text.endswith(".run -- --write-back")]
 
 
 def test_record_covers_only_the_hosts_in_the_change() -> None:
     record = records.make_configure_record(5, hosts=(1, 4))
-    assert [command.text for command in list_install_commands(record)] == ["sh infra1.run", "sh infra4.run"]
+    assert [command.text for command in list_install_commands(record)] == [
+        f"sudo sh /mnt/usb/prod-etcd-2-configure/{name}.run -- --write-back" for name in ("infra1", "infra4")
+    ]
     text = render_record_documents(record)["CHANGE.md"].decode()
     assert "| infra1 | create | create |" in text
     assert "infra0.run" not in text
@@ -45,7 +47,7 @@ def test_record_covers_only_the_hosts_in_the_change() -> None:
 )
 def test_rollback_targets_the_previous_change(record: dict[str, Any]) -> None:
     """The installed copy must be told its target, or it would roll back whichever change is the newest."""
-    assert [command.text for command in list_commands(record) if "rollback" in command.text] == [
+    assert [remove_sudo_and_drive(command.text) for command in list_commands(record) if "rollback" in command.text] == [
         *(f"sh infra{number}.run -- rollback" for number in (2, 1, 0)),
         *["bash /var/lib/bundlegen/prod-etcd/bundle/install.sh rollback --to create --yes"] * 3,
     ]
@@ -118,7 +120,7 @@ RECORDS = {
 @pytest.mark.parametrize("name", RECORDS)
 def test_markdown_preserves_every_command_with_its_host_and_output(name: str) -> None:
     markdown = render_record_documents(RECORDS[name])["CHANGE.md"].decode()
-    places = {f"On {place}, as root": place for place in PLACE_NAMES.values()}
+    places = {f"On {place}": place for place in PLACE_NAMES.values()}
     assert parse_record_commands(markdown) == [
         PrintedCommand(command.host or places.get(command.where, ""), command.text, "\n".join(command.expected_output))
         for command in list_commands(RECORDS[name])

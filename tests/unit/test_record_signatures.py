@@ -11,6 +11,7 @@ from bundlegen import layout
 from bundlegen.record import document
 from bundlegen.record.bundle_commands import SIGNED_RUNNER
 from tests.support import records
+from tests.support.e2e.record_commands import remove_sudo_and_drive
 
 SIGNER = "ops@example.net"
 TRUST = {
@@ -25,7 +26,8 @@ SIGNER_REMOVED = {"field": "trust.signer", "old": SIGNER, "new": ""}
 def list_runners(record: dict[str, Any]) -> dict[str, str]:
     """Map the arguments of each infra0.run command in the record to the words that precede the bundle."""
     record_document = document.build_document(records.parse_record(record), records.make_narrative(record))
-    matches = (re.fullmatch(r"(.*) infra0\.run ?(.*)", command.text) for command in record_document.commands())
+    commands = (remove_sudo_and_drive(command.text) for command in record_document.commands())
+    matches = (re.fullmatch(r"(.*) infra0\.run ?(.*)", command) for command in commands)
     return {match[2]: match[1] for match in matches if match}
 
 

@@ -15,6 +15,7 @@ from tests.support.recovery.broken_sites import (
     find_saving_step,
     list_commands,
     list_kinds,
+    list_repair_steps,
     read_old_check,
     read_old_run,
 )
@@ -448,7 +449,7 @@ def test_masked_runtime_of_a_package_is_unmasked_and_started_before_the_bundle_r
     rehearsal = break_site("member_stopped db2")
     check = read_old_check(name="runtime", verdict="warning", text="it does not respond")
     edit_report(rehearsal, "db2", masked_units=("containerd.service",), checks=(check,), has_payload=False)
-    unmask, start, bundle, _ = rehearsal.diagnose().steps
+    unmask, start, bundle, _ = list_repair_steps(rehearsal.diagnose())
     assert (unmask.command, bundle.command) == ("systemctl unmask containerd.service", "sh db2.run")
     assert start.description.startswith("Start the container runtime")
 

@@ -17,6 +17,7 @@ from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 
 _RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
+_RELEASES_WITHOUT_WRITE_BACK: Final = (*_RELEASES_WITHOUT_RECOVERY, "0.5.", "0.6.")
 
 
 def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iterator[tuple[Change, Cluster]]:
@@ -27,13 +28,15 @@ def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iter
         # In a first restore, the hosts derive the ID from the snapshot. It stays unknown, as after an adoption.
         if entry.operation in ("create", "restore") and not entry.moves_in:
             cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or store_token)
-        can_recover = not entry.bundlegen.startswith(_RELEASES_WITHOUT_RECOVERY)
+        facts = BundleFacts(
+            can_recover=not entry.bundlegen.startswith(_RELEASES_WITHOUT_RECOVERY),
+            can_write_back=not entry.bundlegen.startswith(_RELEASES_WITHOUT_WRITE_BACK),
+        )
         change = Change(
             number=entry.number,
             operation=entry.operation,
             bundles={
-                name: BundleFacts(key_ids=compute_key_ids(entry.public_keys.get(name, {})), can_recover=can_recover)
-                for name in entry.hosts
+                name: facts._replace(key_ids=compute_key_ids(entry.public_keys.get(name, {}))) for name in entry.hosts
             },
             members={member.name: member.address for member in entry.members},
             cluster_id=cluster_id,

@@ -26,12 +26,14 @@ class BundleFacts(NamedTuple):
         key_ids: The IDs of the private keys that the host must hold. Empty if the bundle carries its keys.
         exists: Whether the file is in the output directory.
         can_recover: Whether its installer can start a member that is down, as of bundlegen 0.5.
+        can_write_back: Whether its installer can leave the receipts next to the bundle, as of bundlegen 0.7.
     """
 
     expiry: datetime | None = None
     key_ids: frozenset[str] = frozenset()
     exists: bool = True
     can_recover: bool = True
+    can_write_back: bool = True
 
 
 class CaState(Enum):
@@ -115,6 +117,7 @@ class Site:
     Attributes:
         cluster: The specification as it is written now, with the defaults and the binaries that a build would use.
         spec: The path of the specification file.
+        signers_file: The path of the allowed signers file, if the specification names one.
         store: The path of the store, which may not exist.
         output: The directory that contains the change directories.
         changes: The active changes, oldest first. Empty if the store is lost or has a conflict.
@@ -146,6 +149,7 @@ class Site:
     store: Path
     output: Path
     now: datetime
+    signers_file: Path | None = None
     changes: tuple[Change, ...] = ()
     history: History = field(default_factory=History)
     withdrawn: frozenset[str] = frozenset()

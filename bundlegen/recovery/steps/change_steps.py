@@ -6,7 +6,9 @@ which hosts need a step, and the options and files that their bundles need.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import TypeAlias
 
 from bundlegen.plan.procedure import plan_procedure
@@ -62,14 +64,21 @@ class Follower:
         control_planes.complete_control_planes(runbook)
         self._follow(self._procedure.verification)
 
-    def _check_cluster(self) -> None:
-        """Add the check of all members. One host is enough, because it asks the others."""
-        host_steps.wait_for_health(self._runbook, self._runbook.get_final_member(), "Check the cluster.")
+    def _check_cluster(self, *, is_optional: bool = False) -> None:
+        """Add the check of all members. One host is enough, because it asks the others.
+
+        As in the change's own procedure, it can be optional if it directly follows the host's bundle.
+        """
+        steps, machine = self._runbook.steps, self._runbook.get_final_member()
+        follows_bundle = any(step.target == machine.target and step.run and step.run.writes_back for step in steps[-1:])
+        host_steps.wait_for_health(self._runbook, machine, "Check the cluster.")
+        if is_optional and follows_bundle:
+            steps[-1] = replace(steps[-1], purpose="optional-check")
 
     def _follow(self, steps: Sequence[procedure.Step]) -> None:
         for step in steps:
             if step.kind == "wait-for-members":
-                self._check_cluster()
+                self._check_cluster(is_optional=step.optional)
             elif step.place == "host":
                 self._follow_on_hosts(step)
             elif self._applies_to_unlisted_machines(step):
@@ -85,18 +94,23 @@ class Follower:
             if treatment == "bundle":
                 control_planes.install_files(runbook, machine)
             elif treatment == "command" or (treatment == "api-server" and control_planes.accept_step(machine, step)):
-                directory = runbook.site.output / self._change.name
-                runbook.add_host_step(
-                    machine,
-                    _describe(step),
-                    _format_command(runbook, step, action),
-                    step.expected_result,
-                    copy=[directory / name for name in action.copy_files],
-                    fetch=[Fetch(f"{HOST_DIR}/{name}", runbook.site.output / name) for name in action.fetch_files],
-                    exit_codes=step.exit_codes,
-                )
+                self._add_action(machine, step, action)
                 if step.kind == "stop-api-server":
                     control_planes.end_unmanaged_api_server(runbook, machine)
+
+    def _add_action(self, machine: Machine, step: procedure.Step, action: procedure.Action) -> None:
+        runbook, description, expected = self._runbook, _describe(step), step.expected_result
+        copy = [runbook.site.output / self._change.name / name for name in action.copy_files]
+        fetch = [Fetch(f"{HOST_DIR}/{name}", runbook.site.output / name) for name in action.fetch_files]
+        if step.bundle_verb:
+            arguments = shlex.join([step.bundle_verb, *step.bundle_options])
+            runbook.run_bundle(
+                machine, self._change, arguments, description=description, expected=expected, copy=copy, fetch=fetch
+            )
+        else:
+            runbook.add_host_step(
+                machine, description, action.command, expected, copy=copy, fetch=fetch, exit_codes=step.exit_codes
+            )
 
     def _applies_to_unlisted_machines(self, step: procedure.Step) -> bool:
         """Leave out what needs the names of the control planes, and endpoints that end up as they were."""

@@ -37,7 +37,7 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     words = ["uninstall", "--local", *machine.guard]
     run_verb(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
-    machine.change_number, machine.open_change = 0, ""
+    machine.change_number, machine.open_change, machine.is_blank = 0, "", True
     machine.has_payload = machine.has_verifier = machine.has_rescue_commands = machine.has_edited_files = False
 
 

@@ -10,7 +10,7 @@ from bundlegen import layout
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.inputs.report import Report, has_release
-from bundlegen.recovery.result import Target
+from bundlegen.recovery.result import Purpose, Target
 
 
 @dataclass
@@ -60,6 +60,10 @@ class Machine:
         open_change: The name of the change whose run was interrupted, if any.
         expected_data: The value of ``--expect-data``. Empty if the data is unknown, or a step has replaced it.
         has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
+        is_blank: Whether it is known to have no bundle installed, so that report.run can tell it whom to trust.
+        has_verifier: Whether a bundle has installed bundlegen-apply on it.
+        enrolled_verifier: The checksum of what its bundlegen-apply trusts, if that has preceded its first bundle.
+        signers_step: The command and the purpose of the last step that has named the trusted keys on it.
         has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
         has_new_install: Whether a step has run a bundle on it.
         has_edited_files: Whether its bundle needs ``--ignore edits``.
@@ -76,8 +80,10 @@ class Machine:
     open_change: str = ""
     expected_data: str = ""
     has_foreign_history: bool = False
+    is_blank: bool = False
     has_verifier: bool = False
-    signers_command: str = ""
+    enrolled_verifier: str = ""
+    signers_step: tuple[str, Purpose] | None = None
     has_payload: bool = False
     has_rescue_commands: bool = False
     has_used_enrollment: bool = False
@@ -100,13 +106,14 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
     is_adopted = survey.timeline.needs_adoption
     if report is None:
         if target.name in survey.lost or survey.timeline.find_newest_change(target.name) is None:
-            return Machine(target, None, expected_data="none")
+            return Machine(target, None, expected_data="none", is_blank=True)
         number = 0 if is_adopted else survey.timeline.current.number
         return Machine(
             target,
             None,
             number,
             has_foreign_history=is_adopted,
+            has_verifier=survey.site.history.has_installed_verifier(target.name),
             has_payload=True,
             api_server=_describe_api_server(survey, target, None),
         )
@@ -123,6 +130,8 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         expected_data=_format_expected_data(survey, target, report, is_restore=is_restore),
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
+        is_blank=installed is None and not report.interrupted_change and not report.unmounted,
+        enrolled_verifier=report.verifier,
         has_edited_files=_has_edited_files(report),
         lacks_settings=any(run.code == "configuration" for run in report.list_failed_runs("install")),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),

@@ -14,14 +14,17 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.plan.model import Plan
-from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
+from bundlegen.procedure.completion import BACKUP_DESCRIPTION, describe_import, format_backup_command
+from bundlegen.record.bundle_commands import compute_verifier_checksum, format_bundle_command, format_signers_command
+from bundlegen.record.visit import WRITE_BACK_VERBS
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Member
 from bundlegen.recovery.inputs import legacy
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import BundleFacts, CaState, Change
-from bundlegen.recovery.result import Fetch, NoPlanError, RecoveryStep, Target
+from bundlegen.recovery.result import HOST_DIR as HOST_DIR
+from bundlegen.recovery.result import Fetch, FileRun, NoPlanError, Proof, Purpose, RecoveryStep, Target
 from bundlegen.recovery.steps.forecast import Forecast
 from bundlegen.recovery.steps.machine_state import Machine, describe_machine
 from bundlegen.recovery.steps.spec_edits import SpecEditor
@@ -29,7 +32,6 @@ from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import SPEC, Command
 
-HOST_DIR: Final = "/root"
 EXIT_UNHEALTHY: Final = 14
 _MAX_ATTEMPTS: Final = 3
 _WRAPPED_VERBS: Final = {
@@ -65,6 +67,8 @@ class Runbook:
         self._attended: set[Target] = set()
         self._is_history_ready = False
         self._has_report_script = False
+        self._script_trust: Trust | None = None
+        self._receipt_holders: dict[Target, None] = {}
         self._payload_id: str | None = None
 
     def get_machine(self, target: Target, report: Report | None) -> Machine:
@@ -122,10 +126,14 @@ class Runbook:
         self, description: str, command: Command | str | None, expected: str, *, exit_codes: tuple[int, ...] = (0,)
     ) -> None:
         """Add a step on the workstation."""
-        text = None if command is None else str(command)
         self.steps.append(
             RecoveryStep(
-                place="workstation", description=description, command=text, expected=expected, exit_codes=exit_codes
+                place="workstation",
+                description=description,
+                command=None if command is None else str(command),
+                expected=expected,
+                exit_codes=exit_codes,
+                bundlegen_command=command if isinstance(command, Command) else None,
             )
         )
 
@@ -136,9 +144,11 @@ class Runbook:
         command: str | None,
         expected: str,
         *,
-        copy: Iterable[Path] = (),
+        copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
         exit_codes: tuple[int, ...] = (0,),
+        run: FileRun | None = None,
+        purpose: Purpose = "other",
     ) -> None:
         """Add a step on a machine. Files that the machine has received already are not copied again."""
         new_files = tuple(path for path in copy if machine.files.get(path.name) != path)
@@ -153,6 +163,9 @@ class Runbook:
                 exit_codes=exit_codes,
                 copy=new_files,
                 fetch=tuple(fetch),
+                files=tuple(copy),
+                run=run,
+                purpose=purpose,
             )
         )
 
@@ -285,7 +298,7 @@ class Runbook:
         self.add_workstation_step(
             description,
             Command(request.operation or "build", SPEC, *words, "--quiet"),
-            f"The change is in {self.site.output / change.name}/.",
+            f"Exit status 0. It writes {self.site.output / change.name}/.",
         )
         return change
 
@@ -306,17 +319,18 @@ class Runbook:
         self.add_workstation_step(
             "Import the new public keys.",
             Command("enroll", SPEC, *filter(None, files.values()), without=("--sign-key",)),
-            "Each fingerprint is the one that its host printed. If one differs, stop, and enroll that host again. "
-            "Otherwise, continue here, not with the steps that it prints.",
+            f"For {', '.join(machine.target.name for machine in machines)}, it shows the fingerprint that the host "
+            "printed. If not, stop, and enroll that host again. Continue here, not with the steps that it prints.",
         )
 
     def provide_report_script(self) -> Path:
         """Return the path of report.run, and add the step that writes it unless there is one."""
         script = self.site.output / layout.REPORT_DIR / layout.REPORT_SCRIPT
         if not self._has_report_script:
-            self._has_report_script = True
+            self._has_report_script, self._script_trust = True, self.forecast.spec.trust
             description = "Write the script that examines and repairs any machine."
-            self._prepare_on_workstation(description, Command("report", SPEC), f"Wrote {script}.")
+            expected = f"Wrote {script}. Continue here, not with the steps that it prints."
+            self._prepare_on_workstation(description, Command("report", SPEC), expected)
         return script
 
     def run_report_script(
@@ -325,8 +339,17 @@ class Runbook:
         """Run report.run on a machine, fetch its files with these suffixes, and return their paths."""
         directory, name = self.site.output / layout.REPORT_DIR, machine.target.name
         fetch = [Fetch(f"{HOST_DIR}/{name}{suffix}", directory / f"{name}{suffix}") for suffix in suffixes]
-        script = self.provide_report_script()
-        self.run_file(machine, script, f"--host {name}", description=description, expected=expected, fetch=fetch)
+        script, is_report = self.provide_report_script(), layout.REPORT_SUFFIX in suffixes
+        run = self._prepare_run(machine, script, f"--host {name}", writes_back=True)
+        if any(machine.target == (host.name, host.address) for host in self.site.cluster.all_hosts):
+            run = run._replace(arguments="")
+        if is_report and machine.report is None and run.proof != "none" and not machine.is_blank:
+            if run.proof == "signature":
+                expected += " If the command is missing, the machine was reinstalled: treat it as gone."
+            run = run._replace(proof="either")
+        self._add_run(machine, run, description, expected, fetch=fetch, purpose="report" if is_report else "other")
+        if machine.is_blank and not machine.enrolled_verifier and self._script_trust is not None:
+            machine.enrolled_verifier = compute_verifier_checksum(self._script_trust)
         return [item.destination for item in fetch]
 
     def install(
@@ -347,7 +370,7 @@ class Runbook:
             copy=[*copy, *self.list_payload_files(machine, change)],
         )
         machine.change_number, machine.open_change, machine.has_foreign_history = change.number, "", False
-        machine.has_new_install = True
+        machine.has_new_install, machine.is_blank, machine.enrolled_verifier = True, False, ""
         self.mark_changed(machine)
         machine.has_payload, machine.has_verifier = True, self.site.cluster.trust is not None
 
@@ -398,21 +421,23 @@ class Runbook:
         file = self.site.output / change.name / layout.bundle_name(host)
         # bundlegen-apply takes a lower change number for a replay. Before 0.5, it also always required the address.
         is_accepted = not machine.has_foreign_history and change.members.get(host) in (None, machine.target.address)
-        # The host trusts the keys that its next change was signed for, which need not be those of this change.
-        if trust := self.site.cluster.trust:
-            installed_trust = next((missed.signed_for for missed in self.list_missed_changes(machine)), None) or trust
-            is_accepted &= format_signers_command(change.signed_for or trust) == format_signers_command(installed_trust)
-        self.run_file(
-            machine,
-            file,
-            arguments,
-            description=description,
-            expected=expected,
-            copy=copy,
-            fetch=fetch,
-            has_verifier=machine.has_verifier and is_accepted,
-            signed_for=change.signed_for,
+        if is_accepted:
+            self._establish_signer(machine, change)
+        verb = "install" if arguments[:1] in ("", "-") else arguments.partition(" ")[0]
+        writes_back = verb in WRITE_BACK_VERBS and change.bundles[host].can_write_back
+        run = self._prepare_run(
+            machine, file, arguments, signed_for=change.signed_for, is_accepted=is_accepted, writes_back=writes_back
         )
+        self._add_run(machine, run, description, expected, copy=copy, fetch=fetch)
+        self._receipt_holders[machine.target] = None
+
+    def _establish_signer(self, machine: Machine, change: Change) -> None:
+        """Let report.run give a new machine bundlegen-apply, so that nobody has to type a public key there."""
+        trust = self._script_trust if self._has_report_script else self.forecast.spec.trust
+        is_useful = self.site.cluster.trust is not None and trust is not None and change.signed_for in (None, trust)
+        if is_useful and machine.is_blank and not machine.enrolled_verifier:
+            description = "Let the machine verify the signature of its bundle."
+            self.run_report_script(machine, description, "Exit status 0.", [])
 
     def move_foreign_certificates_aside(self, machine: Machine) -> None:
         """Add a step that moves the machine's foreign certificates and keys aside, if it has any."""
@@ -441,37 +466,117 @@ class Runbook:
         expected: str,
         copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
-        has_verifier: bool = False,
-        signed_for: Trust | None = None,
     ) -> None:
-        """Copy a self-extracting file to a machine and run it, verifying its signature if the site has a signer."""
-        trust, files = self.site.cluster.trust, [file, *copy]
+        """Copy report.run to a machine, and run one of its verbs."""
+        self._add_run(
+            machine, self._prepare_run(machine, file, arguments), description, expected, copy=copy, fetch=fetch
+        )
+
+    def _prepare_run(
+        self,
+        machine: Machine,
+        file: Path,
+        arguments: str,
+        *,
+        signed_for: Trust | None = None,
+        is_accepted: bool = True,
+        writes_back: bool = False,
+    ) -> FileRun:
+        """Choose how a machine verifies a self-extracting file, and add the step that names the keys if it needs that.
+
+        Args:
+            machine: The machine.
+            file: The bundle, or report.run.
+            arguments: The verb and its options.
+            signed_for: The keys of which one has signed the file, if not those of the specification.
+            is_accepted: Whether bundlegen-apply would run the file if it trusts the key.
+            writes_back: See :class:`~bundlegen.recovery.result.FileRun`.
+        """
+        trust = self.site.cluster.trust and (signed_for or self.site.cluster.trust)
+        proof: Proof = "none"
         if trust is not None:
-            files += [file.with_name(layout.CHECKSUMS_FILE), file.with_name(layout.SIGNATURE_FILE)]
-            trust = signed_for or trust
-            signers_command = format_signers_command(trust)
-            if not has_verifier and machine.signers_command != signers_command:
-                machine.signers_command = signers_command
-                self.add_host_step(machine, "Name the trusted signing keys.", signers_command, "No output.")
+            proof = "signature" if is_accepted and self._can_verify(machine, trust) else "checksum"
         signer = "" if trust is None else trust.signer
-        command = format_bundle_command(file.name, arguments, signer=signer, has_verifier=has_verifier and bool(signer))
-        self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch)
+        command = format_bundle_command(file.name, arguments, signer=signer, has_verifier=proof == "signature")
+        run = FileRun(file, command, arguments, proof, writes_back)
+        if trust is not None and proof == "checksum":
+            self._name_signers(machine, trust, "verify-script" if run.is_script else "other")
+        return run
+
+    def _name_signers(self, machine: Machine, trust: Trust, purpose: Purpose) -> None:
+        """Add the step that names the trusted keys, unless the last one on the machine does so for everyone."""
+        command = format_signers_command(trust)
+        if machine.signers_step not in ((command, purpose), (command, "other")):
+            machine.signers_step = command, purpose
+            self.add_host_step(machine, "Name the trusted signing keys.", command, "No output.", purpose=purpose)
+
+    def _can_verify(self, machine: Machine, signed_for: Trust) -> bool:
+        """Return whether the machine has a bundlegen-apply that trusts these keys."""
+        if not machine.has_verifier:
+            return machine.enrolled_verifier == compute_verifier_checksum(signed_for)
+        # The host trusts the keys that its next change was signed for.
+        next_trust = next((missed.signed_for for missed in self.list_missed_changes(machine)), None)
+        installed_trust = next_trust or self.site.cluster.trust or signed_for
+        return format_signers_command(signed_for) == format_signers_command(installed_trust)
+
+    def _add_run(
+        self,
+        machine: Machine,
+        run: FileRun,
+        description: str,
+        expected: str,
+        *,
+        copy: Sequence[Path] = (),
+        fetch: Sequence[Fetch] = (),
+        purpose: Purpose = "other",
+    ) -> None:
+        files = [run.file, *copy]
+        if run.proof != "none":
+            files += [run.file.with_name(layout.CHECKSUMS_FILE), run.file.with_name(layout.SIGNATURE_FILE)]
+        self.add_host_step(
+            machine, description, run.command, expected, copy=files, fetch=fetch, run=run, purpose=purpose
+        )
 
     def import_receipt(self, machine: Machine, change: Change) -> None:
         """Record that the machine has run ``change``. Without that, no later change may revert it."""
-        name = f"{change.name}-{machine.target.name}.json"
-        file = self.site.output / name
-        receipts = f"{layout.state_dir(self.site.cluster.name)}/receipts"
-        command = f'cp "$(ls -t {receipts}/*-install.json | head -n 1)" {name}'
-        fetch = [Fetch(f"{HOST_DIR}/{name}", file)]
         self.forecast.import_receipt(machine.target.name, change.number)
-        self.add_host_step(machine, "Take the receipt to the workstation.", command, "No output.", fetch=fetch)
-        self.add_workstation_step(
-            "Import the receipt.",
-            Command("reconcile", self.site.output / change.name, file, "--pki", self.site.store.parent),
-            f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not.",
-            exit_codes=(0, VerificationError.exit_code),
+        expected = f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not."
+        self._import_receipts("Import the receipts.", expected)
+
+    def complete(self) -> None:
+        """Add the steps that end every change, if these steps have run a bundle or built a change."""
+        if self._receipt_holders:
+            has_secrets = self.is_restore or not (self.site.cluster.pki.has_host_keys or self.survey.is_sealed)
+            expected = "The change is complete. With exit status 6, it names the hosts whose receipts are missing."
+            self._import_receipts(describe_import(has_secrets=has_secrets), expected)
+        elif not self.plans:
+            return
+        site = self.site
+        command = format_backup_command(
+            site.cluster.name, self.changes[-1].name, (site.spec, site.signers_file, site.store)
         )
+        self.add_workstation_step(BACKUP_DESCRIPTION, command, "Exit status 0.")
+
+    def _import_receipts(self, description: str, expected: str) -> None:
+        """Take the receipts along at the last visit to each machine that has run a bundle, and import them."""
+        files = []
+        for target in self._receipt_holders:
+            name, state_dir = f"{target.name}-receipts.tar", layout.state_dir(self.site.cluster.name)
+            files.append(self.site.output / name)
+            step = RecoveryStep(
+                place="host",
+                target=target,
+                description="Take the receipts to the workstation.",
+                command=f"tar -C {state_dir} -cf {HOST_DIR}/{name} {layout.RECEIPTS_DIR}",
+                expected="No output.",
+                fetch=(Fetch(f"{HOST_DIR}/{name}", files[-1]),),
+                purpose="pack-receipts",
+            )
+            last_visit = max(index for index, other in enumerate(self.steps) if other.target == target)
+            self.steps.insert(last_visit + 1, step)
+        self._receipt_holders.clear()
+        command = Command("reconcile", SPEC, *files)
+        self.add_workstation_step(description, command, expected, exit_codes=(0, VerificationError.exit_code))
 
     def list_payload_files(self, machine: Machine, change: Change) -> list[Path]:
         """Return the file with the payload of ``change`` if the machine needs it, and add the steps that write it."""

@@ -3,12 +3,24 @@
 
 readonly APPLY_COMMAND_PATH=/usr/local/sbin/bundlegen-apply
 readonly ALLOWED_SIGNERS=/etc/bundlegen/allowed_signers
+readonly REPORT_HINT='on the workstation, run bundlegen report cluster.yaml'
 
 RUN='sh' # The command that runs a bundle on this host, for use in hints: sh or bundlegen-apply.
 
 # Tests whether this bundle installs bundlegen-apply, which requires later bundles to be signed.
 demands_signature() {
   [[ -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
+}
+
+# Prints the SHA-256 of the signer's name and the allowed signers, if this host can verify its first bundle with them.
+print_verifier_checksum() {
+  local script checksum declaration="readonly SIGNER='([^']+)' CLUSTER='${CONF[CLUSTER]}'"
+  if [[ -x ${APPLY_COMMAND_PATH} && -f ${ALLOWED_SIGNERS} && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    read_text "${APPLY_COMMAND_PATH}" script
+    [[ ${script} =~ ${declaration} ]] || return 0
+    checksum=$(cat - "${ALLOWED_SIGNERS}" <<< "${BASH_REMATCH[1]}" | sha256sum)
+    printf '%s' "${checksum%% *}"
+  fi
 }
 
 # Prints the command that runs a tool on this host. It has a full path, because sudo's PATH may lack /usr/local/sbin.
@@ -33,8 +45,9 @@ is_report_script() {
 print_verb_command() {
   if is_installed_copy; then
     printf '%s %s' "${INSTALLED_COMMAND}" "$*"
+  elif is_report_script && [[ -n ${BUNDLEGEN_IS_APPLIED-} ]]; then
+    printf '%s report.run -- %s' "${APPLY_COMMAND_PATH}" "$*"
   elif is_report_script; then
-    # bundlegen-apply runs only bundles.
     printf 'sh report.run -- %s' "$*"
   else
     printf '%s %s.run -- %s' "${RUN}" "${CONF[HOST]}" "$*"
@@ -42,11 +55,11 @@ print_verb_command() {
 }
 
 # Prints one sentence on how to get a diagnosis. Every hint whose remedy depends on other hosts or on the store ends
-# with this. The report verb then prints the command for the workstation.
+# with this. That command prints the steps for all hosts, as on any other day.
 # Arguments: optionally, the words that start the sentence.
 print_diagnose_hint() {
   local opening=${1:-To find out what to do}
-  printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: $(print_verb_command report)"
+  printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: ${REPORT_HINT}"
 }
 
 # Prints the command that withdraws a change and builds it again from the corrected specification.

@@ -30,6 +30,7 @@ print_machine_facts() {
   printf '%s},\n' "$(json_list "${addresses[@]}")"
   json_printf '"interruptedChange": %s,\n' "${interrupted}"
   printf '"installed": %s,\n' "$(print_installation_facts || printf null)"
+  json_printf '"verifier": %s,\n' "$(print_verifier_checksum)"
   printf '"isKubeletActive": %s,\n' "$(print_json_boolean systemctl is-active --quiet kubelet.service)"
   printf '"maskedUnits": [%s],\n' "$(list_masked_unit_facts | join_json_items)"
   printf '"hasPayload": %s,\n' "$(print_json_boolean has_installed_payload)"
@@ -170,6 +171,7 @@ load_verdicts() {
     printf -v text %b "${JSON_FIELDS[${key}.text]//\\\"/\"}"
     printf -v hint %b "${JSON_FIELDS[${key}.hint]//\\\"/\"}"
     record_verdict "${JSON_FIELDS[${key}.name]}" "${JSON_FIELDS[${key}.verdict]}" "${text}" "${hint}"
+    CHECK_STATE[index]=${JSON_FIELDS[${key}.state]-checked}
     CHECK_CODE[index]=${JSON_FIELDS[${key}.code]-}
     if [[ -n ${CHECK_CODE[index]} ]]; then
       CHECK_KIND[index]=${JSON_FIELDS[${key}.kind]}

@@ -136,6 +136,9 @@ write_receipt() {
     && digest=$(printf '%s' "${body}" | sha256sum) \
     && write_state_file "${file}" "${body}  \"receiptDigest\": \"${digest%% *}\""$'\n}\n'; then
     log_info "Receipt: ${file}"
+    if [[ ${VERB} == install && ${WRITES_BACK} == no && -n ${BUNDLE_FILE} ]]; then
+      log_info "To get it next to the bundle, for the workstation, run the bundle again with: -- --write-back"
+    fi
   else
     warn "cannot write the receipt ${file}"
   fi

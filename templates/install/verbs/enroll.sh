@@ -3,19 +3,26 @@
 
 # Implements `enroll`. Failed checks do not stop it, because they can be fixed after the file has left the site.
 do_enroll() {
-  local file has_keys=yes
+  local file has_keys=yes has_earlier_keys=no
   file=$(print_result_dir)/${CONF[HOST]}.enroll.json
   if ! uses_host_keys; then
     die_usage "enroll requires a bundle of a cluster with \`pki.keys: host\` in its specification"
   fi
   take_lock
-  log_info "Enrolling ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  if [[ ${VERB} == enroll ]]; then
+    log_info "Enrolling ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  else
+    log_info "Generating spare keys for ${CONF[HOST]}, in case the recovery needs them. No key is replaced."
+  fi
+  if [[ -e ${file} ]] || [[ -d ${HOST_STATE_DIR}/keys && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    has_earlier_keys=yes
+  fi
   # The openssl check needs one of the keys, and the tools check explains why there may be none.
   prepare_key_offer enroll || has_keys=no
   # On an installed host, a report has the health check instead.
   if [[ ${VERB} == enroll || ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     run_enrollment_checks
-    print_preflight_verdicts
+    print_verdicts
   fi
   if [[ ${has_keys} == no ]]; then
     fail "${KEY_ERROR}" "Make sure that openssl is installed and the disk has free space, then run this command again."
@@ -32,16 +39,19 @@ do_enroll() {
   fi
   log_info "Wrote ${file}, which contains no secret. The private keys stay in ${HOST_STATE_DIR}/keys."
   log_info "Key fingerprint: ${KEY_FINGERPRINT}"
-  if [[ ${VERB} == enroll ]]; then
-    log_info "Write it down. When you import the file, \`bundlegen enroll\` must print the same fingerprint."
+  log_info "Write it down. When you import the file, \`bundlegen enroll\` must print the same fingerprint."
+  if [[ ${has_earlier_keys} == yes ]]; then
+    log_info "It replaces the fingerprint of any earlier run, which does not match this file."
   fi
 }
 
 # Installs the allowed signers and bundlegen-apply on a new host, if the cluster requires signatures. Once a bundle or
-# a golden image has been installed, only a change may alter whom the host trusts. Exits on failure.
+# a golden image has been installed, only a change may alter whom the host trusts. Nor may a script that
+# bundlegen-apply has started, because it could be an old one that names a key which has since been revoked.
+# Exits on failure.
 establish_signer() {
   local path
-  if ! demands_signature || [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf ]] \
+  if ! demands_signature || [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf || -n ${BUNDLEGEN_IS_APPLIED-} ]] \
     || grep -qsF -- " ${APPLY_COMMAND_PATH}" {"${HOST_STATE_DIR%/*}"/*,"${GOLDEN_IMAGE_DIR}"}/bundle/MANIFEST; then
     return 0
   fi
@@ -50,17 +60,6 @@ establish_signer() {
       || fail "cannot write ${path}" "Make sure that ${path%/*} is writable and has free space, then try again."
   done
   log_info "Installed ${APPLY_COMMAND_PATH}, which runs only bundles signed with a key in ${ALLOWED_SIGNERS}."
-}
-
-# Prints the SHA-256 of the signer's name and the allowed signers, if this host can verify its first bundle with them.
-print_verifier_checksum() {
-  local script checksum declaration="readonly SIGNER='([^']+)' CLUSTER='${CONF[CLUSTER]}'"
-  if [[ -x ${APPLY_COMMAND_PATH} && -f ${ALLOWED_SIGNERS} && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
-    read_text "${APPLY_COMMAND_PATH}" script
-    [[ ${script} =~ ${declaration} ]] || return 0
-    checksum=$(cat - "${ALLOWED_SIGNERS}" <<< "${BASH_REMATCH[1]}" | sha256sum)
-    printf '%s' "${checksum%% *}"
-  fi
 }
 
 # Runs the checks of a first install, except those that an enrollment cannot decide.
@@ -84,6 +83,9 @@ run_enrollment_checks() {
   for name in ${FIRST_INSTALL_CHECKS}; do
     if [[ " ${skipped_checks} " != *" ${name} "* ]]; then
       run_checks "${name}"
+    else
+      record_not_checked "${name}" "only the bundle can decide it" \
+        "The bundle runs these checks before it changes anything."
     fi
   done
 }

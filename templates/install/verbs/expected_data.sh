@@ -92,7 +92,7 @@ refuse_unexpected_data() {
   # The step was outdated, so `diagnose` must not take it for one that was tried and failed.
   IS_RUN_RECORDED=no
   refuse "the data on this host is not what --expect-data describes" "Expected: ${expected}." "Found: ${found}." \
-    "${hint}" "Write a new report, and run \`bundlegen diagnose\` again: $(print_verb_command report)"
+    "${hint}" "Write a new report, and run \`bundlegen diagnose\` again: ${REPORT_HINT}"
 }
 
 # Prints a state in the format of --expect-data as words.

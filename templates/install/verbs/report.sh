@@ -3,7 +3,8 @@
 
 REPORT_FILE='' # health --report: the report to write
 
-# Implements `report`. If the hosts generate their keys, it also enrolls the machine, which saves a second visit.
+# Implements `report`. If the hosts generate their keys, it also enrolls the machine, which saves a second visit. Like
+# enroll.run, report.run gives a new machine the means to verify its bundle.
 # Globals: sets REPORT_FILE.
 do_report() {
   local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health facts_fd
@@ -17,6 +18,11 @@ do_report() {
   fi
   REPORT_FILE=${REPORT_FILE:-$(print_result_dir)/${name//:/-}.report.txt}
   require_usable_report_file
+  # A disk that is not mounted may hold an installation.
+  if is_report_script && [[ -n ${host} ]] && ! has_interrupted_transaction \
+    && ! has_missing_mount "${HOST_STATE_DIR}/bundle"; then
+    (establish_signer) || warn "this machine cannot verify a bundle yet" "The report is written anyway."
+  fi
   if uses_host_keys && [[ -n ${host} ]] && ! is_installed_copy; then
     if has_missing_mount "${HOST_STATE_DIR}/keys"; then
       warn "this machine was not enrolled, because ${MISSING_MOUNT} is not mounted" "The report is written anyway."

@@ -117,7 +117,7 @@ class DiagnosedSite:
 
     def type(self, command: str, exit_codes: Sequence[int] = (0,), **variables: str) -> str:
         """Run a shell command on the workstation, and return its standard output."""
-        environment = make_environment(**variables)
+        environment = make_environment(HOME=str(self.directory), **variables)
         environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment['PATH']}"
         result = subprocess.run(
             ["bash", "-c", command], cwd=self.directory, env=environment, capture_output=True, text=True, check=False

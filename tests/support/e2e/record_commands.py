@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,6 +13,7 @@ from bundlegen.record.procedure import PLACE_NAMES
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster
+from tests.support.manual import adapt_host_block
 
 # A step is one command in a code block, or a table or list with one command per host. Its output may follow.
 STEP = re.compile(
@@ -31,8 +33,13 @@ class PrintedCommand:
     """A command from CHANGE.md. ``host`` is empty if it runs in the change directory."""
 
     host: str
-    text: str
+    line: str
     expected_output: str
+
+    @property
+    def text(self) -> str:
+        """The command as change.json has it."""
+        return remove_sudo_and_drive(self.line)
 
     @property
     def pattern(self) -> str:
@@ -41,6 +48,12 @@ class PrintedCommand:
         return "".join(
             r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + r"\n" for line in lines
         )
+
+
+def remove_sudo_and_drive(line: str) -> str:
+    """Return a printed command for root in the bundle's directory, and without --write-back."""
+    command = shlex.split(line)[3] if line.startswith("sudo sh -c ") else line.removeprefix("sudo ")
+    return re.sub(r"^cd /mnt/usb/\S+ && |/mnt/usb/\S+/|( --)? --write-back", "", command)
 
 
 def read_record_commands(cluster: BuiltCluster, count: int | None = None) -> list[PrintedCommand]:
@@ -76,7 +89,7 @@ def _expand_step(step: re.Match[str]) -> Iterator[PrintedCommand]:
         yield PrintedCommand("", step["command"], output)
     else:
         where = step["where"].replace("\\", "").removeprefix("On ")
-        hosts = re.split(r", (?=one host at a time|in any order|as root|in the directory)", where)[0]
+        hosts = re.split(r", (?=one host at a time|in any order)", where)[0]
         for host in re.split(r", | and ", hosts):
             yield PrintedCommand(host, step["command"], output)
 
@@ -86,7 +99,7 @@ def run_as_printed(command: PrintedCommand, change: Path, hosts: dict[str, Host]
     if not command.host:
         result = run(["sh", "-c", f"cd '{change}' && {command.text}"])
     else:
-        argv = ["sh", "-c", f"cd {USB_DIR} && {command.text}"]
+        argv = ["sh", "-c", f"cd {USB_DIR} && {adapt_host_block(command.line, USB_DIR)}"]
         result = hosts[command.host].exec(argv, check=False, timeout=COMMAND_TIMEOUT, stdin=typed)
     report = f"{command.host}: {command.text}: exit {result.returncode}\n{result.stdout}{result.stderr}"
     assert result.returncode == 0, report

@@ -22,7 +22,15 @@ def break_site(*faults, members=3, choices=PLAIN_SITE, lost=()):
 
 
 def list_commands(recovery):
-    return [step.command for step in recovery.steps if step.command]
+    return [step.command for step in list_repair_steps(recovery) if step.command]
+
+
+def list_repair_steps(recovery):
+    """Return the steps without those that bring the receipts to the store, and back it up."""
+    ends = ("bundlegen reconcile ", "(umask 077; tar ")
+    return [
+        step for step in recovery.steps if step.purpose != "pack-receipts" and not (step.command or "").startswith(ends)
+    ]
 
 
 def list_kinds(recovery):

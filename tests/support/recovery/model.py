@@ -123,6 +123,7 @@ class Machine:
     clock_error: timedelta = timedelta()
     has_payload: bool = False
     has_signers: bool = False
+    has_enrolled_verifier: bool = False
     open_change: str = ""
     rollback_target: Built | None = None
     uninstalled_change: str = ""

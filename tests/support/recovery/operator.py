@@ -76,6 +76,8 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
     elif " mv pki/prod " in command:
         model.history, model.enrolled, model.has_store = [], {}, False
         model.workstation.start_new_store()
+    elif superseded := re.search(r"echo (\S+) > pki/prod/supersedes", command):
+        model.workstation.start_new_store(parse_change_number(superseded[1]))
     elif "cp -p pki/prod.outdated" in command:
         assert model.has_passphrase
         model.files[Path("pki/prod/ca/ca.key")] = "key"
@@ -84,7 +86,7 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
     elif command.startswith("bundlegen "):
         _run_bundlegen(model, *(word for word in shlex.split(command)[1:] if word != "SPEC"))
     else:
-        assert re.match(r"\(umask 077 && mkdir|chmod 600|mkdir -p out/prod ", command), "unknown command"
+        assert re.match(r"\(umask 077( && mkdir|; tar)|chmod 600|mkdir -p out/prod ", command), "unknown command"
 
 
 def _run_bundlegen(model: Model, command: str, *words: str) -> None:
@@ -95,8 +97,9 @@ def _run_bundlegen(model: Model, command: str, *words: str) -> None:
         for word in words:
             model.enroll(*model.files.pop(Path(word)))
     elif command == "reconcile":
-        built = model.files[Path(words[1])]
-        model.workstation.import_receipt(built.by, built.change.number)
+        for host, built in (model.files[Path(word)] for word in words):
+            if built in model.history:
+                model.workstation.import_receipt(host, built.change.number)
     elif command == "payload":
         assert model.has_downloads
         assert words[1] in [built.name for built in model.history]
@@ -211,10 +214,12 @@ def _require_signature(model: Model, machine: Machine, command: str, runner: str
         if runner == "sh":
             require(machine.has_signers, "the signers are missing")
             assert "ssh-keygen -Y verify" in command
-        else:
+            return
+        require(machine.installed or machine.has_enrolled_verifier, "bundlegen-apply is missing")
+        if name != "report":
             built = machine.files[f"{name}.run"]
             require(machine.address == {**built.change.members, **model.control_planes}[name], "wrong host")
-            require(machine.installed and machine.installed.change.number <= built.change.number, "a replay")
+            require(not machine.installed or machine.installed.change.number <= built.change.number, "a replay")
 
 
 def _run_tool(model: Model, machine: Machine, command: str) -> None:
@@ -232,8 +237,8 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
     elif command.startswith("mount "):
         require(command == f"mount {MOUNT_POINTS.get(machine.unmounted)}", "it is mounted already")
         machine.unmounted = ""
-    elif "/receipts/" in command:
-        machine.files[command.rsplit(" ", 1)[1]] = machine.installed
+    elif command.endswith(".tar receipts"):
+        machine.files[Path(command.split()[-2]).name] = machine.host, machine.installed
     elif command.startswith("ls "):
         machine.files |= {"ca.crt": "certificate", "ca.key": "key"}
     elif "/lost+found/" in command:
@@ -345,7 +350,7 @@ def _rescue(model: Model, machine: Machine, words: list[str]) -> None:
         model.moved_aside |= {machine.address} if machine.data else set()
         machine.installed, machine.open_change, machine.has_payload = None, "", False
         machine.data, machine.record, machine.failed_runs = None, None, []
-        machine.is_started = machine.is_rejoining = machine.has_foreign_key = False
+        machine.is_started = machine.is_rejoining = machine.has_foreign_key = machine.has_enrolled_verifier = False
     elif words[0] == "snapshot":
         _save_data(model, machine, words)
     else:
@@ -412,6 +417,7 @@ def _run_file(model: Model, machine: Machine, name: str, words: list[str]) -> No
     built = machine.files[f"{name}.run"]
     if name == "report":
         if words[0] == "--host":
+            machine.has_enrolled_verifier = not machine.installed
             machine.files[f"{words[1]}.enroll.json"] = (words[1], model.generate_keys(machine))
         else:
             _rescue(model, machine, words)

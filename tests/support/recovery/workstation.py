@@ -2,10 +2,10 @@
 
 import hashlib
 import json
-import re
 import shlex
 import shutil
 import subprocess
+import tarfile
 from datetime import UTC, datetime
 
 import jsonschema
@@ -17,7 +17,7 @@ from bundlegen.recovery.inputs.changes import compute_key_ids
 from bundlegen.recovery.inputs.site import compute_cluster_id
 from bundlegen.store.history_file import load_history
 from tests.support import enrollment
-from tests.support.builds import run_cli_in_process
+from tests.support.builds import make_environment, run_cli_in_process
 from tests.support.sites import OUTPUT, PKI, SPEC_FILE, Site
 
 UNLISTED_RESTART = ("restart-api-server", "control-planes")
@@ -86,19 +86,21 @@ def diagnose(site, *words):
 def run_workstation_steps(site, diagnosis):
     """Run the workstation's steps, and check that each file exists when a host needs it. Return the changes' names."""
     assert diagnosis["outcome"] == "recoverable", diagnosis
+    bundles, environment = set(), make_environment(HOME=str(site.directory))
     for step in diagnosis["steps"]:
+        bundles |= {site.directory / file for file in step["copy"]}
         assert [file for file in step["copy"] if not (site.directory / file).is_file()] == []
         if step["place"] == "workstation" and step["command"].startswith("bundlegen "):
             result = run_cli_in_process(site.directory, *shlex.split(step["command"])[1:])
             assert result.returncode in step["exitCodes"], f"{step['command']}\n{result.stderr}"
         elif step["place"] == "workstation":
-            subprocess.run(["sh", "-c", step["command"]], cwd=site.directory, check=True)
+            subprocess.run(["sh", "-c", step["command"]], cwd=site.directory, env=environment, check=True)
         for file in step["fetch"]:
             destination = site.directory / file["destination"]
             if destination.suffix == ".db":
                 destination.write_bytes(bytes(4096) + hashlib.sha256(bytes(4096)).digest())
-            elif change := re.match(r"\d+-remove", destination.name):
-                enrollment.write_receipt(destination, destination.with_name(change[0]), step["host"])
+            elif destination.suffix == ".tar":
+                _pack_receipts(destination, [path for path in bundles if path.name == f"{step['host']}.run"])
             elif destination.suffix == ".json":
                 enrollment.write_enrollment(destination.parent, step["host"], enrollment.generate_keys(step["host"]))
             else:
@@ -107,6 +109,15 @@ def run_workstation_steps(site, diagnosis):
     if any(f"/{names[-1]}/." in step["expected"] for step in diagnosis["steps"]):
         require_steps_of_record(diagnosis, site.directory / OUTPUT / "prod" / names[-1])
     return names
+
+
+def _pack_receipts(archive, bundles):
+    with tarfile.open(archive, "w") as tar:
+        for bundle in sorted(bundles):
+            receipt = archive.with_name(f"{bundle.parent.name}-{bundle.stem}.json")
+            enrollment.write_receipt(receipt, bundle.parent, bundle.stem)
+            tar.add(receipt, f"receipts/{receipt.name}")
+            receipt.unlink()
 
 
 def require_steps_of_record(diagnosis, change):

@@ -1,0 +1,220 @@
+"""The steps of a recovery for a person who carries a USB drive.
+
+The planner states its steps for a program, which copies files to and from /root. Here they get the commands of an
+ordinary change: the files of each round go to the drive first, run from there, and leave their results there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.commands import drive
+from bundlegen.record.bundle_commands import format_bundle_command
+from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
+from bundlegen.recovery.result import HOST_DIR, FileRun, Place, RecoveryStep, Target
+from bundlegen.system.invocation import Command, quote_path
+
+_CHECKSUM: Final = "CHECKSUM"
+_CHECKSUM_NOTE: Final = (
+    f"{_CHECKSUM} stands for the first {drive.TYPED_DIGITS} digits of the SHA-256 that bundlegen report has printed. "
+    "Never take it from the drive."
+)
+_REPORT_DESCRIPTION: Final = (
+    "Write a report. If a machine is gone, skip it, and add --lost HOST to the last command. If it has neither its "
+    "address nor its installation, add --host HOST."
+)
+
+
+class Remark(str):
+    """A line of text between the commands of a step."""
+
+    __slots__ = ()
+
+
+@dataclass(frozen=True)
+class Visit:
+    """A step as it is printed. ``lines`` are complete commands or remarks, and are the same for all ``targets``."""
+
+    place: Place
+    description: str
+    lines: tuple[str, ...]
+    expected: str = ""
+    targets: tuple[Target, ...] = ()
+
+
+def list_visits(cluster: str, steps: Sequence[RecoveryStep]) -> list[Visit]:
+    """Return the steps with the commands for a drive and sudo, and with those that fill and empty the drive."""
+    return list(_Drive(cluster).follow(steps))
+
+
+class _Drive:
+    """The contents of the drive, as the steps so far have left them."""
+
+    def __init__(self, cluster: str) -> None:
+        self._cluster = cluster
+        self._loose_dir = name_drive_directory(cluster, "recovery")
+        """The private directory for the files that belong to no output directory, such as a snapshot."""
+        self._has_loose_dir = False
+        self._directories: set[Path] = set()
+        self._outbound: dict[str, None] = {}
+        """The commands that put the files of the current round on the drive."""
+        self._fetched: set[Path] = set()
+        self._inbound: list[Path] = []
+        """The destinations of the files in the private directory that the workstation does not have yet."""
+        self._results: dict[Path, Path] = {}
+        """For each file that a program would fetch, the place on the drive where the workstation reads it instead."""
+        self._receipt_dirs: dict[Target | None, str] = {}
+        self._checked_machines: set[Target | None] = set()
+
+    def follow(self, steps: Sequence[RecoveryStep]) -> Iterator[Visit]:
+        """Yield the steps of each stay at the workstation, and of each round to the hosts."""
+        rounds_left = sum(not is_at_workstation for is_at_workstation, _ in groupby(steps, key=_is_at_workstation))
+        for is_at_workstation, group in groupby(steps, key=_is_at_workstation):
+            if is_at_workstation:
+                yield from map(self._adapt_workstation_step, group)
+                continue
+            rounds_left -= 1
+            note = "" if self._directories or self._has_loose_dir else f" {DRIVE_NOTE}"
+            visits = _merge_reports([visit for step in group for visit in self._adapt_host_step(step)])
+            if self._outbound:
+                yield Visit("workstation", f"Prepare the USB drive.{note}", tuple(self._outbound))
+                self._outbound.clear()
+            yield from visits
+            yield from self._unload(is_last=not rounds_left)
+
+    def _unload(self, *, is_last: bool) -> Iterator[Visit]:
+        commands = [f"(umask 077; cp {self._loose_dir}/{path.name} {quote_path(path)})" for path in self._inbound]
+        self._inbound.clear()
+        if commands:
+            yield Visit("workstation", "Copy the hosts' files from the drive.", tuple(commands))
+        if is_last and self._has_loose_dir:
+            description = "Delete these files from the drive, because they may have secrets."
+            yield Visit("workstation", description, (f"rm -r {self._loose_dir}",))
+
+    def _adapt_workstation_step(self, step: RecoveryStep) -> Visit:
+        command = step.command
+        if (original := step.bundlegen_command) is not None:
+            words: list[str | Path] = []
+            for word in original.words:
+                adapted = self._results.get(word, word) if isinstance(word, Path) else word
+                if isinstance(adapted, str) or adapted not in words:
+                    words.append(adapted)
+            command = str(Command(original.name, *words, without=original.without))
+        return Visit("workstation", step.description, (command,) if command else (), step.expected)
+
+    def _adapt_host_step(self, step: RecoveryStep) -> Iterator[Visit]:
+        """Yield the step as a person does it, unless only a program needs it."""
+        if step.purpose == "pack-receipts" and step.target in self._receipt_dirs:
+            self._results[step.fetch[0].destination] = Path(self._receipt_dirs[step.target])
+            return
+        if step.purpose == "verify-script":
+            return
+        lines = [*self._deliver_files(step), *self._format_command(step), *self._collect_files(step)]
+        description, expected = step.description, step.expected
+        if step.purpose == "report":
+            description, expected = _REPORT_DESCRIPTION, "It names the report that it has written to the drive."
+            if any(item.destination.name.endswith(layout.ENROLLMENT_SUFFIX) for item in step.fetch):
+                description += " Write down the key fingerprint that it prints."
+        elif step.purpose == "optional-check":
+            description = f"Optional: {description}"
+        yield Visit(step.place, description, tuple(lines), expected, (step.target,) if step.target else ())
+
+    def _name_directory(self, run: FileRun) -> str:
+        return name_drive_directory(self._cluster, run.file.parent.name)
+
+    def _require_loose_dir(self) -> None:
+        if not self._has_loose_dir:
+            self._has_loose_dir = True
+            self._outbound[f"(umask 077; mkdir -p {self._loose_dir})"] = None
+
+    def _deliver_files(self, step: RecoveryStep) -> Iterator[str]:
+        """Put the files of a step on the drive, and yield the commands that copy those which it expects in /root."""
+        run = step.run
+        if run is not None and run.file.parent not in self._directories:
+            self._directories.add(run.file.parent)
+            self._outbound[drive.format_copy_command(run.file.parent, self._name_directory(run))] = None
+        for path in step.files:
+            if run is not None and f"{HOST_DIR}/{path.name}" not in run.command:
+                if path.parent != run.file.parent:
+                    self._outbound[f"cp {quote_path(path)} {self._name_directory(run)}/"] = None
+            elif path in step.copy:
+                self._require_loose_dir()
+                if path in self._inbound:
+                    # The file goes straight from one host to the next.
+                    self._inbound.remove(path)
+                elif path not in self._fetched:
+                    self._outbound[f"cp {quote_path(path)} {self._loose_dir}/"] = None
+                yield format_visit(f"install -m 600 {self._loose_dir}/{path.name} {HOST_DIR}/")
+
+    def _format_command(self, step: RecoveryStep) -> Iterator[str]:
+        if step.command is None:
+            return
+        if step.run is None:
+            names = (path.name for path in (*step.files, *(item.destination for item in step.fetch)))
+            uses_working_directory = any(f" {name}" in step.command for name in names)
+            yield format_visit(step.command, HOST_DIR if uses_working_directory else "")
+            return
+        condition, _, end = step.command.partition(step.run.command)
+        for line in self._format_run(step, step.run):
+            yield f"sudo {condition}{line}{end}" if condition and not isinstance(line, Remark) else line
+
+    def _format_run(self, step: RecoveryStep, run: FileRun) -> Iterator[str]:
+        """Yield the line that runs a file from the drive, or two of them if the state of the machine is unknown."""
+        directory = self._name_directory(run)
+        if not run.is_script:
+            self._receipt_dirs.pop(step.target, None)
+            if run.writes_back:
+                self._receipt_dirs[step.target] = directory
+            yield format_visit(run.command, directory, writes_back=run.writes_back)
+            return
+        command = format_bundle_command(run.file.name, run.arguments, has_verifier=run.proof != "none")
+        visit = format_visit(command, directory, writes_back=run.writes_back)
+        if run.proof in ("none", "signature"):
+            yield visit
+            return
+        if run.proof == "either":
+            yield from (Remark(drive.WITH_VERIFIER), visit, Remark(drive.WITHOUT_VERIFIER))
+        # The local copy of the script finds nothing next to itself.
+        words = [run.arguments, f"--output {directory}" if run.writes_back else ""]
+        words += [f"--payload {directory}/{path.name}" for path in step.files if path.name == layout.PAYLOAD_FILE]
+        arguments = " ".join(filter(None, words))
+        if step.target in self._checked_machines:
+            yield drive.format_local_visit(run.file.name, arguments)
+            return
+        if run.proof == "checksum":
+            self._checked_machines.add(step.target)
+        yield from (drive.format_checked_visit(run.file.name, directory, _CHECKSUM, arguments), Remark(_CHECKSUM_NOTE))
+
+    def _collect_files(self, step: RecoveryStep) -> Iterator[str]:
+        """Yield the commands that put the results of a step on the drive, unless it leaves them there by itself."""
+        for source, destination in step.fetch:
+            if step.run is not None and step.run.writes_back:
+                directory = Path(self._name_directory(step.run))
+                self._results |= {destination: directory / destination.name, destination.parent: directory}
+                continue
+            self._require_loose_dir()
+            self._fetched.add(destination)
+            self._inbound.append(destination)
+            # The directory protects the file, which the user of the workstation must be able to read.
+            yield format_visit(f"umask 022; cat {source} > {self._loose_dir}/{destination.name}")
+
+
+def _is_at_workstation(step: RecoveryStep) -> bool:
+    return step.place == "workstation"
+
+
+def _merge_reports(visits: Sequence[Visit]) -> list[Visit]:
+    """Make one step of the consecutive ones that write a report with the same commands."""
+    merged: list[Visit] = []
+    for visit in visits:
+        is_report = visit.description.startswith(_REPORT_DESCRIPTION)
+        if is_report and merged and replace(merged[-1], targets=visit.targets) == visit:
+            merged[-1] = replace(visit, targets=(*merged[-1].targets, *visit.targets))
+        else:
+            merged.append(visit)
+    return merged

@@ -1,0 +1,76 @@
+"""The command that an operator types on a host, as an ordinary user with sudo and the files on a USB drive.
+
+A procedure states its commands for root in the directory that contains the files, which suits a program. The terminal,
+the change record and ``diagnose`` all show them to a person through :func:`format_visit`.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.procedure import Step
+
+MOUNT_POINT: Final = "/mnt/usb"
+DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with its mount point or, if you use scp, a directory. As root, omit sudo."
+WRITE_BACK_OPTION: Final = "--write-back"
+"""The installer's option that leaves the results of a run next to the file that started it."""
+WRITE_BACK_VERBS: Final = frozenset(
+    {"install", "prepare", "stop", "rejoin", "rollback", "uninstall", "enroll", "report"}
+)
+"""The verbs that accept that option, according to the OPTION_TABLE of either installer."""
+
+_KINDS_WITH_FILES: Final = ("join-parts", "verify-checksums")
+_WRITTEN_BACK_LINE: Final = f"Copied the receipts to {WILDCARD}"
+
+
+def name_drive_directory(cluster: str, name: str) -> str:
+    """Return the place on the drive for one of a cluster's output directories. The path needs no quoting."""
+    return f"{MOUNT_POINT}/{cluster}-{name}"
+
+
+def format_visit(command: str, directory: str = "", *, writes_back: bool = False) -> str:
+    """Return the line to type on a host. The user may be unable to enter ``directory``.
+
+    Args:
+        command: The command for root.
+        directory: The directory on the drive, if the command uses the files in its working directory.
+        writes_back: Whether the command ends with the run of a file that is to leave its results on the drive.
+    """
+    if writes_back:
+        command += f" {WRITE_BACK_OPTION}" if " -- " in command else f" -- {WRITE_BACK_OPTION}"
+    words = command.split(" ")
+    if directory and words[0] in ("sh", layout.APPLY_COMMAND) and words[1].endswith(layout.BUNDLE_SUFFIX):
+        command = " ".join(f"{directory}/{word}" if _is_carried_file(word) else word for word in words)
+    elif directory:
+        command = f"cd {directory} && {command}"
+    return _add_sudo(command)
+
+
+def format_step_visit(step: Step, command: str, directory: str) -> str:
+    """Return the line to type for one of the commands of a step, with the change in ``directory`` on the drive."""
+    uses_files = bool(step.bundle_verb) or step.kind in _KINDS_WITH_FILES
+    return format_visit(command, directory if uses_files else "", writes_back=step.bundle_verb in WRITE_BACK_VERBS)
+
+
+def list_expected_lines(step: Step) -> tuple[str, ...]:
+    """Return the expected output of the line that :func:`format_step_visit` returns."""
+    if step.bundle_verb in WRITE_BACK_VERBS and step.expected_output[-1:] not in ((), (WILDCARD,)):
+        return (*step.expected_output, _WRITTEN_BACK_LINE)
+    return step.expected_output
+
+
+def _is_carried_file(word: str) -> bool:
+    return "/" not in word and word.endswith((layout.BUNDLE_SUFFIX, ".db"))
+
+
+def _add_sudo(command: str) -> str:
+    """Return the line with which an ordinary user runs a command of root. An ``ssh`` that it pipes to is the user's."""
+    if re.fullmatch(r"[\w ./:=,@+-]+", command.partition(" | ssh ")[0]):
+        return f"sudo {command}"
+    if "'" in command and not re.search(r'["$`!]|\\\\', command):
+        return f'sudo sh -c "{command}"'
+    return f"sudo sh -c {shlex.quote(command)}"
