@@ -129,8 +129,9 @@ RECORD_MARKDOWN: Final = "CHANGE.md"
 RECORD_ANNEX: Final = "CHANGE-annex.md"
 RECORD_HTML: Final = "change.html"
 RECORD_TEXT: Final = "change.txt"
+RECORD_PLANS: Final = "change-plans.txt"
 RECORD_CALENDAR: Final = "renewal.ics"
-RECORD_FILES: Final = (RECORD_JSON, RECORD_MARKDOWN, RECORD_HTML, RECORD_TEXT, RECORD_CALENDAR)
+RECORD_FILES: Final = (RECORD_JSON, RECORD_MARKDOWN, RECORD_HTML, RECORD_TEXT, RECORD_PLANS, RECORD_CALENDAR)
 """The record files that every change has. Large changes also have an annex."""
 FIRST_CHANGE: Final = "create"
 BASE_BUNDLE_NAME: Final = "base"

@@ -13,7 +13,16 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.types import NO_HOST
-from bundlegen.store import authorities, ca_copies, external_ca, features, generated_ca, passphrase_file, store_json
+from bundlegen.store import (
+    authorities,
+    ca_copies,
+    external_ca,
+    features,
+    generated_ca,
+    history_file,
+    passphrase_file,
+    store_json,
+)
 from bundlegen.store.entries import Feature, HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
@@ -46,6 +55,8 @@ def request_first_passphrase(spec: Cluster, store: Path) -> None:
     """
     if os.path.lexists(store / STORE_JSON) or generated_ca.find_encrypted_ca_dir(store) is not None:
         return
+    if _lacks_enrollments(spec, store):
+        return  # The build is about to fail for that reason, so nobody should type a passphrase for it.
     passphrases, files = get_passphrases(), spec.pki.ca_files
     if files is not None:
         _reject_encrypting_external_ca(spec)
@@ -65,6 +76,13 @@ def request_first_passphrase(spec: Cluster, store: Path) -> None:
             f"--ca-passphrase-file was given, but the new CA key of {spec.name} would not be encrypted",
             hint="add --encrypt-ca-key, or remove --ca-passphrase-file",
         )
+
+
+def _lacks_enrollments(spec: Cluster, store: Path) -> bool:
+    if not spec.pki.has_host_keys:
+        return False
+    enrolled = history_file.load_history(store).key_offers_by_host
+    return any(host.name not in enrolled for host in spec.all_hosts)
 
 
 def require_encryptable_ca(plan: Plan, spec: Cluster, store: Path) -> None:

@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import CLONE_BUNDLE_HINT
+from bundlegen.commands.image_steps import list_image_notes
 from bundlegen.commands.next_steps import format_next_steps
 from bundlegen.plan.decision import REPLACE_PERIOD
 from bundlegen.plan.hints import format_import_hint, list_output_options, make_rebuild_command, make_withdraw_command
-from bundlegen.plan.request import format_options
+from bundlegen.plan.request import format_options, restrict_to_operation
 from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
@@ -68,8 +68,12 @@ def _describe_attachments(result: BuildResult) -> Iterator[str]:
     plan, record = result.plan, result.record
     if not plan.request.ticket.id and not plan.request.extension:
         return
-    yield f"Attach the change record to the ticket: {layout.RECORD_HTML} or {layout.RECORD_TEXT}. It has no secrets."
-    if record.has_host_keys or record.sealed:
+    can_attach_bundles = record.has_host_keys or record.sealed
+    names = [layout.RECORD_HTML, layout.RECORD_JSON, layout.CHECKSUMS_FILE, *[layout.SIGNATURE_FILE] * record.signed]
+    names += _list_deliverables(record) if can_attach_bundles else []
+    yield f"Paste {layout.RECORD_TEXT} and {layout.RECORD_PLANS} into the ticket's fields."
+    yield f"Attach these files for the approver, in a ZIP archive: {' '.join(names)}"
+    if can_attach_bundles:
         return
     if plan.existing_entry is not None and not plan.request.replace:
         # Hosts may have run this change, or it may no longer be the latest one.
@@ -82,14 +86,19 @@ def _describe_attachments(result: BuildResult) -> Iterator[str]:
     yield f"  {Command('build', SPEC, *options, *key, '--replace')}"
 
 
+def _list_deliverables(record: ChangeRecord) -> Iterator[str]:
+    """Yield the names of the bundles and the image archive, or of their parts if they are split or renamed."""
+    files = [(bundle.bundle, bundle.parts) for bundle in (*record.hosts, *filter(None, [record.base]))]
+    files += [(archive.file, archive.parts) for archive in filter(None, [record.images])]
+    for name, parts in files:
+        yield from [part.name for part in parts] or [name]
+
+
 def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]:
     """Return the steps that carry out a change or, if the hosts would refuse it as unsigned, how to sign it."""
     if result.rejection and not result.record.signed and get_signer(result.record):
         return ["", f"Do not copy the files yet: {result.rejection}"]
-    lines = format_next_steps(result, arguments.snapshot)
-    if result.record.base:
-        lines += ["", f"For a golden image, {Command('packer', SPEC)} prints the steps.", CLONE_BUNDLE_HINT]
-    return lines
+    return [*list_image_notes(result.plan), *format_next_steps(result, arguments.snapshot)]
 
 
 def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[str]:
@@ -145,7 +154,8 @@ def _make_replace_command(change: HistoryEntry) -> Command:
     """Return the command that builds ``change`` again with its own options, or that rewrites it if it is too old."""
     if clock.now() - change.time > REPLACE_PERIOD:
         return make_rebuild_command(change)
-    options = format_options(change.request.model_copy(update={"signed": False}))
+    request = restrict_to_operation(change.request, change.operation)
+    options = format_options(request.model_copy(update={"signed": False}))
     return Command(change.operation, SPEC, "--replace", *shlex.split(options))
 
 

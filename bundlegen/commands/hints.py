@@ -3,18 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final
 
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.system.invocation import CONTEXT_OPTIONS, Invocation
 from bundlegen.system.invocation import quote_path as quote_path
-
-CLONE_BUNDLE_HINT: Final = (
-    "Give each clone of the image its host's address and its own bundle, which it installs at its first boot.\n"
-    "Put the bundle on a drive labeled BUNDLEGEN, or in /var/lib/bundlegen-firstboot (create that directory first).\n"
-    "If the bundle arrives after the boot, run on the clone, as root: systemctl start bundlegen-firstboot"
-)
 
 
 def capture_invocation(arguments: Arguments) -> Invocation:

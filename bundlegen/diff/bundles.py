@@ -80,6 +80,7 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
         *_diff_shared_images(old, new),
     )
     files = list_replaced_files(old, new)
+    files += tuple(_list_generated_files(old, new, files))
     restarts = restart_effects.list_restarted_services(list_restart_effects(files))
     return ComparedHost(name=new.owner, changes=changes, restarts=restarts, files=files)
 
@@ -311,6 +312,20 @@ def list_replaced_files(old: DiffInput, new: DiffInput) -> tuple[ReplacedFile, .
         reason = "the Pod moves to a different container runtime"
         files.append(ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect="pod", why=reason))
     return tuple(files)
+
+
+def _list_generated_files(old: DiffInput, new: DiffInput, replaced: Sequence[ReplacedFile]) -> Iterator[ReplacedFile]:
+    """Yield the files that the host itself replaces because of the ``replaced`` ones, and that no bundle contains."""
+    paths = {file.path for file in replaced}
+    for file in replaced:
+        key_path = f"{file.path.removesuffix('.crt')}.key"
+        if catalog.is_leaf_key(key_path) and key_path not in new.destinations:
+            before, after = (_read_certificate(bundle, file.path) for bundle in (old, new))
+            if before is None or after is None or before.key_fingerprint != after.key_fingerprint:
+                yield file.model_copy(update={"path": key_path, "why": "the host installs a key that it has generated"})
+    has_new_input = any(file.effect == "pod" and file.path.startswith(f"{layout.KUBERNETES_DIR}/") for file in replaced)
+    if has_new_input and new.conf.get("MANIFEST_MODE") == "kubeadm" and layout.STATIC_POD_MANIFEST not in paths:
+        yield ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect="pod", why="kubeadm generates it again on the host")
 
 
 def _find_replaced_files(old: DiffInput, new: DiffInput) -> Iterator[ReplacedFile]:

@@ -63,7 +63,8 @@ def deliver_files(change: Outline) -> list[Step]:
         *do_at(
             "workstation",
             "Verify the files.",
-            f"sha256sum -c {layout.CHECKSUMS_FILE}",
+            f"sha256sum -c --ignore-missing {layout.CHECKSUMS_FILE}",
+            note="Each bundle must be reported as OK.",
             kind="verify-files",
             optional=True,
         ),

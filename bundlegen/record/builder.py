@@ -52,12 +52,14 @@ def build_bundle_record(
             )
             for entry in plan.entries
         ),
-        items=tuple(
-            schema.RecordItem(name=item.name, size=item.size, sha256=item.sha256, place=item.place)
-            for item in plan.items
-        ),
+        items=tuple(map(_build_item_record, plan.items)),
         missing_images=list_missing_images(plan),
     )
+
+
+def _build_item_record(item: PayloadItem) -> schema.RecordItem:
+    images = tuple(schema.RecordImage(name=name, id=image_id) for image_id, name in item.images)
+    return schema.RecordItem(name=item.name, size=item.size, sha256=item.sha256, place=item.place, images=images)
 
 
 def list_missing_images(plan: BundlePlan) -> tuple[str, ...]:

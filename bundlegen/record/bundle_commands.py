@@ -80,7 +80,7 @@ def format_checksum_command(names: Sequence[str]) -> str:
     The command fails if a file is missing or not listed. ``sha256sum --ignore-missing`` would skip both cases.
     """
     patterns = [name.replace(".", r"\.") for name in names]
-    return " && ".join(f"grep '  {pattern}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for pattern in patterns)
+    return " && ".join(f'grep "  {pattern}$" {layout.CHECKSUMS_FILE} | sha256sum -c' for pattern in patterns)
 
 
 def get_previous_signer(change: ChangeRecord) -> str:

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TypeVar
 
 from bundlegen import layout
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS
 from bundlegen.record.blocks import Block, BulletList, Paragraph, Table
 from bundlegen.record.comparison import HostDifference, RecordComparison
-from bundlegen.record.difference_subject import CertificateField, describe_difference, parse_subject
+from bundlegen.record.difference_subject import CertificateField, SubjectKind, describe_difference, parse_subject
 from bundlegen.record.formatting import join_with_and, make_verbatim
 from bundlegen.record.schema import ChangeRecord
 
 _NO_VALUE = "(none)"
 _SHA256 = re.compile("[0-9a-f]{64}")
+_ROUTINE_FIELDS = (None, CertificateField.KEY, CertificateField.VALID_FROM, CertificateField.EXPIRY)
+"""What differs in every renewal. None stands for the serial number."""
 _Item = TypeVar("_Item")
 
 
@@ -56,7 +58,7 @@ def _describe_host_changes(comparison: RecordComparison) -> Iterator[Block]:
     membership_changes += [f"{name} is new." for name in comparison.hosts_added]
     if membership_changes:
         yield BulletList(tuple(membership_changes))
-    differences = _group_hosts_by_item((host.name, _simplify_differences(host.changes)) for host in comparison.hosts)
+    differences = _group_by_item((host.name, _simplify_differences(host.changes)) for host in comparison.hosts)
     if differences:
         rows = tuple(
             (make_verbatim(label), _format_hosts(names, comparison), _format_value(old), _format_value(new))
@@ -70,7 +72,7 @@ def _describe_host_changes(comparison: RecordComparison) -> Iterator[Block]:
 
 def _describe_restarts(comparison: RecordComparison) -> Iterator[Block]:
     """Describe the effect of each replaced file, and list the restarts per host."""
-    files = _group_hosts_by_item((host.name, host.files) for host in comparison.hosts)
+    files = _group_by_item((host.name, host.files) for host in comparison.hosts)
     if files:
         rows = tuple(
             (
@@ -82,34 +84,50 @@ def _describe_restarts(comparison: RecordComparison) -> Iterator[Block]:
         )
         yield Table("Replaced files", ("File", "Hosts", "Effect"), rows)
     yield Paragraph("Restarts caused by the replaced files:")
-    restarts = _group_hosts_by_item((host.name, (host.restarts,)) for host in comparison.hosts)
+    restarts = _group_by_item((host.name, (host.restarts,)) for host in comparison.hosts)
     yield BulletList(
         tuple(f"{join_with_and(names)}: {join_with_and(services) or 'none'}" for services, names in restarts.items())
     )
 
 
-def _group_hosts_by_item(items_by_host: Iterable[tuple[str, Iterable[_Item]]]) -> dict[_Item, list[str]]:
-    """Map each distinct item to the names of the hosts that have it, in order of first appearance."""
-    hosts_by_item: dict[_Item, list[str]] = {}
-    for name, items in items_by_host:
+def _group_by_item(items_by_name: Iterable[tuple[str, Iterable[_Item]]]) -> dict[_Item, list[str]]:
+    """Map each distinct item to the names that have it, in order of first appearance."""
+    names_by_item: dict[_Item, list[str]] = {}
+    for name, items in items_by_name:
         for item in items:
-            hosts_by_item.setdefault(item, []).append(name)
-    return hosts_by_item
+            names_by_item.setdefault(item, []).append(name)
+    return names_by_item
 
 
 def _simplify_differences(differences: Iterable[HostDifference]) -> Iterator[tuple[str, str, str]]:
     """Yield the label, old value and new value of each difference to show.
 
-    Key fingerprints are hidden because nobody compares them by eye. Start dates are omitted because the certificate
-    tables show them.
+    The certificates that are reissued alike share a row. Nobody compares serial numbers or key fingerprints by eye, and
+    the certificate tables show the start dates.
     """
+    reissued: dict[str, dict[CertificateField | None, HostDifference]] = {}
+    others = []
     for difference in differences:
-        label, old, new = describe_difference(difference)
-        field = parse_subject(difference).certificate_field
-        if field is CertificateField.KEY:
-            yield label, "previous key", "new key"
-        elif field is not CertificateField.VALID_FROM:
-            yield label, old, new
+        kind, name, field = parse_subject(difference)
+        if kind is SubjectKind.CERTIFICATE and field in _ROUTINE_FIELDS and difference.old and difference.new:
+            reissued.setdefault(name, {})[field] = difference
+        else:
+            others.append(describe_difference(difference))
+    groups = _group_by_item((name, [_describe_reissue(fields)]) for name, fields in reissued.items())
+    for (old, new), names in groups.items():
+        yield f"{'certificates' if names[1:] else 'certificate'} {', '.join(names)}", old, new
+    yield from others
+
+
+def _describe_reissue(fields: Mapping[CertificateField | None, HostDifference]) -> tuple[str, str]:
+    old, new = (
+        ("previous key", "new key")
+        if CertificateField.KEY in fields
+        else ("previous certificate", "reissued for the same key")
+    )
+    if expiry := fields.get(CertificateField.EXPIRY):
+        return f"{old}, valid until {expiry.old[:10]}", f"{new}, valid until {expiry.new[:10]}"
+    return old, new
 
 
 def _format_value(value: str) -> str:

@@ -43,7 +43,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
         *runbook.build_sections(change, narrative),
         DocumentSection("cluster", "Cluster topology", _build_topology(change)),
         DocumentSection("certificates", "Certificates", _build_certificates(change)),
-        DocumentSection("files", "Files per host", tables.build_host_file_tables(change)),
+        DocumentSection("files", "Files per host", _build_files(change)),
         *_build_base_section(change),
         DocumentSection("secrets", "Secrets", private_keys.build_secrets_blocks(change)),
         DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
@@ -77,6 +77,8 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Duration", duration),
         ("Hosts", ", ".join(host.name for host in change.hosts)),
         ("Versions", f"etcd {etcd_tag}, for Kubernetes {change.kubernetes_version}"),
+        ("Certificates", f"Valid until {tables.format_date(change.first_expiring_host.first_expiry)}."),
+        ("Signature", _summarize_signature(change)),
         ("Risk", narrative.risk),
         ("Version warnings", versions.summarize_version_warnings(change)),
         ("Downtime", narrative.downtime),
@@ -99,6 +101,15 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         *private_keys.warn_about_plain_keys(change),
         Table("Change details", ("Item", "Details"), tuple((label, value) for label, value in rows if value)),
     )
+
+
+def _summarize_signature(change: ChangeRecord) -> str:
+    signer = bundle_commands.get_signer(change)
+    if not signer:
+        return "Signed, but the hosts require no signer. See “Checksums and signature”." if change.signed else "None."
+    if change.signed:
+        return make_verbatim(f"Signed by {signer}, as the hosts require.")
+    return make_verbatim(f"None, although the hosts require a signature from {signer}.")
 
 
 def _list_fingerprint_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
@@ -140,6 +151,14 @@ def _build_certificates(change: ChangeRecord) -> tuple[Block, ...]:
     return (diagrams.draw_validity_timeline(change), Paragraph(advice), *tables.build_certificate_tables(change))
 
 
+def _build_files(change: ChangeRecord) -> tuple[Block, ...]:
+    return (
+        *render_blocks("files", change=change),
+        *tables.build_host_file_tables(change),
+        *tables.build_generated_file_tables(change),
+    )
+
+
 def _build_base_section(change: ChangeRecord) -> Iterator[DocumentSection]:
     """Yield the section on golden images if the change has a base bundle."""
     if change.base is not None:
@@ -177,6 +196,7 @@ def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
         table,
         Paragraph(note),
         *_build_binaries(change),
+        *_build_images(change),
         *_build_payload_notes(change),
         *versions.build_support_blocks(change),
     )
@@ -189,6 +209,13 @@ def _build_binaries(change: ChangeRecord) -> Iterator[Block]:
     rows = tuple((f"`{file.name}`", file.version or "unknown", f"`{file.sha256}`") for file in change.binaries)
     caption = f"Binaries in {layout.BINARIES_DIR} ({change.binaries[0].architecture})"
     yield Table(caption, ("Binary", "Version", "SHA-256"), rows)
+
+
+def _build_images(change: ChangeRecord) -> Iterator[Block]:
+    """Yield the table of the container images. Unlike the checksum of its archive, a registry knows an image's ID."""
+    images = (image for host in change.hosts for item in host.items for image in item.images)
+    if rows := tuple(dict.fromkeys((f"`{image.name}`", f"`{image.id}`") for image in images)):
+        yield Table("Container images", ("Image", "ID (the digest of its configuration)"), rows)
 
 
 def _build_payload_notes(change: ChangeRecord) -> Iterator[Block]:

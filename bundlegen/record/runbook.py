@@ -48,13 +48,30 @@ def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[Docum
         *render_blocks("receipts", change=change),
     )
     yield DocumentSection("after", "Post-change verification", verification)
-    rollback = (
-        Paragraph(f"{narrative.rollback_plan} {narrative.rollback_limit}".strip()),
-        *_format_steps(change, procedure.rollback),
-        Heading("Limits of a rollback"),
-        BulletList(narrative.irreversible_effects),
+    yield DocumentSection("rollback", "Rollback plan", tuple(_describe_rollback(change, narrative)))
+
+
+def build_ticket_plans(change: ChangeRecord, narrative: Narrative) -> Iterator[DocumentSection]:
+    """Yield the steps without the explanations around them, under the names of a ticket's fields."""
+    procedure = change.procedure
+    checks = (
+        *(step for step in procedure.preparation if step.optional),
+        *procedure.rehearsal,
+        *(step for step in procedure.implementation if step.optional),
+        *procedure.verification,
+        *(step for step in procedure.completion if step.kind == "import-receipts"),
     )
-    yield DocumentSection("rollback", "Rollback plan", rollback)
+    implementation = _format_steps(change, procedure.required_steps, count(1))
+    yield DocumentSection("implementation", "Implementation plan", tuple(implementation))
+    yield DocumentSection("backout", "Backout plan", tuple(_describe_rollback(change, narrative)))
+    yield DocumentSection("test", "Test plan", tuple(_format_steps(change, checks)))
+
+
+def _describe_rollback(change: ChangeRecord, narrative: Narrative) -> Iterator[Block]:
+    yield Paragraph(f"{narrative.rollback_plan} {narrative.rollback_limit}".strip())
+    yield from _format_steps(change, change.procedure.rollback)
+    yield Heading("Limits of a rollback")
+    yield BulletList(narrative.irreversible_effects)
 
 
 def _introduce_preparation(change: ChangeRecord, narrative: Narrative) -> Iterator[Block]:
@@ -118,9 +135,9 @@ def _format_steps(change: ChangeRecord, steps: Sequence[Step], numbers: Iterator
 def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str, str]:
     """Return the text for each kind of step whose command depends on the workstation. It assumes the default paths."""
     return {
-        "copy-files": f"On the workstation, run `cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`. "
-        f"{visit.DRIVE_NOTE}",
-        "import-receipts": f"On the workstation, run `bundlegen reconcile cluster.yaml {drive}`.",
+        "copy-files": f"{visit.DRIVE_NOTE} On the workstation, run: "
+        f"`cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
+        "import-receipts": f"On the workstation, run: `bundlegen reconcile cluster.yaml {drive}`",
         "back-up-store": f"The store is in `{DEFAULT_PKI}/`, and contains the CA key. Include the specification and "
         "its allowed signers. See `bundlegen help backups`.",
     }

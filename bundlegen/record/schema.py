@@ -106,6 +106,13 @@ class RecordPayloadFile(RecordModel):
     sha256: Sha256Hex | None
 
 
+class RecordImage(RecordModel):
+    """A container image."""
+
+    name: str
+    id: str = Field(pattern=r"^sha256:[0-9a-f]{64}$", description="the digest of the image's configuration")
+
+
 class RecordItem(RecordModel):
     """A binary or an image archive that a bundle names."""
 
@@ -113,6 +120,7 @@ class RecordItem(RecordModel):
     size: int = Field(description="the uncompressed size")
     sha256: Sha256Hex = Field(description="SHA-256 of the uncompressed content")
     place: Place = Field(description="where the host should find it: in the bundle, in a shared file, or on the host")
+    images: tuple[RecordImage, ...] = Field(default=(), description="the images in an archive; empty before 0.8")
 
 
 class RecordBundle(RecordModel):

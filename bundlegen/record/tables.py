@@ -7,8 +7,9 @@ from datetime import UTC, datetime
 from itertools import groupby
 
 from bundlegen import layout
+from bundlegen.pki import catalog
 from bundlegen.record.blocks import Table
-from bundlegen.record.schema import ChangeRecord, RecordCertificate, RecordFile
+from bundlegen.record.schema import ChangeRecord, RecordCertificate, RecordFile, RecordHost
 from bundlegen.system import text
 
 
@@ -57,6 +58,30 @@ def build_host_file_tables(change: ChangeRecord) -> tuple[Table, ...]:
         caption = f"{host.name}: {label} in {host.bundle} ({text.format_size(host.size)})"
         tables.append(build_file_table(caption, [file for file in host.files if file not in shared]))
     return tuple(tables)
+
+
+def list_generated_files(change: ChangeRecord, host: RecordHost) -> dict[str, str]:
+    """Return the description of each installed file that the host generates, so that its bundle lacks it."""
+    files: dict[str, str] = {}
+    if change.has_host_keys:
+        keys = (f"{certificate.path.removesuffix('.crt')}.key" for certificate in host.certificates)
+        files |= dict.fromkeys(filter(catalog.is_leaf_key, keys), "private key, which never leaves the host")
+    if change.manifest == "kubeadm" and host.role == layout.ROLE_MEMBER:
+        files[layout.STATIC_POD_MANIFEST] = "static Pod manifest, which kubeadm generates"
+    return files
+
+
+def build_generated_file_tables(change: ChangeRecord) -> tuple[Table, ...]:
+    """Build the table of the files that the hosts generate, if there are any."""
+    hosts_by_file: dict[tuple[str, str], list[str]] = {}
+    for host in change.hosts:
+        for file in list_generated_files(change, host).items():
+            hosts_by_file.setdefault(file, []).append(host.name)
+    rows = tuple(
+        (f"`{path}`", "all" if len(names) == len(change.hosts) else ", ".join(names), description)
+        for (path, description), names in hosts_by_file.items()
+    )
+    return (Table("Files that the hosts generate", ("Path", "Hosts", "Description"), rows),) if rows else ()
 
 
 def build_file_table(caption: str, files: Sequence[RecordFile]) -> Table:

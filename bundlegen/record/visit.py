@@ -15,7 +15,7 @@ from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Step
 
 MOUNT_POINT: Final = "/mnt/usb"
-DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with its mount point or, if you use scp, a directory. As root, omit sudo."
+DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with the drive's mount point or, with scp, a directory. As root, omit sudo."
 WRITE_BACK_OPTION: Final = "--write-back"
 """The installer's option that leaves the results of a run next to the file that started it."""
 WRITE_BACK_VERBS: Final = frozenset(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
@@ -23,6 +24,10 @@ from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 
 _MAX_FILES: Final = 100_000
+_SYSTEM_FILES: Final = {
+    "macOS": r"\._.*|\.(DS_Store|Spotlight-V100|Trashes|fseventsd|TemporaryItems|DocumentRevisions-V100)|__MACOSX",
+    "Windows": r"(eh)?thumbs\.db|desktop\.ini|System Volume Information|\$RECYCLE\.BIN|.*Zone\.Identifier",
+}
 
 
 def check_change_directory(
@@ -142,16 +147,23 @@ def _check_unlisted_files(files: ChangeFiles) -> Iterator[VerifyFinding]:
                 name.startswith(f"{entry.name}/") for name in files.checksums
             ):
                 nested_names = {f"{entry.name}/{path.name}" for path in Path(entry.path).iterdir()}
-                yield from (
-                    VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
-                    for name in nested_names - files.checksums.keys()
-                )
+                yield from (_report_unlisted_file(name) for name in sorted(nested_names - files.checksums.keys()))
             elif entry.name == layout.RECEIPTS_DIR and entry.is_dir(follow_symlinks=False):
                 yield VerifyFinding(entry.name, "is not part of the change; bundlegen reconcile checks it", fatal=False)
             elif entry.name not in files.checksums and entry.name not in FILES_WITHOUT_CHECKSUM:
-                yield VerifyFinding(entry.name, f"is not listed in {layout.CHECKSUMS_FILE}")
+                yield _report_unlisted_file(entry.name)
             elif entry.is_symlink():
                 yield VerifyFinding(entry.name, "is a symbolic link")
+
+
+def _report_unlisted_file(name: str) -> VerifyFinding:
+    """Return the error for an unlisted file. Its name alone says nothing about its content, so it stays an error."""
+    message = f"is not listed in {layout.CHECKSUMS_FILE}"
+    for system, pattern in _SYSTEM_FILES.items():
+        if re.fullmatch(pattern, name.rpartition("/")[2], re.IGNORECASE):
+            message += f"; {system} leaves such files on a drive or in a ZIP archive, so delete it and verify again"
+            break
+    return VerifyFinding(name, message)
 
 
 def _check_duplicates(bundles: list[Bundle]) -> Iterator[VerifyFinding]:

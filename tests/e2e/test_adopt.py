@@ -14,6 +14,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
+from tests.support.e2e.changed_files import comparing_files
 from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
 from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 
@@ -116,9 +117,10 @@ def test_adopted_cluster_supports_rollback_and_later_changes(
     pids = etcd_pids(running)
     before = running.snapshot("infra1", times=False)
     with running.background_writer() as writer:
-        for name, host in running.hosts.items():
-            result = run_bundle(host, change.bundle(name))
-            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
+        with comparing_files(change.change_dir, running.hosts, new=running.hosts):
+            for name, host in running.hosts.items():
+                result = run_bundle(host, change.bundle(name))
+                assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
         run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback")
         changes = difference(before, running.snapshot("infra1", times=False))
         # Receipts are kept.

@@ -143,7 +143,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     assert run_script(session, workdir, setup_commands) == f"{BINARY_NAME}: OK\nbundlegen {__version__}\n"
 
     (build_commands,) = read_section_blocks("3")
-    assert run_script(session, workdir, build_commands).endswith("out/etcd/create: good\n")
+    assert run_script(session, workdir, build_commands).endswith("out/prod-etcd/create: good\n")
 
     spec = yaml.safe_load((workdir / "cluster.yaml").read_text())
     members = tuple(ClusterHost(host["name"], host["address"]) for host in spec["hosts"])
@@ -153,7 +153,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     request.addfinalizer(lambda: session.discard(hosts))
     for host in hosts:
         bundle_path = copy_bundle_to_host(host, cluster.bundle(host.name))
-        for line in install_commands.replace("infra0", host.name).splitlines():
+        for line in manual.adapt_host_block(install_commands, ".").replace("infra0", host.name).splitlines():
             host.exec(["sh", "-c", f"cd {shlex.quote(str(Path(bundle_path).parent))} && {line}"], timeout=400)
     for host in hosts:
         host.exec(["bundlegen-health", "--cluster", "--wait", "60"])

@@ -83,7 +83,8 @@ def test_change_directory_is_private_and_complete(change_dir: Path) -> None:
     assert stat.S_IMODE(change_dir.stat().st_mode) == 0o700
     assert {path.name: stat.S_IMODE(path.stat().st_mode) for path in change_dir.iterdir()} == {
         **{f"infra{number}.run": 0o700 for number in range(3)},
-        **dict.fromkeys(("SHA256SUMS", "change.json", "CHANGE.md", "change.html", "change.txt", "renewal.ics"), 0o644),
+        **dict.fromkeys(("SHA256SUMS", "change.json", "CHANGE.md", "change.html", "renewal.ics"), 0o644),
+        **dict.fromkeys(("change.txt", "change-plans.txt"), 0o644),
     }
     result = subprocess.run(
         ["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=change_dir, capture_output=True, check=False

@@ -272,3 +272,19 @@ def test_existing_cluster_switches_without_an_enrollment_and_back(tmp_path: Path
     key = read_host_bundle(cluster.build()[0]).content("/etc/kubernetes/pki/etcd/peer.key")
     assert key not in (None, bundle.content("/etc/kubernetes/pki/etcd/peer.key"))
     cluster.run("verify", *map(str, sorted((tmp_path / "out/prod").iterdir())))
+
+
+def test_record_lists_the_files_that_the_hosts_generate(cluster: EnrolledCluster) -> None:
+    generated = (get_first_change(cluster) / "CHANGE.md").read_text().partition("Files that the hosts generate")[2]
+    assert all(f"/etc/kubernetes/{name}`" in generated for name in ("pki/etcd/peer.key", "manifests/etcd.yaml"))
+    cluster.enroll("infra0")
+    change, _ = cluster.build("renew")
+    compared = json.loads((change / "change.json").read_text())["comparedWith"]["hosts"]
+    # The other hosts have offered no new keys, so they keep theirs.
+    assert [sum(file["path"].endswith(".key") for file in host["files"]) for host in compared] == [4, 0, 0]
+
+
+def test_missing_enrollment_is_reported_before_a_new_passphrase_is_needed(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec()
+    assert "bundlegen enroll" in cluster.run("build", "cluster.yaml", "--encrypt-ca-key", expect=4).stderr

@@ -154,3 +154,11 @@ def test_images_prints_download_command_for_each_required_image(tmp_path: Path) 
     output = json.loads(run_bundlegen(tmp_path, "images", "cluster.yaml", "--json").stdout)
     assert [image["image"] for image in output["images"]] == [image_archives.ETCD, image_archives.PAUSE]
     assert output["images"][0]["command"][:2] == ["skopeo", "copy"]
+
+
+def test_record_names_the_id_of_each_image(build_dir: Path) -> None:
+    text = "".join(file.read_text() for file in build_dir.glob("out/demo/create/CHANGE*.md"))
+    for name in (image_archives.ETCD, image_archives.PAUSE):
+        files = image_archives.make_docker_archive_files(name)
+        config = files[json.loads(files["manifest.json"])[0]["Config"]]
+        assert f"| `{name}` | `sha256:{hashlib.sha256(config).hexdigest()}` |" in text

@@ -23,7 +23,7 @@ from tests.support.prerequisites import require_command
 
 PART_SIZE = 50_000
 HOSTS = ("infra0", "infra1", "infra2")
-DOCUMENTS = {"CHANGE.md", "change.html", "change.json", "change.txt", "renewal.ics"}
+DOCUMENTS = {"CHANGE.md", "change.html", "change.json", "change.txt", "change-plans.txt", "renewal.ics"}
 
 
 def write_cluster_spec(directory: Path) -> None:
@@ -104,7 +104,8 @@ def test_plan_has_the_step_that_joins_the_parts(change_dir: Path, tmp_path: Path
 
 
 def run_as_printed(command: CommandBlock, directory: Path) -> str:
-    result = subprocess.run(["sh", "-c", command.text], cwd=directory, capture_output=True, text=True, check=False)
+    argv = ["env", f"HOME={directory.parent}", "sh", "-c", command.text]
+    result = subprocess.run(argv, cwd=directory, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
     return result.stdout
 
@@ -122,7 +123,7 @@ def test_transfer_commands_in_record_print_expected_output(directory: Path, chan
     change = read_change(change_dir)
     key = (directory / "key.pub").read_text()
     shutil.copytree(change_dir, tmp_path / "change")
-    (tmp_path / "change/allowed_signers").write_text(f"board@example.net {key}")
+    (tmp_path / "allowed_signers").write_text(f"board@example.net {key}")
     executed = []
     for printed in document.build_document(change, CREATE.render_narrative(change)).commands():
         command = printed._replace(text=remove_sudo_and_drive(printed.text))

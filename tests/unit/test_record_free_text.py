@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from bundlegen.plan.request import merge_with_recorded_request
-from bundlegen.record import blocks, html_page, markdown, render
+from bundlegen.record import blocks, html_page, markdown, plain_text
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.store.entries import Request, Ticket
 from bundlegen.system.text import clean_free_text
@@ -39,7 +39,7 @@ def test_text_appears_as_typed_in_every_format(text):
     assert clean_free_text(text) == text
     assert ("|", "Reason", text) in parse_html_blocks(html_page.render_html(document))
     assert ("|", "Reason", text) in parse_markdown_blocks(markdown.render_markdown(document))
-    assert f"\nReason: {text}\n" in render._render_summary_text(document)
+    assert f"\nReason: {text}\n" in plain_text.render_summary(document)
 
 
 def test_markdown_escapes_formulas_mentions_and_entities():

@@ -174,3 +174,21 @@ def test_installer_contains_the_lines_that_every_record_quotes(line: str) -> Non
     """The end-to-end tests compare real output. This catches a reworded message without a test host."""
     scripts = (Path(__file__).parents[2] / "templates/install").rglob("*.sh")
     assert any(f'"{line}' in script.read_text() for script in scripts)
+
+
+def test_summary_states_the_new_expiry_and_the_signer() -> None:
+    record = RECORDS["renew"] | {"signer": "ops@example.net", "signed": True}
+    summary = read_summary(record)
+    assert min(host["firstExpiry"] for host in record["hosts"])[:10] in summary["Certificates"]
+    assert summary["Signature"].startswith("Signed by ops@example.net")
+    assert read_summary(record | {"signed": False})["Signature"].startswith("None")
+
+
+@pytest.mark.parametrize("name", RECORDS)
+def test_plain_text_plans_have_every_command_of_the_procedure(name: str) -> None:
+    text = render_record_documents(RECORDS[name])["change-plans.txt"].decode()
+    assert re.findall(r"^[A-Z]+ PLAN$", text, re.MULTILINE) == ["IMPLEMENTATION PLAN", "BACKOUT PLAN", "TEST PLAN"]
+    commands = [command.text for command in list_commands(RECORDS[name]) if command.text.startswith("sudo ")]
+    assert commands
+    assert [command for command in commands if f"{command}\n" not in text] == []
+    assert ("`" in text, "| ---" in text) == (False, False)

@@ -61,6 +61,19 @@ class DiagnosedSite:
     def create(
         cls, directory: Path, session: Session, binaries: Binaries, *, has_control_plane: bool = True
     ) -> DiagnosedSite:
+        site = cls.prepare(directory, session, binaries, has_control_plane=has_control_plane)
+        at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
+        if has_control_plane:
+            site.on("cp1", "sysctl -w net.ipv4.ip_forward=1")
+            site.run_bundle("cp1", "create")
+            site.on("cp1", f"kubeadm init --config /etc/kubernetes/kubeadmcfg.yaml {control_planes.SKIP_ADDONS}")
+        return site
+
+    @classmethod
+    def prepare(
+        cls, directory: Path, session: Session, binaries: Binaries, *, has_control_plane: bool
+    ) -> DiagnosedSite:
+        """Boot and enroll the machines, and build the first change."""
         ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA)
         company_pki.write_private_file(directory / "passphrase", f"{company_pki.PASSPHRASE}\n")
         run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"])
@@ -87,11 +100,6 @@ class DiagnosedSite:
         site.collect_reports()
         site.type("bundlegen enroll cluster.yaml reports")
         site.type(f"bundlegen build cluster.yaml --thin {SECRETS}")
-        at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
-        if has_control_plane:
-            site.on("cp1", "sysctl -w net.ipv4.ip_forward=1")
-            site.run_bundle("cp1", "create")
-            site.on("cp1", f"kubeadm init --config /etc/kubernetes/kubeadmcfg.yaml {control_planes.SKIP_ADDONS}")
         return site
 
     @property

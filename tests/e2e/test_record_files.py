@@ -1,0 +1,96 @@
+"""The record's lists of files, compared with what the bundles of each operation change. test_adopt.py does adoption."""
+
+from __future__ import annotations
+
+import shutil
+from functools import partial
+
+import pytest
+import yaml
+
+from tests.e2e.rig import etcd_image
+from tests.e2e.rig.session import at_once
+from tests.support import company_pki
+from tests.support.e2e import control_planes
+from tests.support.e2e.changed_files import comparing_files
+from tests.support.e2e.diagnosed_site import MEMBERS, STATE_DIR, DiagnosedSite
+
+pytestmark = pytest.mark.long("integration/test_host_keys.py checks the files that the hosts generate")
+
+
+def run_change(site, command, arguments="", *, new=(), order=()):
+    """Build a change, run its bundles one at a time, compare the files, and import the receipts."""
+    name, _, options = command.partition(" ")
+    change = site.build(f"{name} cluster.yaml {options}")
+    directory = site.directory / "out/shop" / change
+    with comparing_files(directory, site.machines, new=new):
+        for host in order or sorted(bundle.stem for bundle in directory.glob("*.run")):
+            site.run_bundle(host, change, arguments)
+    import_receipts(site)
+    return change.partition("-")[2]
+
+
+def import_receipts(site):
+    for machine in site.machines.values():
+        if machine.path(f"{STATE_DIR}/receipts").exists():
+            shutil.copytree(machine.path(f"{STATE_DIR}/receipts"), site.directory / "receipts", dirs_exist_ok=True)
+    site.type("bundlegen reconcile cluster.yaml receipts")
+
+
+def enroll(site, name):
+    site.type("bundlegen enroll cluster.yaml --sign-key key")
+    site.machines[name].put(site.directory / "out/shop/enroll/enroll.run")
+    site.on(name, "sh enroll.run")
+    shutil.copy(site.machines[name].path(f"/root/{name}.enroll.json"), site.directory)
+    site.type(f"bundlegen enroll cluster.yaml {name}.enroll.json")
+
+
+def edit_payload(site, binaries):
+    """Give the site another etcd image, and a runc with other bytes."""
+    downloads, name = site.directory / "downloads", f"{binaries.etcd_image}.1"
+    next(downloads.glob("etcd-*.tar")).unlink()
+    (downloads / "etcd-next.tar").symlink_to(etcd_image.archive(name, control_planes.ETCD_SUITE))
+    runc = (downloads / "runc").read_bytes()
+    (downloads / "runc").unlink()
+    (downloads / "runc").write_bytes(runc + b"\0")
+    site.edit(etcd=site.spec["etcd"] | {"imageTag": name.rpartition(":")[2]})
+
+
+def test_record_lists_the_files_that_each_operation_changes(session, binaries, tmp_path):
+    site = DiagnosedSite.prepare(tmp_path, session, binaries, has_control_plane=False)
+    with comparing_files(tmp_path / "out/shop/create", site.machines, new=MEMBERS):
+        at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
+    import_receipts(site)
+    operations = [run_change(site, "renew")]
+
+    site.wipe("db3")
+    enroll(site, "db3")
+    operations.append(run_change(site, "replace db3 --thin", new=["db3"]))
+    first, second, _ = site.spec["hosts"]
+    site.edit(hosts=[first])
+    operations.append(run_change(site, "build", new=["db2", "db3"], order=["db2", "db3", "db1"]))
+    site.remove_machine("db3")
+
+    site.edit(backup={}, etcd={"extraArgs": {"snapshot-count": "5000"}})
+    operations.append(run_change(site, "build"))
+    spec = {field: value for field, value in site.spec.items() if field != "backup"}
+    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec))
+    operations.append(run_change(site, "build"))
+    edit_payload(site, binaries)
+    operations.append(run_change(site, "build --thin"))
+    next_ca = company_pki.make_ca("next CA", company_pki.ROOT_CA)
+    site.edit(pki=site.spec["pki"] | {"ca": company_pki.write_pkcs12(tmp_path / "next-ca.p12", next_ca)})
+    operations.append(run_change(site, "rotate-ca --now", "--accept-downtime"))
+
+    site.on("db1", f"bash {STATE_DIR}/bundle/install.sh snapshot --output /root/saved.db")
+    shutil.copy(site.machines["db1"].path("/root/saved.db"), tmp_path)
+    change = site.build("restore cluster.yaml --thin --snapshot saved.db")
+    with comparing_files(tmp_path / "out/shop" / change, site.machines):
+        site.run_bundle("db1", change, "stop")
+        site.run_bundle("db1", change)
+    import_receipts(site)
+
+    site.edit(hosts=[first, second])
+    enroll(site, "db2")
+    operations.append(run_change(site, "build --thin", new=["db2"], order=["db2", "db1"]))
+    assert operations == ["renew", "replace", "remove", "configure", "configure", "upgrade", "rotate-ca", "add"]

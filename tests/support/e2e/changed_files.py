@@ -1,0 +1,60 @@
+"""Comparison of the files that a change record lists with those that its bundles really change."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.record.difference_subject import SubjectKind, parse_subject
+from bundlegen.record.files import load_change_record
+from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.record.tables import list_generated_files
+from tests.e2e.rig.host import Host
+from tests.e2e.rig.tree import Tree
+
+# The record describes these in one paragraph: the state directory, etcd's data, and the links that enable units.
+UNLISTED = re.compile(r"/var/lib/(bundlegen/|etcd[./]).*|/etc/systemd/system/[^/]+\.(wants|requires)/.*")
+
+
+def read_files(host: Host) -> Tree:
+    """Return a host's files, apart from what the operator has copied to /root."""
+    tree = host.snapshot(without=["/root"], times=False)
+    return {path: entry for path, entry in tree.items() if entry.kind != "folder" and not UNLISTED.fullmatch(path)}
+
+
+def list_all_files(record: ChangeRecord, host: RecordHost) -> set[str]:
+    """Return the files that the record lists for a new host."""
+    binaries = (layout.binary_path(item.name) for item in host.items if item.name in layout.BINARY_FIELDS)
+    return {*(file.path for file in host.files if file.placed), *binaries, *list_generated_files(record, host)}
+
+
+def list_changed_files(record: ChangeRecord, name: str) -> set[str]:
+    """Return the files that the record lists as replaced or removed on an existing host."""
+    [compared] = (host for host in record.compared_with.hosts if host.name == name)
+    subjects = (parse_subject(difference) for difference in compared.changes if not difference.new)
+    removed = (subject.name for subject in subjects if subject.kind is SubjectKind.FILE)
+    return {*(file.path for file in compared.files), *(path for path in removed if path.startswith("/"))}
+
+
+@contextmanager
+def comparing_files(change: Path, hosts: Mapping[str, Host], *, new: Collection[str] = ()) -> Iterator[None]:
+    """Require that the block changes on each host what the record says.
+
+    The ``new`` hosts get or lose all of their files, although they may have some of them already, or keep some.
+    """
+    record = load_change_record(change)
+    before = {host.name: read_files(hosts[host.name]) for host in record.hosts}
+    yield
+    text = "".join(file.read_text() for file in change.glob("CHANGE*.md"))
+    for host in record.hosts:
+        old, current = before[host.name], read_files(hosts[host.name])
+        changed = {path for path in old.keys() | current.keys() if old.get(path) != current.get(path)}
+        listed = list_all_files(record, host) if host.name in new else list_changed_files(record, host.name)
+        print(f"{change.name} on {host.name}: {len(changed)} files changed, {len(listed)} listed")
+        assert changed - listed == set(), f"{change.name} omits files of {host.name}"
+        untouched = listed - changed - (old.keys() if host.name in new else set())
+        assert untouched == set(), f"{change.name} lists files that have not changed on {host.name}"
+        assert [path for path in changed if path not in text and not path.startswith(layout.BINARIES_DIR)] == []
