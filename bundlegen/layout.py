@@ -64,6 +64,8 @@ APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
 PROFILE_SYSCTL_FILE: Final = "/etc/sysctl.d/zz-bundlegen-kubelet.conf"
 """Installed only with ``profile: cis``. The installer recognizes the profile by this file."""
+ACCOUNT_FILES: Final = ("/etc/passwd", "/etc/shadow", "/etc/group", "/etc/gshadow")
+"""The files to which ``profile: cis`` adds the account of etcd on a member."""
 PROFILE_KUBELET_CONFIG: Final = "/etc/kubernetes/kubelet-config.yaml"
 """The default of ``kubelet.configFile`` with ``profile: cis``: the first path that kube-bench tries."""
 CONTAINERD_DROPIN: Final = "/etc/systemd/system/containerd.service.d/10-bundlegen.conf"

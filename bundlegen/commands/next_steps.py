@@ -23,7 +23,6 @@ from bundlegen.record import bundle_commands
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.spec.load import find_allowed_signers_file
-from bundlegen.store.entries import STEP_VERBS
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 _WIDTH: Final = 100

@@ -166,10 +166,11 @@ class _Drive:
     def _format_run(self, step: RecoveryStep, run: FileRun) -> Iterator[str]:
         """Yield the line that runs a file from the drive, or two of them if the state of the machine is unknown."""
         directory = self._name_directory(run)
-        if not run.is_script:
+        if run.leaves_receipt and run.writes_back:
+            self._receipt_dirs[step.target] = directory
+        elif run.leaves_receipt:
             self._receipt_dirs.pop(step.target, None)
-            if run.writes_back:
-                self._receipt_dirs[step.target] = directory
+        if not run.is_script:
             yield format_visit(run.command, directory, writes_back=run.writes_back)
             return
         command = format_bundle_command(run.file.name, run.arguments, has_verifier=run.proof != "none")

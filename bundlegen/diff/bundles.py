@@ -323,6 +323,12 @@ def _list_generated_files(old: DiffInput, new: DiffInput, replaced: Sequence[Rep
             before, after = (_read_certificate(bundle, file.path) for bundle in (old, new))
             if before is None or after is None or before.key_fingerprint != after.key_fingerprint:
                 yield file.model_copy(update={"path": key_path, "why": "the host installs a key that it has generated"})
+    is_member = new.conf.get("KIND") == layout.KIND_HOST
+    if is_member and layout.PROFILE_SYSCTL_FILE in new.destinations - old.destinations:
+        why = "the host adds the account etcd, unless that exists"
+        yield from (
+            ReplacedFile(path=path, effect=restart_effects.NO_RESTART, why=why) for path in layout.ACCOUNT_FILES
+        )
     has_new_input = any(file.effect == "pod" and file.path.startswith(f"{layout.KUBERNETES_DIR}/") for file in replaced)
     if has_new_input and new.conf.get("MANIFEST_MODE") == "kubeadm" and layout.STATIC_POD_MANIFEST not in paths:
         yield ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect="pod", why="kubeadm generates it again on the host")

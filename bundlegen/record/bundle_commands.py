@@ -16,6 +16,8 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE, has_signer
 
+WRITE_BACK_OPTION: Final = "--write-back"
+"""The installer's option that leaves the results of a run next to the file that started it."""
 SIGNERS_FILE: Final = "/root/allowed_signers"
 """The trusted keys on a host without the apply command. A file next to the bundle could be replaced along with it."""
 SIGNED_RUNNER: Final = "/root/run-signed"

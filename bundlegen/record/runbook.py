@@ -21,7 +21,6 @@ from bundlegen.record.formatting import join_with_and
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.system import text
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 

@@ -61,13 +61,15 @@ def build_host_file_tables(change: ChangeRecord) -> tuple[Table, ...]:
 
 
 def list_generated_files(change: ChangeRecord, host: RecordHost) -> dict[str, str]:
-    """Return the description of each installed file that the host generates, so that its bundle lacks it."""
+    """Return the description of each file that the host generates or edits, so that its bundle lacks it."""
     files: dict[str, str] = {}
     if change.has_host_keys:
         keys = (f"{certificate.path.removesuffix('.crt')}.key" for certificate in host.certificates)
         files |= dict.fromkeys(filter(catalog.is_leaf_key, keys), "private key, which never leaves the host")
     if change.manifest == "kubeadm" and host.role == layout.ROLE_MEMBER:
         files[layout.STATIC_POD_MANIFEST] = "static Pod manifest, which kubeadm generates"
+    if host.role == layout.ROLE_MEMBER and any(file.path == layout.PROFILE_SYSCTL_FILE for file in host.files):
+        files |= dict.fromkeys(layout.ACCOUNT_FILES, "gets the account etcd, unless that exists; it is never removed")
     return files
 
 
@@ -81,7 +83,7 @@ def build_generated_file_tables(change: ChangeRecord) -> tuple[Table, ...]:
         (f"`{path}`", "all" if len(names) == len(change.hosts) else ", ".join(names), description)
         for (path, description), names in hosts_by_file.items()
     )
-    return (Table("Files that the hosts generate", ("Path", "Hosts", "Description"), rows),) if rows else ()
+    return (Table("Files that the hosts generate or edit", ("Path", "Hosts", "Description"), rows),) if rows else ()
 
 
 def build_file_table(caption: str, files: Sequence[RecordFile]) -> Table:

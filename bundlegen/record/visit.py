@@ -12,18 +12,17 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.bundle_commands import WRITE_BACK_OPTION
 from bundlegen.record.procedure import Step
+from bundlegen.record.step_kinds import STEP_KINDS
 
 MOUNT_POINT: Final = "/mnt/usb"
 DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with the drive's mount point or, with scp, a directory. As root, omit sudo."
-WRITE_BACK_OPTION: Final = "--write-back"
-"""The installer's option that leaves the results of a run next to the file that started it."""
 WRITE_BACK_VERBS: Final = frozenset(
-    {"install", "prepare", "stop", "rejoin", "rollback", "uninstall", "enroll", "report"}
+    {"install", "prepare", "stop", "rejoin", "rollback", "uninstall", "enroll", "report", "link", "apply-config"}
 )
-"""The verbs that accept that option, according to the OPTION_TABLE of either installer."""
+"""The verbs that accept ``--write-back``, according to the OPTION_TABLE of either installer."""
 
-_KINDS_WITH_FILES: Final = ("join-parts", "verify-checksums")
 _WRITTEN_BACK_LINE: Final = f"Copied the receipts to {WILDCARD}"
 
 
@@ -52,7 +51,7 @@ def format_visit(command: str, directory: str = "", *, writes_back: bool = False
 
 def format_step_visit(step: Step, command: str, directory: str) -> str:
     """Return the line to type for one of the commands of a step, with the change in ``directory`` on the drive."""
-    uses_files = bool(step.bundle_verb) or step.kind in _KINDS_WITH_FILES
+    uses_files = bool(step.bundle_verb) or STEP_KINDS[step.kind].needs_bundle_dir
     return format_visit(command, directory if uses_files else "", writes_back=step.bundle_verb in WRITE_BACK_VERBS)
 
 

@@ -44,6 +44,7 @@ class FileRun(NamedTuple):
         command: The part of the step's command that verifies and runs it.
         arguments: The verb and the options that a person has to type.
         writes_back: Whether it can leave its receipts, or the files that the step fetches, next to itself.
+        leaves_receipt: Whether the store needs the host's receipts afterward.
     """
 
     file: Path
@@ -51,6 +52,7 @@ class FileRun(NamedTuple):
     arguments: str
     proof: Proof
     writes_back: bool
+    leaves_receipt: bool = False
 
     @property
     def is_script(self) -> bool:

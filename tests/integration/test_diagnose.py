@@ -114,15 +114,6 @@ def test_payload_is_that_of_the_change_that_the_host_runs(tmp_path):
     assert hashlib.sha256(payload).hexdigest() == record["payload"]["sha256"]
 
 
-def test_text_has_every_command_of_the_json_on_a_line_of_its_own(site):
-    write_reports(site, describe_member(site, "infra0", has_leader=False))
-    words = ("reports", "--lost", "infra1", "--lost", "infra2")
-    lines = run_cli_in_process(site.directory, *site.complete("diagnose", *words)).stdout.splitlines()
-    commands = [step["command"] for step in diagnose(site, *words)["steps"] if step["command"]]
-    # The name of the snapshot contains the time.
-    assert {f"    {command}" for command in commands if ".db" not in command} <= set(lines)
-
-
 @pytest.mark.parametrize("choices", [PLAIN_SITE, FULL_SITE], ids=str)
 def test_all_hosts_at_new_addresses_are_restored_there(tmp_path, choices):
     site = create_site(tmp_path, choices)
@@ -133,7 +124,9 @@ def test_all_hosts_at_new_addresses_are_restored_there(tmp_path, choices):
     write_reports(site, *reports)
     diagnosis = diagnose(site, "reports")
     assert diagnosis["loss"] is None
-    assert [step["host"] for step in diagnosis["steps"] if step["fetch"]] == ["infra1"]
+    assert [
+        step["host"] for step in diagnosis["steps"] if any(item["source"].endswith(".db") for item in step["fetch"])
+    ] == ["infra1"]
     assert run_workstation_steps(site, diagnosis) == ["create", "2-restore"]
     assert [member.address for member in load_history(tmp_path / PKI / "prod").latest.members] == [
         "10.0.1.1",

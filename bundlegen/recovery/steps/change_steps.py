@@ -12,7 +12,6 @@ from dataclasses import replace
 from typing import TypeAlias
 
 from bundlegen.plan.procedure import plan_procedure
-from bundlegen.procedure.control_planes import format_installed_command
 from bundlegen.record import procedure
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment.members import Condition
@@ -139,13 +138,6 @@ class Follower:
         if member is not None:
             return self._runbook.get_member_machine(member)
         return self._runbook.get_machine(Target(action.host, action.address), survey.find_report(action.address))
-
-
-def _format_command(runbook: Runbook, step: procedure.Step, action: procedure.Action) -> str | None:
-    """Return the command of an action. A verb runs from the installed copy, because the bundle may be gone."""
-    if not step.bundle_verb:
-        return action.command
-    return format_installed_command(runbook.site.cluster.name, step.bundle_verb, *step.bundle_options)
 
 
 def _describe(step: procedure.Step) -> str:

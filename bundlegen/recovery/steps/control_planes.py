@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.procedure.control_planes import BACK_OFF_NOTE, WAIT_COMMAND, format_link_command
+from bundlegen.procedure.control_planes import BACK_OFF_NOTE, WAIT_COMMAND
 from bundlegen.procedure.restore import START_API_SERVER_COMMAND, STOP_API_SERVER_COMMAND
 from bundlegen.record import procedure
 from bundlegen.record.step_kinds import STEP_KINDS
@@ -76,11 +76,12 @@ def prepare_start(runbook: Runbook, machine: Machine) -> None:
 
 def _link(runbook: Runbook, machine: Machine, description: str) -> None:
     """Add the step that runs ``link``. Only a bundle that these steps build is known to have that verb."""
-    if machine.has_new_install and runbook.get_newest_change(machine).name in runbook.plans:
-        runbook.add_host_step(machine, description, format_link_command(runbook.site.cluster.name), "Exit status 0.")
+    change, expected = runbook.find_newest_change(machine.target.name), "Exit status 0."
+    if machine.has_new_install and change is not None and change.name in runbook.plans:
+        runbook.run_bundle(machine, change, "link", description=description, expected=expected)
     else:
         script, arguments = runbook.provide_report_script(), f"--host {machine.target.name} link"
-        runbook.run_file(machine, script, arguments, description=description, expected="Exit status 0.")
+        runbook.run_file(machine, script, arguments, description=description, expected=expected, leaves_receipt=True)
 
 
 def complete_control_planes(runbook: Runbook) -> None:

@@ -428,8 +428,7 @@ class Runbook:
         run = self._prepare_run(
             machine, file, arguments, signed_for=change.signed_for, is_accepted=is_accepted, writes_back=writes_back
         )
-        self._add_run(machine, run, description, expected, copy=copy, fetch=fetch)
-        self._receipt_holders[machine.target] = None
+        self._add_run(machine, run._replace(leaves_receipt=True), description, expected, copy=copy, fetch=fetch)
 
     def _establish_signer(self, machine: Machine, change: Change) -> None:
         """Let report.run give a new machine bundlegen-apply, so that nobody has to type a public key there."""
@@ -466,11 +465,13 @@ class Runbook:
         expected: str,
         copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
+        leaves_receipt: bool = False,
     ) -> None:
-        """Copy report.run to a machine, and run one of its verbs."""
-        self._add_run(
-            machine, self._prepare_run(machine, file, arguments), description, expected, copy=copy, fetch=fetch
-        )
+        """Copy report.run to a machine, and run one of its verbs, whose receipt the store may need."""
+        run = self._prepare_run(machine, file, arguments)
+        # A person may verify a local copy of the script, which would write back to the wrong place.
+        run = run._replace(leaves_receipt=leaves_receipt, writes_back=leaves_receipt and run.proof != "checksum")
+        self._add_run(machine, run, description, expected, copy=copy, fetch=fetch)
 
     def _prepare_run(
         self,
@@ -530,6 +531,8 @@ class Runbook:
         fetch: Sequence[Fetch] = (),
         purpose: Purpose = "other",
     ) -> None:
+        if run.leaves_receipt:
+            self._receipt_holders[machine.target] = None
         files = [run.file, *copy]
         if run.proof != "none":
             files += [run.file.with_name(layout.CHECKSUMS_FILE), run.file.with_name(layout.SIGNATURE_FILE)]

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from bundlegen import layout
 from bundlegen.record.difference_subject import SubjectKind, parse_subject
 from bundlegen.record.files import load_change_record
 from bundlegen.record.schema import ChangeRecord, RecordHost
@@ -16,7 +15,10 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import Tree
 
 # The record describes these in one paragraph: the state directory, etcd's data, and the links that enable units.
-UNLISTED = re.compile(r"/var/lib/(bundlegen/|etcd[./]).*|/etc/systemd/system/[^/]+\.(wants|requires)/.*")
+# useradd also has a lock file, and keeps the previous version of the files that it edits.
+UNLISTED = re.compile(
+    r"/var/lib/(bundlegen/|etcd[./]).*|/etc/systemd/system/[^/]+\.(wants|requires)/.*|/etc/(\.pwd\.lock|[a-z]+-)"
+)
 
 
 def read_files(host: Host) -> Tree:
@@ -27,8 +29,7 @@ def read_files(host: Host) -> Tree:
 
 def list_all_files(record: ChangeRecord, host: RecordHost) -> set[str]:
     """Return the files that the record lists for a new host."""
-    binaries = (layout.binary_path(item.name) for item in host.items if item.name in layout.BINARY_FIELDS)
-    return {*(file.path for file in host.files if file.placed), *binaries, *list_generated_files(record, host)}
+    return {*(file.path for file in host.files if file.placed), *list_generated_files(record, host)}
 
 
 def list_changed_files(record: ChangeRecord, name: str) -> set[str]:
@@ -54,7 +55,7 @@ def comparing_files(change: Path, hosts: Mapping[str, Host], *, new: Collection[
         changed = {path for path in old.keys() | current.keys() if old.get(path) != current.get(path)}
         listed = list_all_files(record, host) if host.name in new else list_changed_files(record, host.name)
         print(f"{change.name} on {host.name}: {len(changed)} files changed, {len(listed)} listed")
-        assert changed - listed == set(), f"{change.name} omits files of {host.name}"
         untouched = listed - changed - (old.keys() if host.name in new else set())
-        assert untouched == set(), f"{change.name} lists files that have not changed on {host.name}"
-        assert [path for path in changed if path not in text and not path.startswith(layout.BINARIES_DIR)] == []
+        omitted = {path for path in changed if path not in listed or path not in text}
+        assert not omitted, f"{change.name} omits files of {host.name}: {sorted(omitted)}"
+        assert not untouched, f"{change.name} lists files that stay as they are on {host.name}: {sorted(untouched)}"

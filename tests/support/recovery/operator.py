@@ -173,12 +173,10 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
     elif run := re.search(r"(?:^|&& )(sh|/usr/local/sbin/bundlegen-apply) (\S+)\.run(?: -- (.*))?$", step.command):
         _require_signature(model, machine, step.command, run[1], run[2])
         if step.command.endswith(" link"):
+            require(run[2] == "report" or machine.files[f"{run[2]}.run"] is machine.installed, "another bundle")
             _link(model, machine)
         else:
             _run_file(model, machine, run[2], (run[3] or "").split())
-    elif step.command == f"{INSTALLED_COPY}link":
-        require(not machine.has_old_installer or machine.installed.change.number > 1, "unknown verb")
-        _link(model, machine)
     elif step.command.startswith(INSTALLED_COPY):
         require(machine.installed, "nothing is installed")
         words = step.command.removeprefix(INSTALLED_COPY).split()

@@ -145,7 +145,7 @@ def _is_same_step(candidate, step, action):
     if not step.bundle_verb:
         return candidate["command"] == action.command
     _, is_bundle, arguments = command.rpartition(f" {action.host}.run")
-    verb = "stop" if arguments.startswith(" -- stop") else "install"
+    verb = next((word for word in arguments.split()[1:2] if not word.startswith("-")), "install")
     return bool(is_bundle) and verb == step.bundle_verb and all(word in arguments for word in step.bundle_options)
 
 
