@@ -90,7 +90,7 @@ def test_printed_rollback_restores_the_earlier_release(inherited: Inherited) -> 
     for command in read_record_commands(change):
         if command.text.endswith("-- rollback"):
             if command.host == "infra2":
-                expected = "…\nNothing to roll back: this bundle has made no changes on this host."
+                expected = "…\nNothing to roll back: this bundle has made no changes on this host.\n…"
                 command = replace(command, expected_output=expected)
             run_as_printed(command, change.change_dir, inherited.hosts)
     for name, tree in before.items():

@@ -33,7 +33,7 @@ def test_every_command_prints_its_expected_output(
     for path in (*parts, cluster.change_dir / "SHA256SUMS"):
         host.put(path, f"{USB_DIR}/")
     change = shutil.copytree(cluster.change_dir, tmp_path / "change")
-    (change / "allowed_signers").write_text(f"approver {key.with_suffix('.pub').read_text()}")
+    (tmp_path / "allowed_signers").write_text(f"approver {key.with_suffix('.pub').read_text()}")
     code = (cluster.directory / "codes").read_text().split()[-1]
     commands = read_record_commands(cluster, 10)
     install = next(step for step in commands if step.text == "sh infra0.run")

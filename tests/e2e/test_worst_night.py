@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import shutil
+import subprocess
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
@@ -14,7 +15,6 @@ import pytest
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import at_once
 from tests.support.builds import run_cli_in_process
-from tests.support.e2e.clusters import run_bundlegen
 from tests.support.e2e.restore import read_all_keys, run_etcdctl
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
 
@@ -46,8 +46,11 @@ def test_report_of_the_survivor_leads_to_every_key(run_three: Callable[[str], Ru
         run_cli_in_process(directory, "diagnose", "cluster.yaml", "night.txt", *arguments, "--json").stdout
     )
     for step in diagnosis["steps"]:
-        if step["place"] == "workstation":
-            run_bundlegen(shlex.split(step["command"])[1:], directory)
+        if step["place"] == "workstation" and step["command"].startswith("bundlegen "):
+            result = run_cli_in_process(directory, *shlex.split(step["command"])[1:])
+            assert result.returncode in step["exitCodes"], result.stderr
+        elif step["place"] == "workstation":
+            subprocess.run(["env", f"HOME={directory}", "sh", "-c", step["command"]], cwd=directory, check=True)
         elif step["place"] == "host" and step["command"] is not None:
             host = running.hosts[step["host"]]
             for file in step["copy"]:

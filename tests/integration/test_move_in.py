@@ -34,7 +34,7 @@ def test_first_restore_verifies_and_rebuilds(tmp_path: Path, fields: dict, has_s
     assert conf["MOVES_IN"] == "yes"
     assert conf["SNAPSHOT_SHA256"] == (hashlib.sha256(SNAPSHOT).hexdigest() if has_snapshot else "")
     assert (change / "cp0.run").exists() == ("controlPlane" in fields)
-    assert ("--snapshot final.db" in (change / "CHANGE.md").read_text()) != has_snapshot
+    assert ("--snapshot final.db" in (change / "change.json").read_text()) != has_snapshot
     assert call_main(["verify", str(change)]) == 0
     before = read_tree(change)
     shutil.rmtree(change)

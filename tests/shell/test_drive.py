@@ -98,10 +98,13 @@ def test_drive_that_is_pulled_out_affects_neither_the_status_nor_the_cleanup(hos
     assert [*drive.iterdir(), *host.path("/run").glob("bundlegen-unpack.*")] == []
 
 
+def make_trust(keys, signer=SIGNER):
+    return {"signer": signer, "signers": [keys.allowed.decode().splitlines()[0].replace(SIGNER, signer)]}
+
+
 def write_production_spec(site, keys, signer=SIGNER, **fields):
-    trust = {"signer": signer, "signers": [keys.allowed.decode().splitlines()[0].replace(SIGNER, signer)]}
     pki = {"keys": "host", "encryptionAlgorithm": "ECDSA-P256"}
-    write_spec(site, make_spec_data(1, pki=pki, trust=trust, **SANDBOX_FIELDS, **fields))
+    write_spec(site, make_spec_data(1, pki=pki, trust=make_trust(keys, signer), **SANDBOX_FIELDS, **fields))
 
 
 def carry(host, site, *words):
@@ -202,8 +205,7 @@ def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scri
     ["0.7.0", *(pytest.param(old, marks=pytest.mark.long("as for 0.7")) for old in ("0.4.0", "0.5.0", "0.6.0"))],
 )
 def test_verifier_of_an_earlier_release_runs_a_signed_report(host, site, keys, tmp_path, version):
-    trust = {"signer": SIGNER, "signers": [keys.allowed.decode().splitlines()[0]]}
-    write_spec(site, make_spec_data(1, trust=trust, **SANDBOX_FIELDS))
+    write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
     signing = ("--sign-key", str(keys.good))
     assert OldRelease(tmp_path / "release", version).run(["build", "cluster.yaml", *signing], site).returncode == 0
     shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
@@ -216,6 +218,15 @@ def test_verifier_of_an_earlier_release_runs_a_signed_report(host, site, keys, t
     script = host.path("/media/prod-report/report.run")
     script.write_bytes(script.read_bytes() + b"x")
     run(host, with_verifier, expect=12)
+
+
+@pytest.mark.long("the test of a new machine's report covers the signer")
+def test_report_prepares_a_new_machine_for_a_signed_bundle_with_keys_from_the_workstation(host, site, keys):
+    write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
+    signing = ("--sign-key", str(keys.good))
+    run(host, carry(host, site, "report", *signing)[-1])
+    carry(host, site, "build", *signing)
+    assert "Installed." in run(host, f"{layout.APPLY_COMMAND} /media/prod-create/infra0.run")
 
 
 def test_report_travels_on_the_drive(host, site):

@@ -97,7 +97,7 @@ def _expand_step(step: re.Match[str]) -> Iterator[PrintedCommand]:
 def run_as_printed(command: PrintedCommand, change: Path, hosts: dict[str, Host], typed: str | None = None) -> None:
     """Run a command where the record says, with ``typed`` as its input, and assert success and the expected output."""
     if not command.host:
-        result = run(["sh", "-c", f"cd '{change}' && {command.text}"])
+        result = run(["env", f"HOME={change.parent}", "sh", "-c", f"cd '{change}' && {command.text}"])
     else:
         argv = ["sh", "-c", f"cd {USB_DIR} && {adapt_host_block(command.line, USB_DIR)}"]
         result = hosts[command.host].exec(argv, check=False, timeout=COMMAND_TIMEOUT, stdin=typed)
