@@ -15,7 +15,7 @@ from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import NoPlanError, Target
-from bundlegen.recovery.steps import certificates, data_steps, host_steps
+from bundlegen.recovery.steps import certificates, completion, data_steps, host_steps
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
@@ -426,7 +426,7 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
     runbook.install(healthy, removal, "Remove these members from the cluster.", *options)
     if not machines:
         return
-    runbook.import_receipt(healthy, removal)
+    completion.confirm_change(runbook, healthy, removal)
     members = {name: dict(targets).get(name, address) for name, address in before.items()}
     runbook.prepare_spec(members, machines)
     runbook.enroll(machines)

@@ -12,9 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.errors import VerificationError
 from bundlegen.plan.model import Plan
-from bundlegen.procedure.completion import BACKUP_DESCRIPTION, describe_import, format_backup_command
 from bundlegen.record.bundle_commands import compute_verifier_checksum, format_bundle_command, format_signers_command
 from bundlegen.record.visit import WRITE_BACK_VERBS
 from bundlegen.recovery.assessment import problems
@@ -50,6 +48,7 @@ class Runbook:
         forecast: The specification and the history after the steps.
         plans: The plan of each change that a step builds, by name.
         given_up: The machines whose data a step moves aside.
+        receipt_holders: The machines whose receipts no step has imported yet, in order.
     """
 
     def __init__(self, survey: Survey, *, is_restore: bool = False) -> None:
@@ -60,6 +59,7 @@ class Runbook:
         self.forecast = Forecast(self.site.cluster, self.site.history, self.site.now)
         self.plans: dict[str, Plan] = {}
         self.given_up: list[Machine] = []
+        self.receipt_holders: dict[Target, None] = {}
         self.is_restore = is_restore
         self._editor = SpecEditor(self.site)
         self._machines: dict[Target, Machine] = {}
@@ -68,7 +68,6 @@ class Runbook:
         self._is_history_ready = False
         self._has_report_script = False
         self._script_trust: Trust | None = None
-        self._receipt_holders: dict[Target, None] = {}
         self._payload_id: str | None = None
 
     def get_machine(self, target: Target, report: Report | None) -> Machine:
@@ -532,54 +531,13 @@ class Runbook:
         purpose: Purpose = "other",
     ) -> None:
         if run.leaves_receipt:
-            self._receipt_holders[machine.target] = None
+            self.receipt_holders[machine.target] = None
         files = [run.file, *copy]
         if run.proof != "none":
             files += [run.file.with_name(layout.CHECKSUMS_FILE), run.file.with_name(layout.SIGNATURE_FILE)]
         self.add_host_step(
             machine, description, run.command, expected, copy=files, fetch=fetch, run=run, purpose=purpose
         )
-
-    def import_receipt(self, machine: Machine, change: Change) -> None:
-        """Record that the machine has run ``change``. Without that, no later change may revert it."""
-        self.forecast.import_receipt(machine.target.name, change.number)
-        expected = f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not."
-        self._import_receipts("Import the receipts.", expected)
-
-    def complete(self) -> None:
-        """Add the steps that end every change, if these steps have run a bundle or built a change."""
-        if self._receipt_holders:
-            has_secrets = self.is_restore or not (self.site.cluster.pki.has_host_keys or self.survey.is_sealed)
-            expected = "The change is complete. With exit status 6, it names the hosts whose receipts are missing."
-            self._import_receipts(describe_import(has_secrets=has_secrets), expected)
-        elif not self.plans:
-            return
-        site = self.site
-        command = format_backup_command(
-            site.cluster.name, self.changes[-1].name, (site.spec, site.signers_file, site.store)
-        )
-        self.add_workstation_step(BACKUP_DESCRIPTION, command, "Exit status 0.")
-
-    def _import_receipts(self, description: str, expected: str) -> None:
-        """Take the receipts along at the last visit to each machine that has run a bundle, and import them."""
-        files = []
-        for target in self._receipt_holders:
-            name, state_dir = f"{target.name}-receipts.tar", layout.state_dir(self.site.cluster.name)
-            files.append(self.site.output / name)
-            step = RecoveryStep(
-                place="host",
-                target=target,
-                description="Take the receipts to the workstation.",
-                command=f"tar -C {state_dir} -cf {HOST_DIR}/{name} {layout.RECEIPTS_DIR}",
-                expected="No output.",
-                fetch=(Fetch(f"{HOST_DIR}/{name}", files[-1]),),
-                purpose="pack-receipts",
-            )
-            last_visit = max(index for index, other in enumerate(self.steps) if other.target == target)
-            self.steps.insert(last_visit + 1, step)
-        self._receipt_holders.clear()
-        command = Command("reconcile", SPEC, *files)
-        self.add_workstation_step(description, command, expected, exit_codes=(0, VerificationError.exit_code))
 
     def list_payload_files(self, machine: Machine, change: Change) -> list[Path]:
         """Return the file with the payload of ``change`` if the machine needs it, and add the steps that write it."""
