@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final, Literal, TypeAlias
 
-# In a bundle (docs/commands.md).
+# In a bundle (docs/scripting.md).
 BUNDLE_FORMAT: Final = "1"
 INSTALLER: Final = "install.sh"
 IMAGE_SCRIPT: Final = "image.sh"

@@ -117,7 +117,7 @@ def _ask_for_signing_key(recovery: Recovery, problem: str) -> Recovery:
         f"{problem} To get the steps as complete commands, run the same command with --sign-key and a key that they "
         "trust. The diagnosis itself signs nothing. If every such key is lost or has expired, omit --sign-key, and "
         "comment out trust in the specification. The steps then run unsigned bundles. "
-        "Afterward, put it back with a new key: bundlegen help signing"
+        "Afterward, put it back with a new key: bundlegen help protect-bundles"
     )
     findings = (*recovery.findings, Finding("", "signing-key", message))
     risk = Answer(recovery.overview.data_at_risk.value) if recovery.loss else recovery.overview.data_at_risk

@@ -19,7 +19,7 @@ _INTRODUCTION: Final = """\
 # Command reference
 
 This page contains the help of every command [on the workstation](#on-the-workstation) and
-[on an etcd host](#on-an-etcd-host). For the exit codes, see [Exit codes](commands.md#exit-codes)."""
+[on an etcd host](#on-an-etcd-host). For the exit codes, see [Exit codes](scripting.md#exit-codes)."""
 
 
 @cache

@@ -5,14 +5,24 @@ from __future__ import annotations
 from typing import Final
 
 MOVED_PAGES: Final = {
+    "commands": "scripting",
+    "diagnosis": "recovery/read-a-diagnosis",
+    "signing": "protect-bundles",
     "specification": "fields",
 }
 """The topic that replaces each former page. The sections of the page have moved with it."""
 
 MOVED_SECTIONS: Final = {
+    "1-download-the-binaries-and-images": "getting-started/3-download-the-binaries-and-images",
+    "2-set-up-the-offline-workstation": "air-gap/create-a-cluster-across-an-air-gap",
+    "3-build-the-bundles": "getting-started/4-build-the-bundles",
+    "4-on-each-host": "getting-started/5-install-one-host-at-a-time",
     "bake-an-image-manually": "golden-images/with-your-own-packer-template",
     "bake-an-image-with-packer": "golden-images/with-the-generated-templates",
+    "commands-exit-codes-and-file-formats": "scripting",
     "if-the-first-boot-fails": "golden-images/the-first-boot",
+    "limits": "recovery/limits-of-a-diagnosis",
+    "options": "recovery/options-of-diagnose",
     "the-specification": "fields",
 }
 """The topic that replaces each former anchor."""

@@ -10,9 +10,8 @@ from bundlegen.system.resources import find_resource_dir
 
 PAGE_GROUPS: Final = {
     "If the cluster is down": {
-        "recovery": "end an outage, or look up an error message",
+        "recovery": "end an outage, read a diagnosis, or look up an error",
         "troubleshooting": "find out why etcd is slow or unstable",
-        "diagnosis": "read the output of diagnose, and know its limits",
     },
     "Create a cluster": {
         "requirements": "size and prepare the hosts",
@@ -34,14 +33,14 @@ PAGE_GROUPS: Final = {
     "Secure it": {
         "security": "know the threats, harden the hosts, or respond to a theft",
         "certificates": "manage pki/, encrypt the CA key, or use your own CA",
-        "signing": "sign or seal bundles, or keep all keys out of them",
+        "protect-bundles": "sign or seal bundles, or keep all keys out of them",
         "installer": "review what a bundle does as root",
         "cis-stig-assessment": "show an auditor the result of each rule",
     },
     "Look up": {
         "fields": "the fields of cluster.yaml, and the rules for their values",
         "command-reference": "every command and option",
-        "commands": "exit codes, repeated commands and file formats",
+        "scripting": "exit codes, repeated commands and file formats",
         "checks": "the preflight and health checks",
         "performance": "measured times and sizes",
     },

@@ -10,7 +10,7 @@ from typing import Final
 from bundlegen.manual.markdown import PageTable, Section, make_anchor
 from bundlegen.manual.moved import list_current_names
 
-_REFERENCE_COLUMNS: Final = {("checks", "Check"), ("fields", "Field"), ("commands", "Code")}
+_REFERENCE_COLUMNS: Final = {("checks", "Check"), ("fields", "Field"), ("scripting", "Code")}
 """The tables in which each row is a topic, by their page and the title of their first column."""
 
 

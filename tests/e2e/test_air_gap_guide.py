@@ -1,4 +1,4 @@
-"""Every command in docs/air-gap.md, from downloading the binaries and images to a healthy cluster on bare hosts.
+"""The tutorial, as docs/air-gap.md adapts it, from the downloads to a healthy cluster on bare hosts.
 
 The connected machine is this one. The test's network namespace has a registry that skopeo uses as a mirror, and a web
 server with the release files. A wrapper around this checkout replaces the standalone binary, which the packaging tests
@@ -27,7 +27,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
 from tests.support import manual
-from tests.support.builds import BUNDLEGEN_ARGV
+from tests.support.builds import BUNDLEGEN_ARGV, ROOT
 from tests.support.download_server import list_release_pages
 from tests.support.e2e.bare_hosts import boot_bare_hosts, containerd_archive
 from tests.support.e2e.clusters import BuiltCluster, ClusterHost, copy_bundle_to_host
@@ -35,19 +35,10 @@ from tests.support.e2e.clusters import BuiltCluster, ClusterHost, copy_bundle_to
 pytestmark = pytest.mark.long("test_bare_host.py covers the installation")
 
 
-GUIDE = Path(__file__).parents[2] / "docs" / "air-gap.md"
 BINARY_NAME = f"bundlegen-{__version__}-linux-x86_64"
 UPSTREAM, REGISTRY = "registry.k8s.io", "127.0.0.1:5000"
 MIRROR_PORT = 5001
 CONTAINERD_VERSION = "1.7.24"
-
-
-def read_section_blocks(section: str) -> list[str]:
-    """Return the code blocks of the section whose heading starts with ``section``."""
-    text = GUIDE.read_text()
-    match = re.search(rf"^##+ {section}.*?(?=^##|\Z)", text, re.MULTILINE | re.DOTALL)
-    assert match, f"docs/air-gap.md has no section {section}"
-    return re.findall(r"^```[a-z ]*\n(.*?)^```$", match[0], re.MULTILINE | re.DOTALL)
 
 
 @pytest.fixture(scope="module")
@@ -55,7 +46,7 @@ def workdir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Create the working directory, with a wrapper in place of the standalone binary."""
     directory = tmp_path_factory.mktemp("guide")
     command = f'exec {shlex.join(BUNDLEGEN_ARGV)} "$@"'
-    root = shlex.quote(str(GUIDE.parents[1]))
+    root = shlex.quote(str(ROOT))
     for name in (BINARY_NAME, "bundlegen"):
         (directory / name).write_text(f"#!/bin/sh\nexport PYTHONPATH={root}\n{command}\n")
         (directory / name).chmod(0o755)
@@ -133,7 +124,7 @@ def run_script(session: Session, workdir: Path, script: str) -> str:
 def test_air_gap_guide_produces_a_healthy_cluster(
     session: Session, workdir: Path, kubernetes_version: str, request: pytest.FixtureRequest
 ) -> None:
-    init_command, download_commands = read_section_blocks("1")
+    init_command, download_commands, build_command = (text for _, text in manual.list_tutorial_build_steps())
     assert run_script(session, workdir, init_command) == ""
     set_kubernetes_version(workdir / "cluster.yaml", kubernetes_version)
     run_script(session, workdir, download_commands)
@@ -142,13 +133,13 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     (setup_commands,) = (block.text for block in manual.read_code_blocks(manual.INSTALL_PAGE, "As a single file"))
     assert run_script(session, workdir, setup_commands) == f"{BINARY_NAME}: OK\nbundlegen {__version__}\n"
 
-    (build_commands,) = read_section_blocks("3")
-    assert run_script(session, workdir, build_commands).endswith("out/prod-etcd/create: good\n")
+    run_script(session, workdir, build_command)
+    assert run_script(session, workdir, "bundlegen verify out/prod-etcd/create").endswith(": good\n")
 
     spec = yaml.safe_load((workdir / "cluster.yaml").read_text())
     members = tuple(ClusterHost(host["name"], host["address"]) for host in spec["hosts"])
     cluster = BuiltCluster(spec["name"], workdir, members, 2379)
-    (install_commands,) = read_section_blocks("4")
+    (install_commands,) = (text for kind, text in manual.read_code_blocks("getting-started.md") if kind == "sh host")
     hosts = list(boot_bare_hosts(session, [(host.name, host.address) for host in members]).values())
     request.addfinalizer(lambda: session.discard(hosts))
     for host in hosts:
@@ -157,7 +148,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
             host.exec(["sh", "-c", f"cd {shlex.quote(str(Path(bundle_path).parent))} && {line}"], timeout=400)
     for host in hosts:
         host.exec(["bundlegen-health", "--cluster", "--wait", "60"])
-    for page in sorted(manual.E2E_PAGES - {GUIDE.name}):
+    for page in sorted(manual.E2E_PAGES):
         for kind, text in manual.read_code_blocks(page):
             if kind == "sh host":
                 host = hosts["infra1" in text]

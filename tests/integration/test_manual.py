@@ -39,11 +39,18 @@ from tests.support.builds import (
 from tests.support.download_server import serve_downloads
 from tests.support.e2e.record_commands import remove_sudo_and_drive
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
-from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_commands_for, read_code_blocks
+from tests.support.manual import (
+    HOST_KEY_PAGES,
+    INSTALL_PAGE,
+    PAGES,
+    inline_commands_for,
+    list_tutorial_build_steps,
+    read_code_blocks,
+)
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "getting-started.md", "pipeline.md"}
-PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
+PAGES_WITH_UNBUILT_SPEC = {"protect-bundles.md", "golden-images.md"}
 QUOTED_TABLE_HEADERS = ("HOST ", "CLUSTER ")  # A text block that starts so is the output of the preceding commands.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
@@ -134,6 +141,8 @@ def test_workstation_commands_of_page_succeed(
     if name in PAGES_WITH_UNBUILT_SPEC:
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
+    if name == "air-gap.md":
+        page[:0] = list_tutorial_build_steps()
     output = ""
     for kind, text in page:
         if kind == "yaml":
@@ -187,7 +196,7 @@ def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_pat
 @pytest.mark.long("the commands themselves run in the test above")
 def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: Path) -> None:
     directory = shutil.copytree(workstation, tmp_path / "here")
-    init, download = [text for kind, text in read_code_blocks("getting-started.md") if kind == "sh"][:2]
+    init, download, _ = (text for _, text in list_tutorial_build_steps())
     run_commands(directory, init)
     quoted = {text for name in PAGES for kind, text in read_code_blocks(name) if kind == "text"}
     run_commands(directory, download)

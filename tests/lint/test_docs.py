@@ -144,7 +144,7 @@ def test_page_about_the_specification_names_every_immutable_field() -> None:
 
 
 def test_every_exit_code_is_documented() -> None:
-    documented = set(map(int, re.findall(r"^\| (\d+) \|", text_of(Path("docs/commands.md")), re.MULTILINE)))
+    documented = set(map(int, re.findall(r"^\| (\d+) \|", text_of(Path("docs/scripting.md")), re.MULTILINE)))
     workstation_codes = {kind.exit_code for kind in vars(errors).values() if hasattr(kind, "exit_code")}
     host_codes = re.findall(r"\bEXIT_[A-Z_]+=(\d+)", install_script.build_install_script().decode())
     assert documented == workstation_codes | {errors.EXIT_OK, errors.EXIT_CHANGES, errors.EXIT_INTERRUPTED} | set(

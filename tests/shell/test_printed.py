@@ -82,7 +82,7 @@ def test_inline_commands_succeed(host, tmp_path):
 
 @pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
 def test_commands_for_signed_and_sealed_bundles_succeed(host, keys, tmp_path):
-    apply, unseal = read_host_blocks("signing.md")
+    apply, unseal = read_host_blocks("protect-bundles.md")
     (tmp_path / "allowed_signers").write_bytes(keys.allowed)
     trust = {"signer": SIGNER, "allowedSigners": "../allowed_signers"}
     build_onto_usb_drive(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)

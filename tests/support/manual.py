@@ -27,9 +27,9 @@ _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
 NEW_MEMBER_PAGES = ("getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
-SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
+SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "protect-bundles.md"}
 # tests/e2e/test_air_gap_guide.py
-E2E_PAGES = {"air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}
+E2E_PAGES = {"backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 # tests/shell/test_host_keys_page.py also runs the workstation blocks of these pages.
 HOST_KEY_PAGES = ("production.md",)
@@ -66,6 +66,11 @@ def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
         page = re.split(rf"\n##+ {re.escape(section)}\n", page)[1].partition("\n##")[0]
     for indent, language, qualifier, text in _FENCE.findall(page):
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
+
+
+def list_tutorial_build_steps() -> list[Block]:
+    """Return the tutorial's commands that write a specification, download its files, and build it."""
+    return [block for block in read_code_blocks("getting-started.md") if block.kind == "sh"][:3]
 
 
 def adapt_host_block(text: str, directory: str) -> str:

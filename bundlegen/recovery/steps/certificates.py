@@ -62,7 +62,7 @@ def list_lapses(runbook: Runbook) -> Iterator[str]:
     if site.cluster.trust is None and (had_trust or (latest and latest.spec.get("trust"))):
         yield (
             "The steps verify no signature, and may leave the hosts without that protection. Afterward, put trust back "
-            f"in {site.spec} with a new key, build with --sign-key, and run that change: bundlegen help signing"
+            f"in {site.spec} with a new key, build with --sign-key, and run that change: bundlegen help protect-bundles"
         )
 
 
