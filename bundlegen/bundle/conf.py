@@ -47,6 +47,7 @@ def build_host_conf(
     :func:`format_host_lists` as ``host_lists``, so that it is computed only once.
     """
     position, dates = metadata.position, metadata.dates
+    superseded_number = position.lineage.superseded_number
     release = cluster.kubernetes
     kubelet_config = member.build_kubelet_configuration(cluster)
     has_binaries = cluster.has_binaries(host.role)
@@ -65,6 +66,7 @@ def build_host_conf(
         "KNOWN_CHANGE_IDS": " ".join(position.lineage.known_ids),
         "WITHDRAWN_CHANGE_IDS": " ".join(position.lineage.withdrawn_ids),
         "HISTORY_STARTED_AT": str(position.lineage.started_at or ""),
+        "SUPERSEDED_NUMBER": "" if superseded_number is None else str(superseded_number),
         "HOST": host.name,
         "ADDRESS": host.address,
         "MACHINE_ID": host.machine_id or "",
@@ -170,6 +172,7 @@ def parse_lineage(values: Mapping[str, str]) -> Lineage:
         known_ids=tuple(values["KNOWN_CHANGE_IDS"].split()),
         withdrawn_ids=tuple(values["WITHDRAWN_CHANGE_IDS"].split()),
         started_at=int(values["HISTORY_STARTED_AT"] or 0),
+        superseded_number=int(values["SUPERSEDED_NUMBER"]) if values["SUPERSEDED_NUMBER"] else None,
     )
 
 

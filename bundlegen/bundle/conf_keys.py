@@ -123,6 +123,15 @@ _IDENTITY_KEYS: Final = (
         legacy_default="",
         for_control_planes=True,
     ),
+    # A rebuilt store replaces the changes up to this number. It is 0 for other stores, and empty if it is not known.
+    ConfKey(
+        "SUPERSEDED_NUMBER",
+        example="",
+        pattern=f"{_NUMBER}?",
+        base_value="",
+        legacy_default="",
+        for_control_planes=True,
+    ),
     # The host name, used as nodeRegistration.name and as the etcd member name.
     ConfKey("HOST", example="infra0", pattern=NAME_PATTERN, base_value="", diff_label="host", for_control_planes=True),
     # The host's IP address, in canonical form and without brackets.

@@ -19,12 +19,15 @@ class Lineage(NamedTuple):
         known_ids: The IDs of the host's earlier bundles.
         withdrawn_ids: The IDs of the host's bundles whose changes were withdrawn.
         started_at: When the history began, in seconds since 1970, or 0 in its first change.
+        superseded_number: The highest number of a change of an earlier store that this one replaces. It is 0 if there
+            was no earlier store, and None if that is not recorded.
     """
 
     change_id: str = ""
     known_ids: tuple[str, ...] = ()
     withdrawn_ids: tuple[str, ...] = ()
     started_at: int = 0
+    superseded_number: int | None = None
 
 
 class ChangePosition(NamedTuple):

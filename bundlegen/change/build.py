@@ -41,6 +41,7 @@ from bundlegen.plan.planner import require_snapshot
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status.contradictions import list_clock_warnings
+from bundlegen.status.store_evidence import list_ledger_warnings
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
@@ -142,9 +143,8 @@ def build_change(
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
         remove_unfinished_changes(settings.output / loaded.cluster.name)
-        history, migration_warnings = legacy_store.migrate_if_legacy(
-            loaded, request, settings, store.load_history(), now
-        )
+        history, store_warnings = legacy_store.migrate_if_legacy(loaded, request, settings, store.load_history(), now)
+        store_warnings += tuple(list_ledger_warnings(store.path, history))
         plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
         history = amendment.history
         require_snapshot(plan, amendment.request)
@@ -175,11 +175,11 @@ def build_change(
     is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
     cas = [ca.sha256_fingerprint for ca in result.record.cas]
     return result._replace(
-        warnings=tuple(dict.fromkeys((*input_warnings, *migration_warnings, *result.warnings, *removal_warnings))),
+        warnings=tuple(dict.fromkeys((*input_warnings, *store_warnings, *result.warnings, *removal_warnings))),
         unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
         withdrawn=tuple(change.name for change in amendment.changes),
         notes=(
-            *list_key_notes(plan, amendment.changes, cas, store.path),
+            *list_key_notes(plan, amendment, cas, store.path),
             *correction.list_correction_notes(plan, amendment, loaded.cluster, store.path, now),
         ),
     )

@@ -22,6 +22,7 @@ class Identity(NamedTuple):
     id: str
     parent: str
     receipts: tuple[str, ...]
+    supersedes: int
 
 
 def identify_change(plan: Plan, issued: IssuedCertificates, history: History) -> Identity:
@@ -29,7 +30,7 @@ def identify_change(plan: Plan, issued: IssuedCertificates, history: History) ->
     graph = ChangeGraph(history)
     if plan.existing_entry is not None:
         change = graph.list_by_number(plan.number)[-1]
-        return Identity(change.id, change.parent, plan.existing_entry.receipts)
+        return Identity(change.id, change.parent, plan.existing_entry.receipts, history.superseded_number)
     parent = graph.active[-1].id if graph.active else ""
     content = {
         "spec": canonical.spec_to_dict(plan.cluster),
@@ -40,7 +41,8 @@ def identify_change(plan: Plan, issued: IssuedCertificates, history: History) ->
             sha256(leaf.certificate_pem) for (host, _), leaf in issued.leaves.items() if host in plan.host_plans
         ),
     }
-    return Identity(compute_change_id(parent, plan.name, content), parent, history.unlisted_receipts)
+    change_id = compute_change_id(parent, plan.name, content)
+    return Identity(change_id, parent, history.unlisted_receipts, history.superseded_number)
 
 
 def add_lineage(plan: Plan, change_id: str, history: History) -> Plan:
@@ -48,11 +50,14 @@ def add_lineage(plan: Plan, change_id: str, history: History) -> Plan:
     earlier = ChangeGraph(history.before_change(plan.number))
     known = [*earlier.active, *ChangeGraph(history).list_by_number(plan.number)]
     withdrawn = [change for change in earlier.changes if change not in earlier.active]
-    started_at = int(earlier.history.builds[0].time.timestamp()) if earlier.changes else 0
+    # A first change that supersedes nothing by name cannot know what the hosts have either.
+    is_known = history.superseded_number or (earlier.changes and not history.may_have_unrecorded_predecessor)
+    superseded_number = history.superseded_number if is_known else None
     host_plans = {}
     for host, host_plan in plan.host_plans.items():
         known_ids = tuple(other for other in _list_bundle_ids(known, host) if other != change_id)
-        lineage = Lineage(change_id, known_ids, tuple(_list_bundle_ids(withdrawn, host)), started_at)
+        withdrawn_ids = tuple(_list_bundle_ids(withdrawn, host))
+        lineage = Lineage(change_id, known_ids, withdrawn_ids, earlier.history.started_at, superseded_number)
         host_plans[host] = replace(host_plan, position=host_plan.position._replace(lineage=lineage))
     return replace(plan, host_plans=host_plans)
 

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.change.amendment import Amendment
 from bundlegen.plan.model import Plan
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry
+from bundlegen.store.entries import HistoryEntry
 
 
-def list_key_notes(plan: Plan, withdrawn: Sequence[HistoryEntry], cas: Collection[str], store: Path) -> Iterator[str]:
+def list_key_notes(plan: Plan, amendment: Amendment, cas: Collection[str], store: Path) -> Iterator[str]:
     """Yield the origin of a new cluster's CA, and the earlier bundles whose keys are valid under ``cas``."""
     if plan.operation.creates_cluster and plan.outcome.name == "new" and plan.cluster.pki.ca_files is None:
-        if plan.number == FIRST_CHANGE_NUMBER:
+        if not amendment.history.builds:
             yield f"{plan.cluster.name} is a new cluster, with a new CA in {store}"
         else:
             yield f"{plan.name} keeps the CA in {store}"
-    yield from filter(None, (describe_valid_keys(change, cas) for change in withdrawn))
+    yield from filter(None, (describe_valid_keys(change, cas) for change in amendment.changes))
     if plan.request.seal and plan.existing_entry is not None and not plan.existing_entry.request.seal:
         yield f"the earlier bundles of {plan.name} contain the same private keys unencrypted; delete every copy of them"
 

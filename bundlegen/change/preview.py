@@ -21,6 +21,7 @@ from bundlegen.payload.change_payload import prepare_payload
 from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.status.contradictions import list_clock_warnings
+from bundlegen.status.store_evidence import list_ledger_warnings
 from bundlegen.store import external_ca, history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.passphrases import MissingPassphraseError
@@ -97,6 +98,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *store_warnings,
             *(lapses.warn_about_lapses(plan, lapsed) if lapsed else ()),
             *list_clock_warnings(history, now),
+            *list_ledger_warnings(store, history),
         ),
     )
 

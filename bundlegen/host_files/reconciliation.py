@@ -20,11 +20,11 @@ from bundlegen.host_files.receipt_import import (
     make_receipt_witness,
     reinstate_changes,
 )
+from bundlegen.host_files.receipt_origin import find_namesake_receipts, find_superseded_receipts
 from bundlegen.plan.hints import format_first_change_hint
 from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, find_open_steps, list_further_steps
 from bundlegen.record.receipts import (
     HostOutcome,
-    HostReceipt,
     ReceiptFile,
     ReconcileResult,
     RejectedReceipt,
@@ -36,7 +36,8 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import load_bundle_expiries
 from bundlegen.status.open_steps import check_steps, get_further_steps
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
+from bundlegen.status.output_evidence import make_record_witness
+from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES
 from bundlegen.store.history_file import load_history
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
@@ -133,6 +134,7 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
         raise _make_wrong_store_error(path, evidence.list_runs())
     with Store.open(pki, evidence.cluster) as store:
         graph = ChangeGraph(store.load_history())
+        evidence = _reject_namesakes(graph, evidence)
         _keep_contrary_receipts(store, graph, evidence)
         result, notes = _check_and_import(store, graph, evidence, now)
         problems = [*reinstate_changes(store)]
@@ -156,15 +158,32 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
     return replace(_describe_latest_change(path, graph, evidence, result, now), notes=tuple(notes))
 
 
+def _reject_namesakes(graph: ChangeGraph, evidence: Evidence) -> Evidence:
+    """Return the evidence with a rejection in place of each receipt from another cluster with the same name."""
+    namesakes = find_namesake_receipts(graph, evidence.list_runs())
+    receipts = [
+        _make_namesake_rejection(file) if isinstance(file, ReceiptFile) and file.file_digest in namesakes else file
+        for file in evidence.receipts
+    ]
+    return replace(evidence, receipts=receipts)
+
+
+def _make_namesake_rejection(file: ReceiptFile) -> RejectedReceipt:
+    receipt = file.receipt
+    why = (
+        f"is from {receipt.host} at {receipt.address}, which the store has never had as a host, so it probably belongs "
+        f"to another cluster named {receipt.cluster}; if a colleague has added that host, get their store first"
+    )
+    return RejectedReceipt(receipt=file.name, fault="foreign", why=why)
+
+
 def _keep_contrary_receipts(store: Store, graph: ChangeGraph, evidence: Evidence) -> None:
     """Save the receipts that the history cannot take. Raise StoreError if it cannot judge the change at all."""
     is_merged = graph.find_fork() is not None
-    runs = [file for file in evidence.list_runs() if not _is_of_another_store(graph, file.receipt)]
+    superseded = find_superseded_receipts(graph, evidence.list_runs())
+    runs = [file for file in evidence.list_runs() if file.file_digest not in superseded]
     keep_receipts(store, (file for file in runs if is_merged or _find_change(graph, file) is None))
-    lacks_change = (
-        not evidence.covers_cluster
-        and graph.compare(contradictions.make_record_witness(evidence.records[-1])).is_contrary
-    )
+    lacks_change = not evidence.covers_cluster and graph.compare(make_record_witness(evidence.records[-1])).is_contrary
     if is_merged or lacks_change:
         contradiction = contradictions.find_divergence(store.path, graph.history)
         if contradiction is not None:
@@ -180,9 +199,7 @@ def _check_and_import(
     """Import the receipts of the history's changes. Those of a bundle that a record describes must agree with it."""
     runs = evidence.list_runs()
     changes = {file.file_digest: change for file in runs if (change := _find_change(graph, file))}
-    recorded = {
-        digest for record in evidence.records for digest in contradictions.make_record_witness(record).payload_digests
-    }
+    recorded = {digest for record in evidence.records for digest in make_record_witness(record).payload_digests}
     unrecorded = [file for file in runs if file.receipt.payload_digest not in recorded]
     # A host that still has another bundle of the same name as a record's is reported with a rejected receipt.
     suspects = {
@@ -239,9 +256,7 @@ def _describe_latest_change(
     if evidence.records:
         outcomes[evidence.records[-1].change] = result.hosts
     own_outcomes = outcomes.pop(change.entry.name, ())
-    record = next(
-        (item for item in evidence.records if change.is_shown_by(contradictions.make_record_witness(item))), None
-    )
+    record = next((item for item in evidence.records if change.is_shown_by(make_record_witness(item))), None)
     expiries = _list_expiries(record) if record else load_bundle_expiries(store, graph.history, change.entry)
     provided = {outcome.host: outcome for outcome in own_outcomes if outcome.receipt and record}
     accepted = {file.receipt.receipt_digest for file in result.accepted}
@@ -277,26 +292,30 @@ def _describe_stored_receipt(host: str, receipt: ReceiptEntry | None, change: Hi
 
 def _describe_attempts(graph: ChangeGraph, evidence: Evidence, store: Path) -> Iterator[str]:
     """Yield a problem for each host that was last given a bundle that is newer than the history, and did not run it."""
-    for receipt in {file.receipt.host: file.receipt for file in evidence.list_runs()}.values():
+    runs = evidence.list_runs()
+    superseded = find_superseded_receipts(graph, runs)
+    for _, receipt, digest in {file.receipt.host: file for file in runs}.values():
         witness = make_receipt_witness(receipt)
-        is_newer = graph.compare(witness) is Relation.AHEAD and not _is_of_another_store(graph, receipt)
+        is_newer = graph.compare(witness) is Relation.AHEAD and digest not in superseded
         if is_newer and is_no_op_run(receipt.verb, receipt.outcome):
             yield (
-                f"{store} is out of date: {receipt.host} was given {witness}, although it has not installed it. Use "
-                "the copy of the store that built it. If that change was discarded, leave its receipts out"
+                f"{store} is out of date: {receipt.host} was given {witness}, although it has not installed it. Pull "
+                "or copy the store that built it. If that change was discarded, leave its receipts out"
             )
 
 
 def _describe_stray_receipts(graph: ChangeGraph, evidence: Evidence) -> Iterator[str]:
     """Yield a note for each change that has receipts, but is not an active change of the history."""
     hosts: dict[str, dict[str, None]] = {}
-    for file in evidence.list_runs():
+    runs = evidence.list_runs()
+    superseded = find_superseded_receipts(graph, runs)
+    for file in runs:
         change = _find_change(graph, file)
         if change in graph.active:
             continue
         state = "was withdrawn" if change else "is not in the history"
-        if change is None and _is_of_another_store(graph, file.receipt):
-            state = "is from an earlier or unrelated store"
+        if file.file_digest in superseded:
+            state = "is from an earlier store"
         hosts.setdefault(f"{make_receipt_witness(file.receipt)}, which {state}", {})[file.receipt.host] = None
     for subject, names in hosts.items():
         yield sanitize_line(f"there are receipts from {', '.join(truncate_list(list(names)))} for {subject}")
@@ -317,15 +336,6 @@ def _is_latest_build(change: TracedChange | None, file: ReceiptFile) -> bool:
     return bundle is not None and bundle.payload_digest == file.receipt.payload_digest
 
 
-def _is_of_another_store(graph: ChangeGraph, receipt: HostReceipt) -> bool:
-    """Return whether a run is older than the store, which was then rebuilt, or started a namesake, as in a drill."""
-    builds = graph.history.builds
-    if receipt.ended_at < builds[0].time:
-        return True
-    addresses = (member.address for build in builds for member in build.members)
-    return make_receipt_witness(receipt).number == FIRST_CHANGE_NUMBER and receipt.address not in addresses
-
-
 def _list_expiries(record: ChangeRecord) -> dict[str, datetime]:
     return {host.name: host.first_expiry for host in record.hosts}
 
@@ -336,5 +346,5 @@ def _make_wrong_store_error(store: Path, runs: Sequence[ReceiptFile]) -> StoreEr
     subject = f"the {runs[0].receipt.change} bundle that {runs[0].receipt.host} ran" if runs else "this change"
     return StoreError(
         f"{store} has no record of {subject}",
-        hint=f"use --pki to select the store that built the change, or first run: {Command('build', SPEC)}",
+        hint=f"pull the store that built the change, or select it with --pki; or first run: {Command('build', SPEC)}",
     )

@@ -13,6 +13,7 @@ from bundlegen.recovery.inputs.report import Check, EtcdProcess, Report, quote_h
 from bundlegen.recovery.result import Finding, GivenUpData
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.store.ways_out import format_before_rebuild, list_ways_out
 from bundlegen.system.invocation import Command
 from bundlegen.system.text import format_timestamp, truncate_list
 
@@ -25,7 +26,8 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     """Yield every problem, starting with those of the workstation. Call this before any step is added."""
     survey, site = runbook.survey, runbook.site
     if survey.timeline.needs_adoption:
-        yield Finding("", "store", site.store_conflict or f"The store {site.store} {survey.timeline.store_problem}.")
+        problem = f"The store {site.store} {survey.timeline.store_problem}."
+        yield Finding("", "store", site.store_conflict or format_before_rebuild(problem, list_ways_out(site.store)))
     if site.is_passphrase_lost:
         yield Finding("", "passphrase", "The passphrase of the CA key is lost, so no certificate can be issued.")
     if survey.is_database_full:
@@ -208,7 +210,7 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
         yield GivenUpData(machine.target, f"{what} on {survey.name_machine(report)} is kept on that machine, {place}.")
     for member in survey.members:
         if member.name in survey.lost and member.report is None:
-            yield GivenUpData(member.target, f"No step touches the disk of the lost {member.name}, if it still exists.")
+            yield GivenUpData(member.target, f"No step touches the disk of {member.name}, if it still exists.")
 
 
 def list_notes(survey: Survey) -> Iterator[str]:

@@ -1,32 +1,30 @@
 """The evidence that a store's history is not that of its cluster, and the ways out.
 
-The hosts decide which side of a fork is real, so bundlegen merges nothing. No way out deletes a file.
+The hosts decide which side of a fork is real, so bundlegen merges nothing.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from bundlegen import layout
-from bundlegen.errors import StoreError, UsageError, VerificationError
-from bundlegen.output.directory import list_changes_since
+from bundlegen.errors import StoreError
 from bundlegen.plan.hints import make_withdraw_command
-from bundlegen.record import files
-from bundlegen.record.schema import ChangeRecord
-from bundlegen.store import generated_ca, history_file
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ReceiptEntry, Request
+from bundlegen.status.output_evidence import find_unknown_directories
+from bundlegen.status.store_evidence import list_unexplained_directories
+from bundlegen.store import generated_ca, history_copies, history_file, ways_out
+from bundlegen.store.entries import HistoryEntry, HistoryLine, HistoryNote, ReceiptEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, Witness, list_payload_digests
 from bundlegen.store.runs import UNKNOWN_RECEIPTS_DIR, Run, UnknownReceipt, find_last_runs, load_unknown_receipts
 from bundlegen.system.console import UrgentWarning
-from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import SPEC, Command, quote_path
 from bundlegen.system.text import format_timestamp, truncate_list
 
+_LOSS_CAUSES: Final = "A merge has probably kept only one side, or an older backup was unpacked over the store."
 _CLOCK_TOLERANCE: Final = timedelta(hours=1)
 """The clocks of offline workstations drift, and so small a difference does no harm to a certificate."""
 
@@ -36,17 +34,19 @@ class Contradiction(NamedTuple):
 
     Attributes:
         message: Both sides, and which hosts are known to have run them.
-        hint: The ways out, one per line.
+        ways: The ways out that need no new store, the cheapest first.
         command: The command that sets the evidence aside, if it consists of files.
+        last_way: What is left if none of ``ways`` applies. By default, the rebuild of the store.
     """
 
     message: str
-    hint: str
+    ways: Sequence[str]
     command: str = ""
+    last_way: str = ""
 
     def to_error(self) -> StoreError:
         """Return the error with which a command refuses to go on."""
-        return StoreError(f"{self.message}\n{self.hint}")
+        return StoreError("\n".join([self.message, *self.ways, self.last_way or ways_out.format_last_resort()]))
 
     def __str__(self) -> str:
         return self.to_error().message
@@ -63,6 +63,10 @@ def find_divergence(store: Path, history: History) -> Contradiction | None:
     runs = find_last_runs(graph, load_unknown_receipts(store))
     if fork := graph.find_fork():
         return _describe_merged_fork(store, graph, fork, runs)
+    lost = history_copies.find_lost_lines(store / history_file.HISTORY_FILE)
+    # Receipts alone can be imported again, and nothing that is built without them is wrong.
+    if any(not isinstance(entry, ReceiptEntry) for entries in lost.values() for entry in entries):
+        return _describe_lost_lines(store, graph, lost)
     for entry in history.entries:
         if isinstance(entry, ReceiptEntry) and graph.find_change_of(entry) is None:
             return _describe_dropped_change(store, graph, entry)
@@ -74,7 +78,10 @@ def find_divergence(store: Path, history: History) -> Contradiction | None:
         for path, build in history_file.read_conflict_copies(store)
         if graph.compare(witness := Witness(build.name, build.id, list_payload_digests(build))).is_contrary
     }
-    return _describe_unknown_files(store, graph, copies, _format_move(copies, store.parent)) if copies else None
+    if copies:
+        return _describe_unknown_files(store, graph, copies, store.parent)
+    directories = list_unexplained_directories(store, history)
+    return _describe_unexplained_directories(store, directories) if directories else None
 
 
 def find_output_contradiction(
@@ -82,12 +89,9 @@ def find_output_contradiction(
 ) -> Contradiction | None:
     """Return the conflict if ``cluster_output`` has changes that the history lacks, other than the ``ignored`` ones."""
     graph = ChangeGraph(history)
-    unknown = {
-        path: witness
-        for path, witness in _read_output_witnesses(history, cluster_output)
-        if path.name not in ignored and graph.compare(witness).is_contrary
-    }
-    return _describe_unknown_files(store, graph, unknown, _format_move(unknown, cluster_output)) if unknown else None
+    directories = find_unknown_directories(graph, cluster_output)
+    unknown = {path: witness for path, witness in directories.items() if path.name not in ignored}
+    return _describe_unknown_files(store, graph, unknown, cluster_output) if unknown else None
 
 
 def find_withdrawn_run(store: Path, history: History, request: Request | None = None) -> Contradiction | None:
@@ -124,26 +128,6 @@ def list_generated_cas(store: Path) -> dict[str, Path | None]:
     return directories
 
 
-def make_record_witness(record: ChangeRecord) -> Witness:
-    """Return the change that a change record shows."""
-    digests = {digest for host in record.hosts for digest in (host.payload_digest, *host.earlier_payload_digests)}
-    return Witness(record.change, record.change_id, digests)
-
-
-def _read_output_witnesses(history: History, cluster_output: Path) -> Iterator[tuple[Path, Witness]]:
-    """Yield the change directories with their changes, except for those whose checksums the history has."""
-    known_checksums = {build.sums for build in history.builds if build.sums}
-    # An adoption may leave the first change of the lost store in place.
-    is_adopted = any(build.operation == "adopt" for build in history.builds)
-    for name in list_changes_since(cluster_output, FIRST_CHANGE_NUMBER + 1 if is_adopted else FIRST_CHANGE_NUMBER):
-        directory = cluster_output / name
-        try:
-            if file_sha256(directory / layout.CHECKSUMS_FILE) not in known_checksums:
-                yield directory, make_record_witness(files.load_change_record(directory))
-        except (OSError, UsageError, VerificationError):
-            yield directory, Witness(name)
-
-
 def _discards_member(request: Request, host: str) -> bool:
     """Return whether a change can be the remedy for the loss of ``host``, which then writes no further receipt."""
     is_replaced = request.operation == "replace" and host in request.hosts
@@ -163,16 +147,46 @@ def _describe_merged_fork(
         f"{store} has forked: according to its history, {conflict}. "
         f"{_state_runs(first_side, runs, 'the first')} {_state_runs(second_side, runs, 'the second')}"
     )
-    ways = [
-        _format_host_query(store),
-        (
-            f"Go back to the copy whose change the hosts have run, or to either if they have run neither. In Git, "
-            f"it is a parent of the merge. {_format_switch(store)}"
-        ),
-        f"If a host has run the other change, {_format_rollback(store)}",
-        _format_rebuild(),
-    ]
-    return Contradiction(message, "\n".join(ways))
+    ways = ways_out.list_ways_out(
+        store,
+        can_pull=False,
+        wanted_copy="the copy whose change the hosts have run, or either one if they have run neither (in Git, a "
+        "parent of the merge)",
+        roll_back="If a host has run the other change",
+    )
+    return Contradiction(message, [ways_out.format_host_query(store), *ways])
+
+
+def _describe_lost_lines(
+    store: Path, graph: ChangeGraph, lost: Mapping[Path, Sequence[HistoryLine | HistoryNote]]
+) -> Contradiction:
+    entries = [entry for copied in lost.values() for entry in copied]
+    subjects = dict.fromkeys(_name_entry(entry) for entry in entries if not isinstance(entry, ReceiptEntry))
+    lines = (entry for entry in entries if isinstance(entry, HistoryLine))
+    fork = ChangeGraph(History((*graph.history.entries, *lines))).find_fork()
+    state = "is out of date" if fork is None else "has forked"
+    message = f"{store} {state}: its history has lost {_format_names(subjects)}. {_LOSS_CAUSES}"
+    if fork is None:
+        command = f"cat {' '.join(map(quote_path, lost))} >> {quote_path(store / history_file.HISTORY_FILE)}"
+        restoration = f"To restore the lost lines, take the specification that goes with them, and run: {command}"
+        return Contradiction(message, [restoration, *ways_out.list_ways_out(store, can_pull=False)])
+    message += f" One copy of the store built {fork[0]}, and another built {fork[1]}."
+    return _offer_to_set_aside(store, message, "If no host has run a lost change, and none will", lost, store.parent)
+
+
+def _name_entry(entry: HistoryLine | HistoryNote) -> str:
+    if isinstance(entry, HistoryEntry):
+        return str(Witness(entry.name, entry.id))
+    if isinstance(entry, WithdrawalEntry):
+        return f"the withdrawal of change {entry.number}"
+    return "entries about keys"
+
+
+def _describe_unexplained_directories(store: Path, directories: Sequence[Path]) -> Contradiction:
+    names = _format_names(str(directory.relative_to(store)) for directory in directories)
+    message = f"{store} is out of date: it contains {names}, which its history does not explain. {_LOSS_CAUSES}"
+    condition = "If no host has run a change that the history lacks, and none will"
+    return _offer_to_set_aside(store, message, condition, directories, store.parent)
 
 
 def _describe_dropped_change(store: Path, graph: ChangeGraph, receipt: ReceiptEntry) -> Contradiction:
@@ -180,7 +194,7 @@ def _describe_dropped_change(store: Path, graph: ChangeGraph, receipt: ReceiptEn
     return Contradiction(
         f"the history of {store} has a receipt from {receipt.host} for a change {receipt.number} that it lacks"
         f"{rivals}. A merge may have dropped that change.",
-        f"Use the copy of the store that imported the receipt. {_format_switch(store)}\n{_format_rebuild()}",
+        ways_out.list_ways_out(store, wanted_copy="the copy of the store that imported the receipt"),
     )
 
 
@@ -190,31 +204,34 @@ def _describe_unknown_run(store: Path, graph: ChangeGraph, witness: Witness, run
         for host, (receipt, change) in runs.items()
         if change is None and isinstance(receipt, UnknownReceipt) and receipt.witness[:2] == witness[:2]
     ]
-    command = _format_move([store / UNKNOWN_RECEIPTS_DIR], store.parent)
-    ways = [
-        f"Use the copy of the store that built {witness}. {_format_switch(store)}",
-        _format_rebuild(),
-        f"To discard that change instead, {_format_rollback(store)}",
-        f"If those receipts are from another cluster, or from machines that no longer exist, run: {command}",
-    ]
+    command = ways_out.format_move([store / UNKNOWN_RECEIPTS_DIR], store.parent)
+    ways = ways_out.list_ways_out(
+        store,
+        set_aside=f"If those receipts are from another cluster, or from machines that no longer exist, run: {command}",
+        wanted_copy=f"the copy of the store that built {witness}",
+        roll_back="To discard that change instead",
+    )
     evidence = f"receipts show that {_format_names(hosts)} ran {witness}"
-    return Contradiction(_state_sides(store, graph, witness, evidence, runs), "\n".join(ways), command)
+    return Contradiction(_state_sides(store, graph, witness, evidence, runs), ways, command)
 
 
 def _describe_unknown_files(
-    store: Path, graph: ChangeGraph, witnesses: Mapping[Path, Witness], command: str
+    store: Path, graph: ChangeGraph, witnesses: Mapping[Path, Witness], destination: Path
 ) -> Contradiction:
     path, witness = next(iter(witnesses.items()))
     message = _state_sides(store, graph, witness, f"{path} contains {witness}", find_last_runs(graph))
     if others := [str(other) for other in witnesses if other != path]:
         message += f" The history also lacks {_format_names(others)}."
-    ways = [
-        _format_host_query(store),
-        f"If a host has run a missing change, use the copy of the store that built it. {_format_switch(store)}",
-        _format_rebuild(),
-        f"If no host has run one, and none will, run: {command}",
-    ]
-    return Contradiction(message, "\n".join(ways), command)
+    return _offer_to_set_aside(store, message, "If no host has run one, and none will", witnesses, destination)
+
+
+def _offer_to_set_aside(
+    store: Path, message: str, condition: str, paths: Iterable[Path], destination: Path
+) -> Contradiction:
+    """Return the conflict with files that do not show whether a host has run their change."""
+    command = ways_out.format_move(paths, destination)
+    ways = ways_out.list_ways_out(store, set_aside=f"{ways_out.format_host_query(store)}\n{condition}, run: {command}")
+    return Contradiction(message, ways, command)
 
 
 def _describe_withdrawn_run(
@@ -226,18 +243,19 @@ def _describe_withdrawn_run(
     if rivals:
         rival = rivals[0].entry.name
         message += f", and {rival} was built without it. {_state_runs(rivals, runs, rival)}"
-    ways = [f"To discard {name}, {_format_rollback(store)}"]
+    ways = ["If a host has run a later bundle since, import that receipt."]
     if not any(graph.history.hosts_that_ran(other.entry) for other in rivals):
-        commands = [*(make_withdraw_command(other.entry.name) for other in reversed(rivals)), _make_import_command()]
+        commands = [
+            *(make_withdraw_command(other.entry.name) for other in reversed(rivals)),
+            ways_out.make_import_command(),
+        ]
         condition = f" if no host has run {_format_names(other.entry.name for other in rivals)}" if rivals else ""
         ways.append(
             f"To keep {name}{condition}, return to its specification, copy its receipts to receipts/ and run: "
             + " && ".join(map(str, commands))
         )
-    ways.append(
-        f"If a host has run a later bundle since, import that receipt. If it is lost, run: {Command('diagnose', SPEC)}"
-    )
-    return Contradiction(message, "\n".join(ways))
+    ways.append(f"To discard {name}, {ways_out.format_rollback(store)}")
+    return Contradiction(message, ways, last_way=f"If such a host is lost, run: {Command('diagnose', SPEC)}")
 
 
 def _state_sides(store: Path, graph: ChangeGraph, witness: Witness, evidence: str, runs: Mapping[str, Run]) -> str:
@@ -255,40 +273,6 @@ def _state_runs(side: Collection[TracedChange], runs: Mapping[str, Run], label: 
     if hosts := [host for host, run in runs.items() if run.change in side]:
         return f"Receipts show that {_format_names(hosts)} ran {label}."
     return f"No receipt shows that a host ran {label}."
-
-
-def _format_host_query(store: Path) -> str:
-    conf = f"{layout.state_dir(store.name)}/bundle/{layout.BUNDLE_CONF}"
-    return f"To see which change a host has, run there as root: grep '^CHANGE' {conf}"
-
-
-def _format_switch(store: Path) -> str:
-    path = quote_path(store)
-    return (
-        "Take its specification too, and afterward repeat any reconcile, enroll or encrypt-ca-key that it lacks.\n"
-        "With that copy in the directory COPY, run: "
-        f"ls COPY/store.json && {_format_move([store], store.parent)} && cp -R COPY {path} && chmod -R go-rwx {path}"
-    )
-
-
-def _format_rebuild() -> str:
-    return f"If that copy is lost, get the steps that rebuild the store from the hosts: {Command('diagnose', SPEC)}"
-
-
-def _format_rollback(store: Path) -> str:
-    return (
-        f"roll it back on each host that ran it (bash {layout.installed_script_path(store.name)} rollback), copy the "
-        f"new receipts to receipts/ and run: {_make_import_command()}"
-    )
-
-
-def _make_import_command() -> Command:
-    return Command("reconcile", SPEC, "receipts")
-
-
-def _format_move(paths: Iterable[Path], parent: Path) -> str:
-    """Return the command that moves files to a new directory in ``parent``, so that they stay as well protected."""
-    return f'mv {" ".join(map(quote_path, paths))} "$(mktemp -d {quote_path(parent / "set-aside.XXXXXX")})"'
 
 
 def _format_names(names: Iterable[str]) -> str:

@@ -28,7 +28,7 @@ from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.store.ways_out import format_before_rebuild
 
 
 def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Site:
@@ -60,8 +60,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         encrypts_ca_key="encrypted-ca-key" in history.features if wants_encryption is None else wants_encryption,
     )
     if conflict := contradictions.find_store_contradiction(store, history):
-        ways = [way for way in conflict.hint.splitlines() if not way.endswith(str(Command("diagnose", SPEC)))]
-        text = "\n".join([f"{conflict.message} The steps rebuild the store, but there may be a shorter way:", *ways])
+        text = format_before_rebuild(conflict.message, conflict.ways)
         return replace(site, history=history, store_conflict=text, ca_dirs=contradictions.list_generated_cas(store))
     info, latest = store_json.load_store_info(store / STORE_JSON, cluster.name), history.latest
     if latest is None:

@@ -25,6 +25,9 @@ HISTORY_FORMAT: Final = formats.BASE_FORMAT
 FIRST_CHANGE_NUMBER: Final = 1
 STEP_VERBS: Final = ("link", "apply-config")
 """The verbs that put an installed change into effect on a control plane, and that leave receipts of their own."""
+MAX_SUPERSEDED_NUMBER: Final = 100_000
+SUPERSEDES_FILE: Final = "supersedes"
+"""The file that names the hosts' latest change in a store that is being rebuilt. The first change records it."""
 ID_LENGTH: Final = 16
 """The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
 _IGNORABLE_FIELDS: Final = (
@@ -36,6 +39,7 @@ _IGNORABLE_FIELDS: Final = (
     "changeId",
     "tools",
     "furtherSteps",
+    "supersedes",
 )
 """The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
@@ -187,6 +191,7 @@ class HistoryEntry(JsonModel):
         id: The identity of the change, which all its builds share. Omitted before 0.7; see ``lineage``.
         parent: The ID of the change that it was built on.
         receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
+        supersedes: In a rebuilt store, the highest number of a change that the hosts had from the earlier store.
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
         tools: The versions of Python and zlib that the change record names. Omitted before 0.8.
         further_steps: The steps besides the installs that the change needs to be complete. Omitted before 0.8.
@@ -216,6 +221,7 @@ class HistoryEntry(JsonModel):
     id: ChangeId = ""
     parent: ChangeId = ""
     receipts: tuple[str, ...] = ()
+    supersedes: int = Field(default=0, ge=0, le=MAX_SUPERSEDED_NUMBER)
     lapsed_protections: tuple[Protection, ...] = ()
     tools: dict[str, str] = Field(default_factory=dict)
     further_steps: tuple[FurtherStep, ...] = ()

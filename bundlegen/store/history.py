@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise, takewhile
 from typing import Final
 
 from bundlegen.store.entries import (
-    FIRST_CHANGE_NUMBER,
     ID_LENGTH,
     Feature,
     HistoryEntry,
@@ -22,6 +21,7 @@ from bundlegen.store.entries import (
 )
 
 UNDONE_OUTCOMES: Final = frozenset({"rolled-back", "uninstalled"})
+_RELEASES_WITH_UNRECORDED_REBUILDS: Final = ("0.5.", "0.6.", "0.7.")
 
 
 @dataclass(frozen=True)
@@ -34,12 +34,15 @@ class History:
         features: The features that the store uses or has used, and that earlier releases lack.
         key_offers: The public keys that hosts have offered, in the order of their import. They belong to no change.
         stolen_keys: The public keys whose private halves someone else may have.
+        superseded_number: If the store was rebuilt, the highest number of a change that the hosts had at that time.
+            The store supersedes all changes up to it, and continues their numbering. Otherwise 0.
     """
 
     entries: tuple[HistoryLine, ...] = ()
     features: frozenset[Feature] = frozenset()
     key_offers: tuple[HostKeysEntry, ...] = ()
     stolen_keys: frozenset[str] = frozenset()
+    superseded_number: int = 0
 
     @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:
@@ -60,7 +63,26 @@ class History:
     @cached_property
     def next_number(self) -> int:
         """The number of the next change. Numbers are never reused, even after a withdrawal."""
-        return max((entry.number for entry in self.entries), default=FIRST_CHANGE_NUMBER - 1) + 1
+        return max((entry.number for entry in self.entries), default=self.superseded_number) + 1
+
+    @property
+    def started_at(self) -> int:
+        """When the first change was built, in seconds since 1970, or 0 if there is none."""
+        return int(self.builds[0].time.timestamp()) if self.builds else 0
+
+    @property
+    def may_have_unrecorded_predecessor(self) -> bool:
+        """Whether the store may have taken the place of another one, without recording what it supersedes.
+
+        That is so after an adoption by hand, and after the rebuilds of earlier releases. If those had no CA key, they
+        built a first change and then replaced the CA.
+        """
+        if self.superseded_number or not self.builds:
+            return False
+        return self.builds[0].operation != "create" or any(
+            build.request.now and build.bundlegen.startswith(_RELEASES_WITH_UNRECORDED_REBUILDS)
+            for build in self.builds[1:2]
+        )
 
     @property
     def last_withdrawn(self) -> HistoryEntry | None:
@@ -104,7 +126,7 @@ class History:
             # A merge can put the receipts that a colleague has imported above the change.
             unseen = set(History((*entries, first_build)).unlisted_receipts)
             entries = tuple(entry for entry in entries if _shorten_receipt_digest(entry) not in unseen)
-        return History(entries, key_offers=self.key_offers, stolen_keys=self.stolen_keys)
+        return replace(self, entries=entries, features=frozenset())
 
     @cached_property
     def builds(self) -> tuple[HistoryEntry, ...]:

@@ -8,10 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from bundlegen import layout
 from bundlegen.errors import NewerStoreError, StoreError
-from bundlegen.store import key_pairs, ledger, store_json
+from bundlegen.store import history_copies, key_pairs, ledger, store_json
 from bundlegen.store.consistency import find_inconsistency
 from bundlegen.store.entries import (
+    MAX_SUPERSEDED_NUMBER,
+    SUPERSEDES_FILE,
     FeatureEntry,
     HistoryEntry,
     HistoryHeader,
@@ -27,14 +30,15 @@ from bundlegen.store.history import History
 from bundlegen.store.private_files import (
     MAX_LOG_BYTES,
     STORE_JSON,
+    StagedFiles,
     read_private_file,
-    sync_filesystem,
-    translate_os_errors,
 )
 from bundlegen.store.storage_states import normalize_text
 from bundlegen.system.files import FileTooLargeError, read_small_file
 
 HISTORY_FILE: Final = "changes.jsonl"
+_IGNORE_FILE: Final = ".gitignore"
+_IGNORE_RULES: Final = b"# The files that a killed bundlegen leaves behind.\n.lock\n.new/\n.*.new\n"
 _RESTORE_HINT: Final = "restore it from a backup"
 
 
@@ -53,7 +57,7 @@ def load_history(store: Path) -> History:
             raise StoreError(
                 f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
             ) from None
-        return History()
+        return History(superseded_number=_read_superseded_number(store))
     lines = ledger.split_json_lines(content)
     if not any(map(bytes.strip, lines)) and (
         key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)
@@ -81,9 +85,27 @@ def load_history(store: Path) -> History:
         elif not isinstance(entry, HistoryHeader):
             entries.append(entry)
             last_number = max(last_number, entry.number)
+    builds = [entry for entry in entries if isinstance(entry, HistoryEntry)]
     return History(
-        tuple(entries), features=frozenset(features), key_offers=tuple(key_offers), stolen_keys=frozenset(stolen_keys)
+        tuple(entries),
+        features=frozenset(features),
+        key_offers=tuple(key_offers),
+        stolen_keys=frozenset(stolen_keys),
+        superseded_number=builds[0].supersedes if builds else _read_superseded_number(store),
     )
+
+
+def _read_superseded_number(store: Path) -> int:
+    """Return the number of the change that a store without changes is meant to supersede, or 0."""
+    path = store / SUPERSEDES_FILE
+    try:
+        number = layout.parse_change_number(read_private_file(path).decode(errors="replace").strip())
+    except FileNotFoundError:
+        return 0
+    if number is None or number > MAX_SUPERSEDED_NUMBER:
+        hint = "write the name of the latest change that a host has run into it, such as 3-renew"
+        raise StoreError(f"{path} does not contain the name of a change", hint=hint)
+    return number
 
 
 def _list_host_keys(host: str, entries: Iterable[HistoryLine], offers: Iterable[HostKeysEntry]) -> set[str]:
@@ -119,13 +141,17 @@ def is_empty_history(path: Path) -> bool:
 
 
 def append_history(store: Path, entries: Iterable[HistoryLine | HistoryNote]) -> None:
-    """Append entries to the history atomically and durably. The caller must hold the store's lock.
+    """Append entries to the history atomically and durably, and keep a copy. The caller must hold the store's lock.
 
     Raises:
         OutputError: The disk is full.
         StoreError: The file cannot be written for another reason.
     """
-    path = store / HISTORY_FILE
-    ledger.append_json_lines(path, (serialize_history_line(entry) for entry in entries))
-    with translate_os_errors("write", path):
-        sync_filesystem(store)
+    lines = [serialize_history_line(entry) for entry in entries]
+    with StagedFiles(store) as new_files:
+        if not os.path.lexists(store / _IGNORE_FILE):
+            new_files.add_file(store / _IGNORE_FILE, _IGNORE_RULES)
+        if any(line["entry"] != HistoryHeader().entry for line in lines):
+            history_copies.stage_copy(store, ledger.encode_json_lines(lines), new_files)
+        ledger.append_json_lines(store / HISTORY_FILE, lines)
+        new_files.commit()

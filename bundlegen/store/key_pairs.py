@@ -37,7 +37,7 @@ CA_DIR: Final = "ca"
 HOSTS_DIR: Final = "hosts"
 CA_FILES: Final = ("ca.crt", "ca.key")
 LEAF_FILES: Final = ("tls.crt", "tls.key")
-_DIGEST_PREFIX_LENGTH: Final = 16  # Enough for directory names, because a host has few certificates of each kind.
+DIGEST_PREFIX_LENGTH: Final = 16  # Enough for directory names, because a host has few certificates of each kind.
 _MAX_REPORTED_ERRORS: Final = 5
 
 
@@ -78,7 +78,7 @@ def leaf_dir(store: Path, request: CertRequest, issuer: x509.Certificate) -> Pat
 
 def leaf_dir_for_digest(store: Path, host: str, name: str, digest: str) -> Path:
     """Return the directory of a host's key pair, given the certificate's name and its request digest."""
-    return store / HOSTS_DIR / host / f"{name}-{digest[:_DIGEST_PREFIX_LENGTH]}"
+    return store / HOSTS_DIR / host / f"{name}-{digest[:DIGEST_PREFIX_LENGTH]}"
 
 
 def serialize_key_pair(pair: CertKeyPair, names: tuple[str, str]) -> dict[str, bytes]:

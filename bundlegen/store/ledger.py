@@ -18,6 +18,7 @@ from typing import Any, Self
 
 from cryptography import x509
 
+from bundlegen import __version__
 from bundlegen.pki.catalog import CertRequest
 from bundlegen.pki.issuance import fingerprint, request_digest
 from bundlegen.pki.validation import issue_time
@@ -80,12 +81,16 @@ class LedgerContents:
         fingerprints: The fingerprints of all recorded certificates.
         warnings: One warning for each line that cannot be parsed.
         expiries_by_request: The expiry times of the certificates issued for each request digest.
+        issuers: The fingerprints of the CAs that have issued a recorded certificate.
+        last_entry: The newest entry of all.
     """
 
     latest_entries: Mapping[tuple[str | None, str], LedgerEntry]
     fingerprints: frozenset[str]
     warnings: tuple[str, ...]
     expiries_by_request: Mapping[str, Sequence[datetime]] = field(default_factory=dict)
+    issuers: frozenset[str] = frozenset()
+    last_entry: LedgerEntry | None = None
 
 
 def make_ledger_entry(
@@ -111,6 +116,7 @@ def make_ledger_entry(
         "fingerprint": fingerprint(certificate),
         "request": request_digest(request, fingerprint(issuer) if issuer else ""),
         "reason": reason,
+        "bundlegen": __version__,
     }
 
 
@@ -123,7 +129,8 @@ def load_ledger(path: Path) -> LedgerContents:
     latest_entries: dict[tuple[str | None, str], LedgerEntry] = {}
     fingerprints: set[str] = set()
     expiries: dict[str, list[datetime]] = {}
-    warnings = []
+    issuers: set[str] = set()
+    warnings, last_entry = [], None
     try:
         content = read_private_file(path)
     except FileNotFoundError:
@@ -135,12 +142,15 @@ def load_ledger(path: Path) -> LedgerContents:
         if entry is None:
             warnings.append(f"{path}:{number}: ignoring a line that is not a ledger entry")
         else:
-            latest_entries[entry["host"], entry["name"]] = entry
+            latest_entries[entry["host"], entry["name"]] = last_entry = entry
+            issuers.add(str(entry.get("issuer")))
             fingerprints.add(entry["fingerprint"])
             with suppress(KeyError, TypeError, ValueError, OverflowError):
                 end = datetime.fromisoformat(entry["notAfter"]).astimezone(UTC)
                 expiries.setdefault(entry["request"], []).append(end)
-    return LedgerContents(latest_entries, frozenset(fingerprints), tuple(warnings), expiries)
+    return LedgerContents(
+        latest_entries, frozenset(fingerprints), tuple(warnings), expiries, frozenset(issuers), last_entry
+    )
 
 
 def split_json_lines(content: bytes) -> list[bytes]:
@@ -164,6 +174,11 @@ def _recover_last_line(tail: bytes) -> bytes:
         return b""
 
 
+def encode_json_lines(entries: Iterable[LedgerEntry]) -> bytes:
+    """Return one line of compact JSON for each entry."""
+    return "".join(json.dumps(item, separators=(",", ":"), ensure_ascii=False) + "\n" for item in entries).encode()
+
+
 def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
     """Append JSON lines to a file, all or none, after removing an incomplete last line.
 
@@ -173,7 +188,7 @@ def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
         OutputError: The disk is full.
         StoreError: The file cannot be written for another reason.
     """
-    text = "".join(json.dumps(item, separators=(",", ":"), ensure_ascii=False) + "\n" for item in entries).encode()
+    text = encode_json_lines(entries)
     with translate_os_errors("write", path):
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, PRIVATE_FILE_MODE)
         with os.fdopen(descriptor, "rb") as stream:

@@ -27,6 +27,8 @@ class Relation(Enum):
     """It shows the latest change."""
     BEHIND = auto()
     """It shows an earlier change, or one that was withdrawn."""
+    SUPERSEDED = auto()
+    """It shows a change of the store that this one was rebuilt to replace."""
     AHEAD = auto()
     """It shows a change whose number the history has not reached."""
     FORKED = auto()
@@ -150,6 +152,8 @@ class ChangeGraph:
         """Return how ``witness`` relates to the history."""
         if change := self.find_change(witness):
             return Relation.AGREES if change in self.active[-1:] else Relation.BEHIND
+        if 0 < witness.number <= self.history.superseded_number:
+            return Relation.SUPERSEDED
         return Relation.AHEAD if witness.number >= self.history.next_number else Relation.FORKED
 
     def find_fork(self) -> tuple[TracedChange, TracedChange] | None:
@@ -181,7 +185,12 @@ class ChangeGraph:
         if witness.number == FIRST_CHANGE_NUMBER and not change_id:
             # Release 0.1 did not record its builds. The CA shows whether a first change is from another store.
             witness = Witness(name)
-        if not self.compare(witness).is_contrary:
+        relation = self.compare(witness)
+        if relation is Relation.SUPERSEDED:
+            return (
+                f"was rebuilt, but {host} still has the earlier store's change {witness} instead of its newest bundle"
+            )
+        if not relation.is_contrary:
             return ""
         rivals = "".join(f", but has {change} in its place" for change in self.list_by_number(witness.number)[:1])
         return f"does not have the change {witness}, which {host} has run{rivals}"

@@ -10,7 +10,7 @@ import shlex
 import shutil
 import stat
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self
 
@@ -57,34 +57,44 @@ def private_umask() -> Iterator[None]:
 def hold_lock(lock: Path) -> Iterator[None]:
     """Hold an exclusive lock on a file for the block. The kernel releases it however the process exits.
 
+    The file exists only meanwhile. Git cannot merge a repository in which git-crypt has encrypted an empty file
+    (AGWA/git-crypt#53), and a PID would conflict between any two copies of the store.
+
     Raises:
         StoreError: Another process holds the lock.
     """
-    with translate_os_errors("lock", lock):
-        descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, PRIVATE_FILE_MODE)
+    descriptor = _acquire_lock(lock)
     try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            holder = os.pread(descriptor, 20, 0).decode("ascii", "replace").strip() or "unknown"
-            raise StoreError(
-                f"{lock.parent} is in use by another bundlegen process (PID {holder})",
-                hint="wait for that process to finish, then run the command again",
-            ) from error
-        except OSError as error:
-            raise _translate_os_error(error, "lock", lock) from error
-        # The PID is only used in the message above, so a full disk must not prevent reading the store.
+        # The PID is only used in a message, so a full disk must not prevent reading the store.
         with suppress(OSError):
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
-        try:
-            yield
-        finally:
-            # A PID that stayed in the file would be a merge conflict between any two copies of the store.
-            with suppress(OSError):
-                os.ftruncate(descriptor, 0)
+        yield
     finally:
+        with suppress(OSError):
+            lock.unlink()
         os.close(descriptor)
+
+
+def _acquire_lock(lock: Path) -> int:
+    """Return a locked descriptor of the file that is at the path ``lock``."""
+    while True:
+        with translate_os_errors("lock", lock), ExitStack() as cleanup:
+            descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, PRIVATE_FILE_MODE)
+            cleanup.callback(os.close, descriptor)
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as error:
+                holder = os.pread(descriptor, 20, 0).decode("ascii", "replace").strip() or "unknown"
+                raise StoreError(
+                    f"{lock.parent} is in use by another bundlegen process (PID {holder})",
+                    hint="wait for that process to finish, then run the command again",
+                ) from error
+            # The previous holder may have removed the file since it was opened.
+            with suppress(FileNotFoundError):
+                if os.path.samestat(os.fstat(descriptor), lock.lstat()):
+                    cleanup.pop_all()
+                    return descriptor
 
 
 def make_private_dir(path: Path) -> None:

@@ -120,7 +120,7 @@ def test_failing_makeself_exits_5_before_store_is_created(
 def test_build_refuses_when_store_is_locked(spec_dir: Path) -> None:
     build_cluster_in_process(spec_dir)
     lock = spec_dir / "pki/prod/.lock"
-    with lock.open("r+") as lock_file:
+    with lock.open("w") as lock_file:
         fcntl.flock(lock_file, fcntl.LOCK_EX)
         result = run_cli(spec_dir, "build", "cluster.yaml")
     assert_failed(result, 4, "pki/prod is in use by another bundlegen", "wait for that process to finish")

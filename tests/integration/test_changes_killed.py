@@ -10,7 +10,7 @@ import pytest
 
 from bundlegen import cli
 from bundlegen.output import directory as change_directory
-from bundlegen.store import history_file, ledger, private_files
+from bundlegen.store import ledger, private_files
 from tests.support.builds import (
     STANDALONE_BINARY,
     build_cluster,
@@ -29,7 +29,6 @@ HOSTS = make_spec_data(2)["hosts"]
 COUNTED_CALLS = {
     os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"),
     private_files: ("sync_filesystem",),
-    history_file: ("sync_filesystem",),
     ledger: ("write_all",),
     change_directory: ("_swap_paths",),
 }

@@ -124,9 +124,8 @@ def test_all_hosts_at_new_addresses_are_restored_there(tmp_path, choices):
     write_reports(site, *reports)
     diagnosis = diagnose(site, "reports")
     assert diagnosis["loss"] is None
-    assert [
-        step["host"] for step in diagnosis["steps"] if any(item["source"].endswith(".db") for item in step["fetch"])
-    ] == ["infra1"]
+    saves = [step for step in diagnosis["steps"] if any(item["source"].endswith(".db") for item in step["fetch"])]
+    assert [step["host"] for step in saves] == ["infra1"]
     assert run_workstation_steps(site, diagnosis) == ["create", "2-restore"]
     assert [member.address for member in load_history(tmp_path / PKI / "prod").latest.members] == [
         "10.0.1.1",
@@ -195,7 +194,7 @@ def test_lost_passphrase_leads_to_a_new_ca(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("has_ca_key", "changes"), [(True, ["1-adopt", "2-renew"]), (False, ["create", "2-rotate-ca"])]
+    ("has_ca_key", "changes"), [(True, ["2-adopt", "3-renew"]), (False, ["2-create", "3-rotate-ca"])]
 )
 def test_lost_store_is_rebuilt_without_a_restore(site, has_ca_key, changes):
     reports = [describe_member(site, name) for name in site.host_names]
@@ -337,4 +336,4 @@ def test_lost_store_is_rebuilt_on_a_site_with_binaries_and_control_planes(tmp_pa
     site = create_site(tmp_path, FULL_SITE._replace(keys="workstation"))
     write_reports(site, *(describe_member(site, name) for name in site.host_names if name.startswith("infra")))
     (tmp_path / PKI).rename(tmp_path / "backup")
-    assert run_workstation_steps(site, diagnose(site, "reports")) == ["1-adopt", "2-renew"]
+    assert run_workstation_steps(site, diagnose(site, "reports")) == ["2-adopt", "3-renew"]

@@ -86,7 +86,7 @@ def test_ca_that_ends_too_soon_is_sent_to_its_issuer(site):
     assert next(step for step in diagnosis["steps"] if step["place"] == "workstation")["command"] is None
 
 
-@pytest.mark.parametrize(("ca", "changes"), [(CA, ["1-adopt", "2-renew"]), (RENEWED_CA, ["create", "2-rotate-ca"])])
+@pytest.mark.parametrize(("ca", "changes"), [(CA, ["2-adopt", "3-renew"]), (RENEWED_CA, ["2-create", "3-rotate-ca"])])
 def test_lost_store_is_adopted_only_with_the_certificate_of_the_hosts(site, ca, changes):
     write_reports(site, describe_member(site, "infra2"))
     shutil.rmtree(site.directory / PKI)

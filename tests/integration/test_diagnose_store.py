@@ -16,8 +16,10 @@ from tests.support.site_choices import PLAIN_SITE
 from tests.support.sites import OUTPUT, PKI
 
 
-@pytest.mark.parametrize("evidence", ["report", "history"])
-def test_forked_store_is_rebuilt_with_the_ca_of_the_hosts(tmp_path, evidence):
+@pytest.mark.parametrize(
+    ("evidence", "changes"), [("report", ["3-adopt", "4-renew"]), ("history", ["2-adopt", "3-renew"])]
+)
+def test_forked_store_is_rebuilt_with_the_ca_of_the_hosts(tmp_path, evidence, changes):
     site = create_site(tmp_path / "ours", PLAIN_SITE)
     other = site.copy(tmp_path / "theirs")
     reports = [describe_member(site, name) for name in site.host_names]
@@ -32,7 +34,7 @@ def test_forked_store_is_rebuilt_with_the_ca_of_the_hosts(tmp_path, evidence):
     write_reports(site, *reports)
     diagnosis = diagnose(site, "reports")
     assert (diagnosis["findings"][0]["kind"], "2-renew" in diagnosis["findings"][0]["message"]) == ("store", True)
-    assert run_workstation_steps(site, diagnosis) == ["1-adopt", "2-renew"]
+    assert run_workstation_steps(site, diagnosis) == changes
     assert load_history(site.directory / PKI / "prod").latest.cas == theirs.cas
 
 

@@ -12,7 +12,15 @@ import pytest
 from bundlegen import layout
 from tests.older import OldRelease
 from tests.support.builds import build_cluster_in_process as build
-from tests.support.builds import call_main, make_environment, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import (
+    call_main,
+    forget_last_build,
+    make_environment,
+    make_spec_data,
+    read_host_bundle,
+    read_tree,
+    write_spec,
+)
 from tests.support.builds import run_cli_in_process as run
 from tests.support.spec_changes import (
     HEARTBEAT_200,
@@ -134,12 +142,10 @@ def test_keys_of_withdrawn_renewal_are_not_reused(workdir: Path) -> None:
 
 def test_keys_of_killed_renewal_are_not_reused(workdir: Path) -> None:
     """They can be arbitrarily old by the time of the next run."""
-    history = workdir / "pki/prod/changes.jsonl"
-    before = history.read_bytes()
     run_renew(workdir)
     first = read_key_pairs(workdir, "4-renew", "infra0")
     shutil.rmtree(workdir / "out/prod/4-renew")
-    history.write_bytes(before)
+    forget_last_build(workdir / "pki/prod")
     run_renew(workdir, later=400 * 24)
     assert not {*first.values()} & {*read_key_pairs(workdir, "4-renew", "infra0").values()}
 

@@ -10,7 +10,7 @@ from cryptography import x509
 
 from bundlegen import layout
 from bundlegen.pki.issuance import CertKeyPair, issuer_key_identifier
-from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import call_main, forget_last_build, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.pki import load_fixture_key, make_external_ca
@@ -111,8 +111,7 @@ def test_killed_or_withdrawn_rotation_can_be_repeated(tmp_path: Path) -> None:
     write_spec_with_ca(tmp_path, NEW, OLD)
     rotate(tmp_path)
     before = read_tree(tmp_path / "out/prod/2-rotate-ca")
-    path = tmp_path / "pki/prod/changes.jsonl"
-    path.write_text("".join(path.read_text().splitlines(keepends=True)[:-1]))
+    forget_last_build(tmp_path / "pki/prod")
     shutil.rmtree(tmp_path / "out/prod/2-rotate-ca")
     assert "issued" not in rotate(tmp_path)
     assert read_tree(tmp_path / "out/prod/2-rotate-ca") == before

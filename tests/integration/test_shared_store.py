@@ -150,7 +150,7 @@ def test_receipt_of_replaced_build_is_evidence_but_does_not_complete_the_change(
     reconcile(mine, host)
 
 
-def test_rebuilt_store_is_no_fork_but_the_lost_one_is_outdated(mine, theirs, host, monkeypatch):
+def test_store_adopted_by_hand_is_no_fork_but_the_lost_one_is_outdated(mine, theirs, host, monkeypatch):
     mine.run("renew")
     host.install(mine.output / "2-renew")
     mine.store.rename(f"{mine.store}.outdated-20270101T000000Z")
@@ -163,7 +163,7 @@ def test_rebuilt_store_is_no_fork_but_the_lost_one_is_outdated(mine, theirs, hos
     mine.run("renew")
     assert host.judge(mine.output / "2-renew") == "ok"
     host.install(mine.output / "2-renew")
-    assert "from an earlier or unrelated store" in reconcile(mine, host)
+    assert "from an earlier store" in reconcile(mine, host)
     mine.run("status")
     theirs.run("renew")
     assert host.judge(theirs.output / "2-renew") == "failed"
@@ -252,12 +252,11 @@ def test_windows_text_and_stray_files_give_the_same_bundles(mine):
     for name, content in read_tree(mine.store).items():
         blank_line = b"\n" if name.endswith(".jsonl") else b""
         (mine.store / name).write_bytes(b"\xef\xbb\xbf" + (content + blank_line).replace(b"\n", b"\r\n"))
-    (mine.store / ".lock").unlink()
     (mine.store / "unlock/.DS_Store").write_bytes(b"\0")
     stored = read_tree(mine.store)
     mine.run("build")
     assert (read_tree(mine.output), load_unlock_codes(mine.store)) == (expected, codes)
-    assert read_tree(mine.store) == {**stored, ".lock": b""}
+    assert read_tree(mine.store) == stored
     mine.run("renew")
     mine.run("status")
 
@@ -275,7 +274,7 @@ def test_windows_text_and_stray_files_give_the_same_bundles(mine):
 )
 def test_store_that_a_tool_has_not_restored_is_named_and_left_alone(mine, pattern, content, cause):
     shutil.rmtree(mine.output)
-    for path in [path for path in mine.store.rglob(pattern) if path.is_file() and path.name != ".lock"]:
+    for path in [path for path in mine.store.rglob(pattern) if path.is_file()]:
         if content is None:
             path.rename(f"{path}.gpg")
         else:

@@ -1,4 +1,4 @@
-"""Random work on two workstations that share a store, while hosts run some of the bundles.
+"""Random work on two workstations that share a store and whose clocks differ, while hosts run some of the bundles.
 
 The expectations come from the raw files and from what the test has done, not from the code that detects forks.
 """
@@ -7,6 +7,7 @@ import json
 import random
 import re
 import shutil
+from datetime import timedelta
 
 import pytest
 
@@ -32,12 +33,15 @@ class Team:
     Attributes:
         ancestors: The IDs of each change and of those that it was built on, by its ID.
         backups: The store as it was right after each build, by the ID of the change.
+        numbers: The number of each change, by its ID.
+        reached: The highest number that a host had when a store was rebuilt, by the ID of its first change.
+        origins: The ID of the first change of the store that built each change, by its ID.
         shown: The installed changes of which each workstation's present store has seen receipts.
     """
 
     def __init__(self, root, seed):
         self.root, self.random = root, random.Random(seed)
-        self.ancestors, self.backups = {}, {}
+        self.ancestors, self.backups, self.numbers, self.reached, self.origins = {}, {}, {}, {}, {}
         first = Workstation(root / "a/site", host_count=2)
         first.edit()
         first.run("build")
@@ -46,21 +50,27 @@ class Team:
         self.shown = {station: set() for station in self.stations}
         self.merged = set()
         self.hosts = [Host(root, name) for name in ("infra0", "infra1")]
+        for station, days in zip(self.stations, self.random.sample((0, 4, 9), 2), strict=True):
+            station.clock_offset = timedelta(days=days)
         for host in self.hosts:
+            host.clock_offset = timedelta(days=10)
             host.install(first.output / "create")
 
     def step(self):
         station, other = self.random.sample(self.stations, 2)
         weights = {"build": 6, "amend": 2, "withdraw": 2, "copy": 1, "merge": 2, "restore": 1, "reconcile": 2}
+        weights |= {"merge one side": 2, "unpack": 1, "lose": 1}
         [action] = self.random.choices(list(weights), list(weights.values()))
         print(station.path.parent.name, action)
         latest = self.check_out_spec(station)
+        # The first two changes of a rebuilt store belong together.
+        is_later_change = latest["number"] > self.reached.get(self.find_origin(station), -1) + 2
         if action == "build":
             self.build(station, self.random.choice(["renew --new", "rotate-ca --now --new", "build"]))
-        elif action == "amend" and latest["number"] > 1:
+        elif action == "amend" and is_later_change:
             command = {"configure": "build", "rotate-ca": "rotate-ca --now"}.get(latest["operation"], "renew")
             self.build(station, f"{command} --amend {latest['name']}")
-        elif action == "withdraw" and latest["number"] > 1:
+        elif action == "withdraw" and is_later_change:
             assert self.attempt(station, f"withdraw --change {latest['name']}").returncode in (0, 4)
         elif action == "reconcile":
             self.reconcile(station)
@@ -68,8 +78,14 @@ class Team:
             station.take_store(other.store if action == "copy" else self.random.choice([*self.backups.values()]))
             self.shown[station] = set()
             self.merged |= {station} if other in self.merged else set()
-        elif action == "merge":
-            station.merge_store(other.store)
+        elif action == "lose":
+            station.store.rename(station.store.with_name(f"set-aside.{self.random.random()}"))
+            self.rebuild(station)
+        elif self.find_origin(station) == self.find_origin(other) and action.startswith(("merge", "unpack")):
+            if action == "unpack":
+                shutil.copytree(self.backups[self.find_origin(station)], station.store, dirs_exist_ok=True)
+            else:
+                station.merge_store(other.store, keeps_lines=action == "merge")
             self.shown[station] = set()
             self.merged.add(station)
         assert self.attempt(station, "status").returncode in (0, 6)
@@ -83,6 +99,30 @@ class Team:
         self.reconcile(station)
         self.build(station, "renew --new")
 
+    def rebuild(self, station):
+        """Rebuild the store from the hosts, of which any number run its bundles."""
+        print("rebuild")
+        # The name of an outdated store has the time.
+        station.clock_offset += timedelta(minutes=1)
+        keys = self.read_keys(station)
+        station.rebuild_store(self.hosts)
+        assert keys <= self.read_keys(station)
+        self.reached[self.find_origin(station)] = max(self.numbers[host.record["changeId"]] for host in self.hosts)
+        self.shown[station] = set()
+        change = self.note_build(station)
+        for host in self.random.sample(self.hosts, self.random.randrange(3)):
+            assert self.offer(host, station, change) == "ok"
+
+    def find_origin(self, station):
+        return next(entry["id"] for entry in station.read_history() if entry["entry"] == "change")
+
+    def is_superseded(self, change_id, origin):
+        return self.origins[change_id] != origin and self.numbers[change_id] <= self.reached.get(origin, 0)
+
+    def list_unexplained(self, station, change_ids, known_ids):
+        origin = self.find_origin(station)
+        return [other for other in change_ids if other not in known_ids and not self.is_superseded(other, origin)]
+
     def check_out_spec(self, station):
         latest = list_active_changes(station)[-1]
         station.edit(etcd={"extraArgs": latest["spec"]["etcd"]["extraArgs"]})
@@ -94,6 +134,10 @@ class Team:
     def attempt(self, station, command):
         keys = self.read_keys(station)
         result = station.attempt(command)
+        if "is not valid before" in result.stderr and result.returncode:
+            # The CA is from the workstation whose clock is ahead.
+            station.clock_offset = max(other.clock_offset for other in self.stations)
+            result = station.attempt(command)
         assert keys <= self.read_keys(station)
         if FORK.search(result.stdout + result.stderr) and station not in self.merged:
             assert self.ancestors.keys() - {entry.get("id") for entry in station.read_history()}, "a false alarm"
@@ -110,7 +154,14 @@ class Team:
         active = [entry["id"] for entry in list_active_changes(station)]
         written = {json.loads(path.read_text())["changeId"] for path in station.output.glob("*/change.json")}
         is_one_chain = len(set(numbers.values())) == len(numbers) and self.ancestors[active[-1]] == set(active)
-        return not (is_one_chain and written <= numbers.keys() and self.shown[station] <= set(active))
+        copies = (path.read_text().splitlines() for path in station.store.glob("history-copies/*"))
+        recorded = {json.loads(lines[0]).get("id") for lines in copies} - {None}
+        if any(entry["entry"] == "receipt" for entry in station.read_history()):
+            # Once a host has run a change of a rebuilt store, the directories of other stores may count for nothing.
+            origin = self.find_origin(station)
+            written = {other for other in written if origin not in self.reached or self.origins[other] == origin}
+        has_unknown = self.list_unexplained(station, written | recorded, numbers)
+        return bool(not is_one_chain or has_unknown or self.list_unexplained(station, self.shown[station], active))
 
     def build(self, station, command):
         if command.startswith("build"):
@@ -129,14 +180,17 @@ class Team:
 
     def note_build(self, station):
         changes = list_active_changes(station)
-        change_id = changes[-1]["id"]
-        self.ancestors[change_id] = {change["id"] for change in changes}
-        self.backups[change_id] = shutil.copytree(station.store, self.root / "backups" / change_id, dirs_exist_ok=True)
+        for position, change in enumerate(changes, start=1):
+            if (change_id := change["id"]) not in self.ancestors:
+                self.ancestors[change_id] = {earlier["id"] for earlier in changes[:position]}
+                self.numbers[change_id], self.origins[change_id] = change["number"], self.find_origin(station)
+                self.backups[change_id] = shutil.copytree(station.store, self.root / "backups" / change_id)
         return changes[-1]
 
     def offer(self, host, station, change):
         verdict = host.judge(station.output / change["name"])
-        assert (verdict == "ok") == (host.record["changeId"] in self.ancestors[change["id"]])
+        is_explained = not self.list_unexplained(station, [host.record["changeId"]], self.ancestors[change["id"]])
+        assert (verdict == "ok") == is_explained
         if verdict != "failed":
             host.install(station.output / change["name"])
         return verdict
@@ -148,7 +202,7 @@ class Team:
         self.shown[station] = {host.record["changeId"] for host in self.hosts}
         result = self.attempt(station, "reconcile receipts")
         assert result.returncode in (0, 4, 6), result.stderr
-        if not self.shown[station] <= active:
+        if self.list_unexplained(station, self.shown[station], active):
             assert result.returncode != 0
             assert CONTRADICTION.search(result.stderr), result.stderr
 
@@ -162,11 +216,15 @@ class Team:
                 return
             hosts = [host for host in self.hosts if host.name in message.partition(" ran ")[0]]
             wants_to_keep = self.random.random() < 0.5
-            if "If no host has run one" in message:
-                self.follow(station, message, "If no host has run one")
+            if "To restore the lost lines" in message:
+                self.follow(station, message, "To restore the lost lines")
+            elif "If no host has run" in message and "To keep" not in message:
+                self.follow(station, message, "If no host has run")
+            elif "If that copy is lost" in message and self.random.random() < 0.3:
+                self.rebuild(station)
             elif "To keep" in message and wants_to_keep:
                 self.follow(station, message, "To keep")
-            elif "COPY" in message and (wants_to_keep or "To discard" not in message):
+            elif "COPY" in message and (wants_to_keep or "To discard" not in message or not hosts):
                 self.follow(
                     station, message, "With that copy", self.backups[(hosts or self.hosts)[0].record["changeId"]]
                 )
@@ -190,7 +248,7 @@ def test_no_change_or_key_is_lost_unseen_and_every_way_out_works(seed, tmp_path)
     station = team.stations[0]
     team.resolve(station)
     team.check_out_spec(station)
-    station.run("renew --new")
+    assert team.attempt(station, "renew --new").returncode == 0
     change = team.note_build(station)
     assert [team.offer(host, station, change) for host in team.hosts] == ["ok", "ok"]
     for host in team.hosts:

@@ -196,7 +196,7 @@ def test_missing_store_or_invalid_cluster_name_is_an_error(
 def test_status_works_while_a_build_holds_the_lock(
     two_clusters: Path, run_status: Callable[..., tuple[str, str]]
 ) -> None:
-    with (two_clusters / "pki/prod/.lock").open("r+") as lock:
+    with (two_clusters / "pki/prod/.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         assert "3-configure" in run_status(0)[0]
     with (two_clusters / "pki/prod/changes.jsonl").open("ab") as history:
@@ -210,6 +210,7 @@ def test_status_reads_stores_without_history_or_with_external_ca(
     original = parse_clusters(run_status(0, "--json")[0])["other"]
     (two_clusters / "pki/other/changes.jsonl").unlink()
     assert "changes.jsonl" in run_status(4, "other")[1]
+    shutil.rmtree(two_clusters / "pki/other/history-copies")
     store_json = two_clusters / "pki/other/store.json"
     store_json.write_text(store_json.read_text().replace('"history": true', '"history": false'))
     status = parse_clusters(run_status(0, "--json")[0])["other"]

@@ -11,6 +11,7 @@ from tests.support.shell.change_payloads import (
     renew_payload,
     restore_payload,
 )
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, POD_MANIFEST, Payload
 
 
@@ -90,6 +91,39 @@ def test_metrics_port_change_and_rollback_probe_active_port(host):
     payload = configure_payload(etcd_argument="--listen-metrics-urls=http://127.0.0.1:12381", conf=new_port)
     host.expect_exit(0, payload)
     host.expect_exit(0, payload, "rollback")
+
+
+def test_history_check_of_a_rebuilt_store_depends_on_no_clock():
+    setup = """
+    declare -A on_host=([CHANGE]=3-renew [CHANGE_NUMBER]=3 [CHANGE_ID]=x [HISTORY_STARTED_AT]=5 [SUPERSEDED_NUMBER]=0)
+    stub get_installed_conf_value '[[ -v on_host[$1] ]] && printf -v "$2" %s "${on_host[$1]}"'
+    CONF+=([CHANGE]=5-renew [CHANGE_NUMBER]=5 [CHANGE_ID]=c [KNOWN_CHANGE_IDS]=b [HISTORY_STARTED_AT]=1)
+    CONF+=([SUPERSEDED_NUMBER]=3 [AFTER_CHANGE]=4-adopt [REQUIRED_CHANGE]=4-adopt)
+    given is_same_host_installed
+    """
+    later_change = "on_host+=([CHANGE]=4-renew [CHANGE_NUMBER]=4)"
+    table = {
+        "": "ok",
+        f"{later_change}; CONF[HISTORY_STARTED_AT]=9": "refused",
+        f"{later_change}; IGNORED_CHECKS=(history)": "refused",
+        f"{later_change}; IGNORED_CHECKS=(history) on_host[SUPERSEDED_NUMBER]=3": "warning",
+        "CONF+=([SUPERSEDED_NUMBER]=0 [HISTORY_STARTED_AT]=9 [REQUIRED_CHANGE]=create)": "refused",
+    }
+    assert_decisions("check history", setup, table)
+
+
+@pytest.mark.long("test_history_check_of_a_rebuilt_store_depends_on_no_clock has the same decisions")
+def test_rebuilt_store_replaces_only_the_changes_that_it_supersedes(host):
+    def make_rebuilt_payload(superseded):
+        founding = f"{superseded + 1}-adopt"
+        conf = {"CHANGE": f"{superseded + 2}-configure", "CHANGE_NUMBER": str(superseded + 2), "CHANGE_ID": "b" * 16}
+        conf |= {"AFTER_CHANGE": founding, "REQUIRED_CHANGE": founding, "SUPERSEDED_NUMBER": str(superseded)}
+        return configure_payload(conf=conf)
+
+    host.ensure_installed(Payload())
+    host.expect_exit(0, configure_payload(conf={"CHANGE_ID": "a" * 16}))
+    assert host.expect_refusal(make_rebuilt_payload(1), "--ignore", "history") == {"history"}
+    host.expect_exit(0, make_rebuilt_payload(2))
 
 
 def test_bundle_from_another_copy_of_the_store_is_refused(host):

@@ -7,6 +7,7 @@ import io
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -134,7 +135,15 @@ def clear_history(store: Path) -> None:
     """Empty the store's history, if it has one, so that the next build is a first change with the same keys."""
     if (store / "changes.jsonl").exists():
         (store / "changes.jsonl").write_bytes(b"")
+        shutil.rmtree(store / "history-copies", ignore_errors=True)
         history_file.begin_history(store)
+
+
+def forget_last_build(store: Path) -> None:
+    """Leave the store as if its last build had been killed just before it recorded the change."""
+    history = store / "changes.jsonl"
+    history.write_text("".join(history.read_text().splitlines(keepends=True)[:-1]))
+    max((store / "history-copies").iterdir()).unlink()
 
 
 def read_tree(directory: Path) -> dict[str, bytes]:

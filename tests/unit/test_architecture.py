@@ -90,6 +90,7 @@ PURE_EXCEPTIONS = (
     "store.history",
     "store.lineage",
     "store.payload",
+    "store.ways_out",
 )
 
 # Packaged templates are as constant as the code, so reading them through this module does not count as I/O.

@@ -91,7 +91,7 @@ def test_every_pointer_in_the_rendered_manual_names_a_topic(sections: list[Secti
     topics = set(re.findall(r"\[help ([a-z]\S*)\]", text)) - set(load_example_files())
     assert len(topics) > 50
     assert [topic for topic in topics if not find_topic(sections, topic)] == []
-    assert re.findall(r"\]\(|\*\*|\|---", text) == []
+    assert re.findall(r"\]\(|(?<!/)\*\*|\|---", text) == []
 
 
 def test_every_check_field_and_exit_code_is_a_topic(sections: list[Section]) -> None:

@@ -14,7 +14,7 @@ from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
-from bundlegen.store.entries import Request
+from bundlegen.store.entries import MAX_SUPERSEDED_NUMBER, SUPERSEDES_FILE, Request
 from bundlegen.system.invocation import Command, quote_path
 
 _CA_FILES: Final = ("ca.crt", "ca.key")
@@ -26,7 +26,7 @@ def rebuild_store(runbook: Runbook) -> None:
     machines = runbook.machines
     suffix = f"outdated-{site.now:%Y%m%dT%H%M%SZ}"
     _set_outdated_files_aside(runbook, suffix)
-    runbook.forecast.start_new_store()
+    _start_new_store(runbook)
     keeps_ca = _provide_current_ca(runbook, machines, Path(f"{site.store}.{suffix}"))
     if not keeps_ca:
         _unpin_ca(runbook)
@@ -81,8 +81,8 @@ def _undo_unproven_edits(runbook: Runbook) -> None:
 def _set_outdated_files_aside(runbook: Runbook, suffix: str) -> None:
     site = runbook.site
     reason = (
-        "If you find a backup of the store that has the hosts' latest change, restore that instead and run diagnose "
-        "again."
+        "If a colleague's copy or a backup of the store has the hosts' latest change, use that instead and run "
+        "diagnose again."
     )
     if site.has_store:
         old, new = quote_path(site.store), quote_path(f"{site.store}.{suffix}")
@@ -96,6 +96,22 @@ def _set_outdated_files_aside(runbook: Runbook, suffix: str) -> None:
         f"mkdir -p {old} {new} && {changes} -exec mv {{}} {new} \\;",
         "No output.",
     )
+
+
+def _start_new_store(runbook: Runbook) -> None:
+    """Add the step that tells the new store what it supersedes: the changes that the reports show, and no later one."""
+    store, reports = runbook.site.store, runbook.survey.reports
+    names = {name for report in reports for name in (report.interrupted_change, report.uninstalled_change)}
+    names |= {report.installed.change for report in reports if report.installed}
+    changes = [(layout.parse_change_number(name) or 0, name) for name in names]
+    number, name = max((change for change in changes if change[0] <= MAX_SUPERSEDED_NUMBER), default=(0, ""))
+    runbook.forecast.start_new_store(number)
+    if number:
+        runbook.add_workstation_step(
+            f"Record that the new store supersedes {name}, the latest change that a host has run.",
+            f"(umask 077 && mkdir -p {quote_path(store)} && echo {name} > {quote_path(store / SUPERSEDES_FILE)})",
+            "No output.",
+        )
 
 
 def _provide_current_ca(runbook: Runbook, machines: Sequence[Machine], old_store: Path) -> bool:

@@ -50,9 +50,9 @@ class Forecast:
         # A running cluster may break a rule that is newer than it.
         self._tolerated_problems = _list_host_problems(spec)
 
-    def start_new_store(self) -> None:
-        """Forget the history."""
-        self.history = History()
+    def start_new_store(self, superseded_number: int = 0) -> None:
+        """Forget the history, and continue after the change ``superseded_number``."""
+        self.history = History(superseded_number=superseded_number)
 
     def withdraw(self, number: int) -> None:
         """Withdraw a change."""

@@ -11,13 +11,25 @@ get_change_number() {
   printf '%d' "${number}"
 }
 
+# Prints the position of an installed change in this bundle's history. The first change of a rebuilt store stands for
+# all the changes that the store supersedes.
+# Arguments: the name of the change.
+get_history_position() {
+  local number superseded_number
+  parse_number number "$(get_change_number "$1")" || return 1
+  if parse_number superseded_number "${CONF[SUPERSEDED_NUMBER]}" && ((number <= superseded_number)); then
+    number=$((superseded_number + 1))
+  fi
+  printf '%d' "${number}"
+}
+
 # Succeeds if the installed change is older than the given one.
 # Arguments: the name of a change, or an empty string.
 has_missed_change() {
   local change=$1 installed installed_number number
   [[ -n ${change} ]] || return 1
   installed=$(installed_conf_value CHANGE) || installed=create
-  parse_number installed_number "$(get_change_number "${installed}")" || return 1
+  parse_number installed_number "$(get_history_position "${installed}")" || return 1
   parse_number number "$(get_change_number "${change}")" && ((installed_number < number))
 }
 
@@ -60,7 +72,7 @@ check_history() {
   if is_same_host_installed; then
     # Release 0.1 had only one change and did not record its name.
     installed=$(installed_conf_value CHANGE) || installed=create
-    installed_number=$(get_change_number "${installed}")
+    installed_number=$(get_history_position "${installed}")
   elif [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     find_last_uninstalled_change
     uninstalled=${LAST_UNINSTALLED_CHANGE:-create}

@@ -11,9 +11,16 @@ print_installed_change_id() {
   printf '%.16s' "${id}"
 }
 
-# Succeeds if the installed change is older than this bundle's store, which was then rebuilt and cannot know it.
+# Succeeds if the installed change is from an earlier store, which this bundle's store replaces and cannot know.
 is_installed_from_earlier_store() {
-  local text='' installed_at started_at
+  local text='' superseded_number installed_number installed_at started_at
+  if parse_number superseded_number "${CONF[SUPERSEDED_NUMBER]}"; then
+    # Release 0.1 recorded neither the number on the host nor its builds in the store.
+    parse_number installed_number "$(installed_conf_value CHANGE_NUMBER)" || return 0
+    ((installed_number <= superseded_number))
+    return
+  fi
+  # After an adoption, or a rebuild by release 0.7 or earlier, only the ages of the two stores are known.
   parse_number started_at "${CONF[HISTORY_STARTED_AT]}" || return 0
   get_installed_conf_value HISTORY_STARTED_AT text || true
   if [[ -z ${text} ]]; then
@@ -25,7 +32,10 @@ is_installed_from_earlier_store() {
 # Succeeds if the installed change was built by another copy of the store, so that this bundle would undo it.
 has_forked_change() {
   local id number known_ids='' withdrawn_ids=''
-  if [[ ${CONF[OPERATION]} == adopt ]] || ! is_same_host_installed || is_installed_from_earlier_store; then
+  if [[ ${CONF[OPERATION]} == adopt && -z ${CONF[SUPERSEDED_NUMBER]} ]]; then
+    return 1
+  fi
+  if ! is_same_host_installed || is_installed_from_earlier_store; then
     return 1
   fi
   if parse_number number "$(installed_conf_value CHANGE_NUMBER)" && ((number > CONF[CHANGE_NUMBER])); then
@@ -47,9 +57,15 @@ report_forked_change() {
   installed=$(installed_conf_value CHANGE) || installed=create
   message="this host has run change ${installed} (ID $(print_installed_change_id)), but change ${CONF[CHANGE]}"
   message+=" (ID ${CONF[CHANGE_ID]}) is from a copy of the PKI store that lacks it"
-  hint="The store has forked or is out of date. Build again from the copy that built the installed change."
+  hint="The store has forked or is out of date. Get the copy that built the installed change, and build again."
   hint+=$'\n'"For the steps, import this host's receipts: bundlegen reconcile cluster.yaml receipts"
   hint+=$'\n'"To discard the installed change instead, first run: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
+  if [[ ${CONF[SUPERSEDED_NUMBER]} == [1-9]* ]] && ! is_same_setting_installed SUPERSEDED_NUMBER; then
+    # The steps of a rebuild have --ignore history, which was meant for the change that this host had then.
+    local -a IGNORED_CHECKS=()
+    message+=", and that was rebuilt without a report of it"
+    hint+=$'\n'"If that copy is lost, run bundlegen diagnose again with a new report from this host."
+  fi
   record_verdict history failed "${message}" "${hint}"
 }
 

@@ -1,0 +1,75 @@
+"""The ways out of a store that the evidence contradicts. None deletes a file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.system.invocation import SPEC, Command, quote_path
+
+
+def list_ways_out(
+    store: Path,
+    *,
+    can_pull: bool = True,
+    set_aside: str = "",
+    wanted_copy: str = "the copy of the store that has the hosts' latest change",
+    roll_back: str = "",
+) -> list[str]:
+    """Return the ways that need no new store, the cheapest first.
+
+    Args:
+        store: The store.
+        can_pull: Whether the latest shared copy may have what this one lacks.
+        set_aside: The sentence that sets the evidence aside, if it consists of files.
+        wanted_copy: The copy of the store to continue with.
+        roll_back: The start of the sentence that discards a change, if hosts have run one that can be discarded.
+    """
+    path = quote_path(store)
+    pull = (
+        "If you share the store, get the latest copy and try again (bundlegen help certificates). In Git, commit your "
+        f"files and run: git pull --no-rebase && chmod -R go-rwx {quote_path(store.parent)}"
+    )
+    switch = (
+        f"You can use {wanted_copy}, from another workstation or a backup. Take its specification too, and afterward "
+        "repeat any reconcile, enroll or encrypt-ca-key that it lacks.\n"
+        f"With that copy in the directory COPY, run: ls COPY/store.json && mkdir -p {path} && "
+        f"{format_move([store], store.parent)} && cp -R COPY {path} && chmod -R go-rwx {path}"
+    )
+    ways = [pull if can_pull else "", set_aside, switch, roll_back and f"{roll_back}, {format_rollback(store)}"]
+    return [way for way in ways if way]
+
+
+def format_last_resort() -> str:
+    """Return the way that replaces the store."""
+    return f"If that copy is lost, get the steps that rebuild the store from the hosts: {Command('diagnose', SPEC)}"
+
+
+def format_before_rebuild(problem: str, ways: Sequence[str]) -> str:
+    """Return the finding of a diagnosis whose steps replace the store."""
+    return "\n".join([f"{problem} The steps replace the store, so first try these shorter ways:", *ways])
+
+
+def format_host_query(store: Path) -> str:
+    """Return how to find out which side the hosts are on."""
+    conf = f"{layout.state_dir(store.name)}/bundle/{layout.BUNDLE_CONF}"
+    return f"To see which change a host has, run there as root: grep '^CHANGE' {conf}"
+
+
+def format_rollback(store: Path) -> str:
+    """Return how to discard a change that hosts have run, worded to follow a condition."""
+    return (
+        f"roll it back on each host that ran it (bash {layout.installed_script_path(store.name)} rollback), copy the "
+        f"new receipts to receipts/ and run: {make_import_command()}"
+    )
+
+
+def make_import_command() -> Command:
+    """Return the command that imports the receipts in receipts/."""
+    return Command("reconcile", SPEC, "receipts")
+
+
+def format_move(paths: Iterable[Path], parent: Path) -> str:
+    """Return the command that moves files to a new directory in ``parent``, so that they stay as well protected."""
+    return f'mv {" ".join(map(quote_path, paths))} "$(mktemp -d {quote_path(parent / "set-aside.XXXXXX")})"'

@@ -1,0 +1,117 @@
+"""The manual's section on sharing a store, followed with the real Git and git-crypt."""
+
+import fcntl
+import os
+import subprocess
+
+import pytest
+
+from bundlegen.errors import StoreError
+from bundlegen.store.private_files import hold_lock
+from tests.support.manual import read_code_blocks
+from tests.support.prerequisites import require_command
+from tests.support.team import Host, Workstation
+
+SET_UP, PULL, PUSH, KEEP_BOTH_SIDES = (block.text for block in read_code_blocks("certificates.md", "Share a store"))
+ENVIRONMENT = {
+    "GIT_CONFIG_GLOBAL": "/dev/null",
+    "GIT_EDITOR": "true",
+    **{f"GIT_{role}_{field}": "ops@example.net" for role in ("AUTHOR", "COMMITTER") for field in ("NAME", "EMAIL")},
+}
+
+
+def shell(station, script, *, fails=False):
+    result = subprocess.run(
+        ["sh", "-ec", script],
+        cwd=station.path,
+        env=os.environ | ENVIRONMENT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert bool(result.returncode) == fails, result.stdout + result.stderr
+    return result.stdout
+
+
+@pytest.fixture
+def team(tmp_path):
+    """Return two workstations with clones of one repository, and a host that has run the first change."""
+    require_command("git-crypt")
+    ann, bob, host = Workstation(tmp_path / "ann/site"), Workstation(tmp_path / "bob/site"), Host(tmp_path)
+    origin, key = tmp_path / "origin", tmp_path / "key"
+    shell(ann, f"git init --bare -b main {origin}; git clone {origin} .; git config push.autoSetupRemote true")
+    shell(ann, f"{SET_UP}git-crypt export-key {key}")
+    ann.edit()
+    ann.run("build")
+    shell(ann, PUSH)
+    assert shell(ann, "git cat-file blob HEAD:pki/prod/ca/ca.key | head -c 9") == "\0GITCRYPT"
+    shell(bob, f"git clone {origin} .; git-crypt unlock {key}\n{PULL}")
+    host.install(ann.output / "create")
+    return ann, bob, host
+
+
+def cause_conflict(team, method):
+    """Let Bob push receipts while Ann replaces the CA, and let her pull."""
+    ann, bob, host = team
+    host.copy_receipts(bob.path)
+    bob.run("reconcile receipts")
+    shell(bob, PUSH)
+    ann.run("rotate-ca --now")
+    shell(ann, PUSH, fails=True)
+    shell(ann, PULL.replace("--no-rebase", {"merge": "--no-rebase", "rebase": "--rebase"}[method]), fails=True)
+
+
+@pytest.mark.parametrize("method", ["merge", "rebase"])
+def test_conflict_keeps_the_change_and_the_receipts(team, method):
+    ann, bob, _ = team
+    cause_conflict(team, method)
+    shell(ann, f"{KEEP_BOTH_SIDES}git {method} --continue; git push")
+    shell(bob, PULL)
+    assert sorted(entry["entry"] for entry in bob.read_history()) == ["begun", "change", "change", "receipt"]
+    bob.run("renew")
+    assert bob.read_record("3-renew")["cas"] == ann.read_record("2-rotate-ca")["cas"]
+
+
+def test_conflict_that_drops_a_rotation_stops_builds_until_it_is_restored(team):
+    ann, bob, _ = team
+    cause_conflict(team, "rebase")
+    shell(ann, "git add pki; git rebase --continue; git push")
+    shell(bob, PULL)
+    message = bob.run("renew", 4)
+    assert "its history has lost 2-rotate-ca" in message
+    bob.follow(message, "To restore the lost lines")
+    bob.run("renew")
+    assert bob.read_record("3-renew")["cas"] == ann.read_record("2-rotate-ca")["cas"]
+
+
+def test_empty_lock_of_an_earlier_release_leaves_the_repository_so_that_merges_work(team):
+    ann, bob, host = team
+    shell(ann, "git rm -q pki/prod/.gitignore .gitignore; (umask 077; : > pki/prod/.lock)")
+    shell(ann, PUSH)
+    ann.run("renew")
+    shell(ann, PUSH)
+    # A killed run leaves these behind.
+    shell(ann, "echo 123 > pki/prod/.lock; mkdir pki/prod/.new; echo key > pki/prod/.new/0")
+    assert shell(ann, "git status --porcelain pki; git ls-files '*.lock'") == ""
+
+    shell(bob, "echo text > notes.md; git add notes.md; git commit -m 'Add notes'")
+    host.receipts.clear()
+    host.install(ann.output / "2-renew")
+    host.copy_receipts(bob.path)
+    bob.run("reconcile receipts", 6)
+    shell(bob, bob.find_commands(bob.run("renew", 4), "In Git"))
+    bob.run("reconcile receipts")
+
+
+def test_lock_excludes_others_although_its_previous_holder_has_just_removed_the_file(tmp_path, monkeypatch):
+    lock = tmp_path / ".lock"
+
+    def remove_and_lock(descriptor, operation):
+        monkeypatch.undo()
+        lock.unlink()
+        fcntl.flock(descriptor, operation)
+
+    monkeypatch.setattr(fcntl, "flock", remove_and_lock)
+    with hold_lock(lock), pytest.raises(StoreError, match="in use"), hold_lock(lock):
+        pass
+    assert not lock.exists()
