@@ -21,6 +21,7 @@ from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.errors import UsageError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, get_release
+from bundlegen.spec.etcd_flags import FLAGS
 from bundlegen.spec.finding import FieldPath, SpecFinding, format_field_path
 from bundlegen.spec.flag_fields import LOOPBACK_HOSTS, split_url, translate_flag
 from bundlegen.spec.kubeadm_source import FIXED_SETTINGS, KubeadmSource, list_settings
@@ -169,8 +170,12 @@ def _choose_version(result: ImportedSpec, source: KubeadmSource) -> str:
             f"{item.field}: {item.message}" for item in validation.problems if item.path == ("kubernetesVersion",)
         )
 
+    # A flag that no etcd has fits every version equally badly, and the search for its hint is slow.
+    etcd = result.data.get("etcd", {})
+    etcd = etcd | {"extraArgs": {name: value for name, value in etcd.get("extraArgs", {}).items() if name in FLAGS}}
+
     def measure_misfit(version: str) -> tuple[int, bool, bool]:
-        validation = validate_spec(result.data | {"kubernetesVersion": version})
+        validation = validate_spec(result.data | {"kubernetesVersion": version, "etcd": etcd})
         cluster = validation.cluster
         return (
             len(validation.problems) + len(validation.new_cluster_problems),
