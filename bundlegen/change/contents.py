@@ -108,6 +108,9 @@ def write_change_files(
     checksums = builder.render_checksums(staging.checksums)
     staging.write(layout.CHECKSUMS_FILE, [checksums])
     _verify_staged_change(staging, record)
+    # The operator puts the snapshot of a restore next to the bundles.
+    if record.has_host_keys and not plan.operation.restores_cluster:
+        staging.make_public()
     return record, checksums, written.payload.to_stored()
 
 

@@ -23,6 +23,7 @@ def test_no_unencrypted_key_is_written_from_creation_through_rotation_and_renewa
         change, _ = cluster.build(*args)
         cluster.install(change, *MEMBERS)
         assert "No secrets in 3 of 3" in cluster.run("audit", str(change)).stdout
+        assert change.stat().st_mode & 0o777 == 0o755
         return cluster.find_certified(change, "infra0")
 
     assert build_and_install("build", "--encrypt-ca-key", *WITH_PASSPHRASE) == 0
