@@ -94,14 +94,16 @@ def _check_end_of_life(component: str, versions: Mapping[str, str], today: date)
 
 
 def _suggest_maintained_version(component: str, versions: Mapping[str, str], day: date) -> str:
-    maintained = [minor for minor, last_day in upstream.load_end_of_life_dates(component).items() if day < last_day]
+    last_days = upstream.load_end_of_life_dates(component)
     if component == "kubernetes":
+        maintained = [minor for minor, last_day in last_days.items() if day < last_day]
         return f"plan an upgrade to {maintained[0]} or later" if maintained else "upgrade bundlegen, then Kubernetes"
-    if upstream.format_minor_version(upstream.get_default_version(component)) not in maintained:
+    ended = {minor for minor, last_day in last_days.items() if last_day <= day}
+    if upstream.format_minor_version(upstream.get_default_version(component)) in ended:
         return f"upgrade bundlegen, then {component}"
     kubernetes_minor = _parse_kubernetes_minor(versions)
     default = upstream.get_default_version(component, kubernetes_minor)
-    if upstream.format_minor_version(default) not in maintained:
+    if upstream.format_minor_version(default) in ended:
         return f"upgrade Kubernetes, then {component}"
     step = upstream.select_next_version(component, kubernetes_minor, versions[component])
     if upstream.parse_version(step) > upstream.parse_version(default):

@@ -32,6 +32,13 @@ def test_warning_starts_four_months_before_end_of_life():
     assert "1.35 or later" in warning
 
 
+def test_end_of_etcd_3_5_suggests_the_default_version():
+    assert check_binary("etcd", "3.5.33-0", today="2027-03-01") == []
+    (warning,) = check_binary("etcd", "3.5.33-0", today="2027-04-01")
+    assert "2027-07-08" in warning
+    assert f"(use etcd {upstream.get_default_version('etcd')})" in warning
+
+
 def test_warning_suggests_newer_bundlegen_when_no_known_version_is_maintained():
     (warning,) = list_warnings("v1.37.0", "3.7.1-0", "2040-01-01")
     assert "upgrade bundlegen" in warning
