@@ -271,6 +271,11 @@ def test_failed_system_call_is_not_blamed_on_the_data(cause, expected):
     assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == [expected]
 
 
+@pytest.mark.parametrize("error", ["panic: cannot use none as id", "[wal] max entry size limit exceeded"])
+def test_wal_with_a_damaged_start_or_record_size_is_recognized(error):
+    assert run_with_functions(build_install_script(), 'classify_etcd_error "$1"', error) == ["wal"]
+
+
 @pytest.mark.parametrize("cause", ["directory not empty", "is a directory", "too many levels of symbolic links"])
 def test_obstructed_path_in_the_data_directory_is_not_blamed_on_the_data(cause):
     error = f"failed to remove orphaned .snap.db file: remove /var/lib/etcd/member/snap/db.tmp: {cause}"

@@ -73,7 +73,8 @@ classify_etcd_error() {
     *'wal: file sequence numbers'* | *'wal: conflicting metadata'* | *'wal: snapshot mismatch'*) printf wal ;;
     *'wal: snapshot not found'* | *'wal: slice bounds out of range'* | *'wal: max entry size limit'*) printf wal ;;
     *'failed to open wal'* | *'failed to read wal'* | *'failed to repair wal'* | *'open wal error'*) printf wal ;;
-    *'read wal error'* | *') cannot be repaired'*) printf wal ;;
+    *'read wal error'* | *') cannot be repaired'* | *'[wal] max entry size limit'*) printf wal ;;
+    *'cannot use none as id'*) printf wal ;;
     *'failed to open database'* | *'cannot open database at'* | *'invalid database'*) printf database ;;
     *'freepages: failed'* | *'invalid freelist page'* | *'invalid page type'*) printf database ;;
     *'page expected to be'* | *' already freed'* | *'unexpected type/flags'*) printf database ;;
