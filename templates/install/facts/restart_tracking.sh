@@ -14,6 +14,12 @@ ETCD_LOG_FILES=()            # The etcd container logs seen so far. There is one
 OLD_ETCD_LOG_COUNT=0         # How many of those logs existed when counting began.
 ETCD_EXIT_COUNT=0            # How many times etcd has exited since then.
 
+# kubelet tries again every 10 to 15 seconds, so this many new errors take about a minute.
+readonly MAX_POD_START_ERRORS=5
+POD_START_ERROR=''      # What kubelet last logged about a start of the Pod, while no etcd is running.
+POD_START_ERROR_LINE='' # That line of the log, with its time.
+POD_START_ERROR_COUNT=0 # How many such errors kubelet has logged since counting began.
+
 # Determines whether etcd must restart, by comparing the installed files with their backups in ORIGINAL_FILES.
 # Call load_rollback_state first.
 # Globals: EXPECTED_RESTART, MUST_STOP_ETCD, RUNTIME_CHANGES
@@ -104,13 +110,14 @@ is_expected_etcd_running() {
 }
 
 # Makes count_etcd_exits ignore all etcd containers that have started so far.
-# Globals: ETCD_LOG_FILES, OLD_ETCD_LOG_COUNT, ETCD_EXIT_COUNT
+# Globals: ETCD_LOG_FILES, OLD_ETCD_LOG_COUNT, ETCD_EXIT_COUNT, POD_START_ERROR, POD_START_ERROR_COUNT
 reset_etcd_exit_count() {
   ETCD_LOG_FILES=()
   OLD_ETCD_LOG_COUNT=0
   count_etcd_exits
   OLD_ETCD_LOG_COUNT=${#ETCD_LOG_FILES[@]}
   ETCD_EXIT_COUNT=0
+  POD_START_ERROR='' POD_START_ERROR_COUNT=0
 }
 
 # Counts how many times etcd has exited since reset_etcd_exit_count, using the number of container logs.
@@ -131,11 +138,30 @@ count_etcd_exits() {
   fi
 }
 
+# Looks for a new error with which kubelet has failed to start the Pod. Call find_etcd_processes first.
+# Globals: POD_START_ERROR, POD_START_ERROR_LINE, POD_START_ERROR_COUNT
+count_pod_start_errors() {
+  local line pattern='"Started kubelet"|(Error syncing pod|admit pod|admission denied).*kube-system/etcd-'
+  if ((${#ETCD_PIDS[@]} > 0)); then
+    POD_START_ERROR='' POD_START_ERROR_COUNT=0
+    return 0
+  fi
+  line=$(kubelet_log 100 | grep -a -E -e "${pattern}" | tail -n 1) || true
+  [[ ${line} != "${POD_START_ERROR_LINE}" ]] || return 0
+  POD_START_ERROR_LINE=${line}
+  POD_START_ERROR=$(find_pod_start_error etcd 100) || true
+  # An overloaded runtime causes errors that go away.
+  if [[ -n ${POD_START_ERROR} && ${line} != *@(CrashLoopBackOff|'deadline exceeded'|'is reserved'|timeout)* ]]; then
+    POD_START_ERROR_COUNT=$((POD_START_ERROR_COUNT + 1))
+  fi
+}
+
 # Tests whether etcd or kubelet has failed in a way that waiting cannot fix.
 # Globals: HEALTH_REASON (the explanation, if so), FAILURE_CODE
 has_fatal_etcd_error() {
   local last_error='' error_class
   count_etcd_exits
+  count_pod_start_errors
   if ((ETCD_EXIT_COUNT > 0)); then
     last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='its log contains no error message'
   fi
@@ -159,6 +185,12 @@ has_fatal_etcd_error() {
         HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"
       elif [[ ${VERB} == install && ! -e ${POD_MANIFEST} ]]; then
         HEALTH_REASON="${POD_MANIFEST} is missing. If a timer or configuration management deletes it, stop that first"
+      elif [[ -n ${POD_START_ERROR} ]]; then
+        HEALTH_REASON="kubelet cannot start the etcd Pod: ${POD_START_ERROR}"
+        # --wait asks for the whole time.
+        if [[ -n ${WAIT} ]] || ((POD_START_ERROR_COUNT < MAX_POD_START_ERRORS)); then
+          return 1
+        fi
       else
         return 1
       fi

@@ -24,6 +24,9 @@ has_reached_health_level() {
   local minimum_level=$1
   HEALTH_LEVEL=down
   HEALTH_REASON='etcd is not running from the current Pod manifest yet'
+  if [[ -n ${POD_START_ERROR} ]]; then
+    HEALTH_REASON="kubelet cannot start the etcd Pod: ${POD_START_ERROR}"
+  fi
   ETCD_REPORTED_FAULT=''
   if is_expected_etcd_running; then
     probe_cluster_health served
@@ -70,6 +73,8 @@ has_reached_health_level() {
 fail_unhealthy() {
   if [[ ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
     set -- "$@" "$(print_disarm_hint "${CONF[HOST]}")"
+  elif [[ -n ${POD_START_ERROR} && ${HEALTH_REASON} == *"${POD_START_ERROR}" ]]; then
+    set -- "$(print_pod_start_remedy "${POD_START_ERROR}")"
   fi
   fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
 }
