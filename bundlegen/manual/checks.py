@@ -34,6 +34,11 @@ _PAGE: Final = """\
 
 A check that fails or warns prints its remedy on the host. This page lists what each check looks for.
 
+A check that is `ok` has passed, unless its text starts with "does not apply". One that is `unknown` applies but could
+not run, and a line that starts with "Not checked:" gives its remedy. Only `failed` changes the exit status.
+
+A terminal shows only the number of passed checks, followed by the other results. To list them all, add `| cat`.
+
 ## Preflight checks
 
 A bundle runs the checks that apply to its change before it modifies an etcd host. If one fails, the bundle prints the

@@ -169,7 +169,8 @@ class Kubelet(SpecSection):
         default="systemd", description="The cgroup driver. Must match that of the container runtime."
     )
     container_runtime_endpoint: RuntimeEndpoint = Field(
-        default="unix:///var/run/containerd/containerd.sock", description="Socket of the container runtime."
+        default="unix:///var/run/containerd/containerd.sock",
+        description="Socket of the container runtime. For CRI-O, set `unix:///var/run/crio/crio.sock`.",
     )
     config_file: HostFile = Field(
         default="/etc/systemd/system/kubelet.service.d/kubelet.conf",

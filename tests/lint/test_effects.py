@@ -37,7 +37,7 @@ OPTIONAL_COMMANDS = {
     "/bin/bash": r"-p -c exec 3<> \"/dev/tcp/.*",
     "containerd": "--version",
     "crictl": r".* (images|version)\b.*",
-    "crio": "config|--version",
+    "crio": r"--version|--config= --config-dir= status --socket \$ info",
     "ctr": r".* (k8s\.io \$|version)",  # See READ_ONLY_CTR_COMMANDS.
     "dd": r"(?!.*\bof=).*",
     "find": r"(?!.*-(delete|exec|ok|fprint|fls)).*",
@@ -45,7 +45,7 @@ OPTIONAL_COMMANDS = {
     "journalctl": r"(?!.*--(vacuum|rotate|flush)).*",
     "kubeadm": r"(config (validate|images list)|version) .*",
     "kubectl": "patch --local .*",
-    "podman": r"(image (inspect|exists)|images) .*",
+    "podman": r"\$ \$",  # See READ_ONLY_PODMAN_COMMAND.
     "ssh-keygen": "-Y check-novalidate .*",
     "systemctl": r"(show|is-active|is-system-running|--version)\b.*|is-\$ kubelet\.service",
     "systemd-analyze": "calendar .*",
@@ -70,6 +70,7 @@ WRAPPERS = {
 """Commands that run another command, with the number of words that precede it."""
 
 READ_ONLY_CTR_COMMANDS = {("images", "list"), ("content", "get")}
+READ_ONLY_PODMAN_COMMAND = r"\$ (image inspect|images) .*"
 READ_ONLY_ETCD_PATHS = {
     "/health",
     "/version",
@@ -84,7 +85,7 @@ READ_ONLY_ETCD_PATHS = {
 DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "link_files", "run_task_steps", "capture_first_line", "main", "on_exit",
     "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "print_output_of",
-    "print_json_boolean", "read_tool_version", "run_with_time_limit", "run_with_any_etcd_image",
+    "print_json_boolean", "read_tool_version", "run_with_time_limit", "run_with_any_etcd_image", "dump_crio_config",
 }  # fmt: skip
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 
@@ -132,6 +133,8 @@ def may_change_state(call: Call) -> bool:
         return not is_read_only_sed(words[1:])
     if name == "kube_ctr":
         return words[1:3] not in READ_ONLY_CTR_COMMANDS
+    if name == "run_podman":
+        return not re.fullmatch(READ_ONLY_PODMAN_COMMAND, arguments)
     if "$" in name:
         return call.function not in DYNAMIC_CALLERS and arguments != "--version"
     if name in FUNCTIONS or name in list_builtins() - UNSAFE_BUILTINS:

@@ -3,6 +3,7 @@
 import pytest
 
 from bundlegen.bundle.stub import make_stub
+from tests.support.cri_o import ENDPOINT, install_programs
 from tests.support.shell.change_payloads import THREE_MEMBERS
 from tests.support.shell.manual_install import install_member_manually
 from tests.support.shell.payload import Payload
@@ -41,10 +42,12 @@ def by_hand(beside_two):
 
 @pytest.fixture
 def cri_o(host):
-    """Create a CRI-O socket on the host and return its endpoint."""
+    """Create CRI-O's socket, image store and programs on the host, and return its endpoint."""
+    install_programs(host)
+    host.path("/var/lib/containers/storage").mkdir(parents=True)
     host.path("/run/crio").mkdir()
     host.socket("/run/crio/crio.sock")
-    return "unix:///run/crio/crio.sock"
+    return ENDPOINT
 
 
 @pytest.fixture(scope="module")

@@ -37,9 +37,9 @@ SCENARIOS = {
 }
 
 RECORDS_VERDICT = re.compile(
-    r"\b(?:pass_check\w*|fail_check|warn_check|record_verdict|check_image|warn_about_unsafe_data_dir"
+    r"\b(?:pass_check\w*|fail_check|warn_check|check_image|warn_about_unsafe_data_dir"
     r"|fail_adoption_check|report_version_timeout|report_rejected_key_algorithm"
-    r"|report_data_from_other_snapshot|record_not_\w+|record_blocked_by|record_needs_root)(?:[ ;]|$)"
+    r"|report_data_from_other_snapshot|report_crio_configuration|record_\w+|warn_not_checked)(?:[ ;]|$)"
 )
 RECORDS_ON_SUCCESS = re.compile(r"\bif (?:has_check_problem|report_noexec_mount) ")
 

@@ -57,11 +57,11 @@ def test_restore_measures_only_while_a_move_in_is_prepared(slow):
 @pytest.mark.parametrize(
     ("trial", "verdict", "text"),
     [
-        ("echo 230000 0.08 1.07", "ok", "9.9 ms"),
-        ("echo 230000 7.00 8.00", "warning", "10.0 ms"),
+        ("echo 230000 0.08 0.57", "ok", "4.9 ms"),
+        ("echo 230000 7.00 7.50", "warning", "5.0 ms"),
         ("echo 0 7.00 8.00", "warning", "no synchronous write"),
         ("sleep 10", "warning", "had not ended"),
-        ("false", "ok", "skipped"),
+        ("false", "unknown", "cannot write"),
     ],
 )
 def test_verdict_follows_from_the_trial(trial, verdict, text):

@@ -29,7 +29,11 @@ def test_check_table_matches_the_checks_of_the_tasks():
     used_by_tasks = [name for name in implemented if re.search(rf"[ '\"\n]{name}[ '\"\n]", tasks)]
     assert sorted(row[0] for row in rows if "preflight" in row[2:]) == sorted(used_by_tasks)
     assert [row[1] for row in rows if row[1] != "-" and f"\n{row[1]}() {{" not in script] == []
-    assert {word for row in rows for word in row[2:]} == {
+    needed = {source for words in re.findall(r"needs:(\S+)", table) for source in words.split(",")}
+    (probes,) = re.findall(r"^has_source\(\).*?^\}", script, re.MULTILINE | re.DOTALL)
+    assert needed == {"root", *re.findall(r"^    (\w+)\) ", probes, re.MULTILINE)}
+    assert {word.partition(":")[0] for row in rows for word in row[2:]} == {
+        "needs",
         "preflight",
         "mandatory",
         "tree",

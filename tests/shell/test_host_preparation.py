@@ -5,10 +5,12 @@ import json
 import re
 
 import pytest
+import yaml
 
 from bundlegen.kubernetes import NEWEST_MINOR, RELEASES_BY_MINOR
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from tests.support.manual import PAGES, read_code_blocks
+from tests.support.parametrization import LONG
 from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_cases import enable_swap
 
@@ -60,6 +62,33 @@ def test_new_host_passes_preflight_after_the_documented_commands(host):
     assert failed_checks(host) == set()
     assert host.read_stub("marked") == "hold containerd kubelet kubeadm\n"
     assert f"registry.k8s.io/etcd:{ETCD_TAG}" in host.read_stub("images").split()
+
+
+@pytest.mark.parametrize("family", ["Debian", pytest.param("RHEL", marks=LONG)])
+def test_cri_o_host_passes_preflight_after_the_documented_steps(host, cri_o, family):
+    stubs = STUB_COMMANDS | dict.fromkeys(("dnf", "firewall-cmd", "systemctl"), "")
+    stubs["podman"] = 'echo "$2" >> /var/stub/images'
+    for name, text in stubs.items():
+        host.write(f"/tmp/bin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
+    for name in ("apt/keyrings", "apt/sources.list.d", "yum.repos.d", "crio/crio.conf.d"):
+        host.path(f"/etc/{name}").mkdir(parents=True)
+    host.path("/run/containerd/containerd.sock").unlink()
+    host.path("/var/run").symlink_to("../run")
+    host.set_stub("images", "")
+    enable_swap(host, None)
+    debian, rhel, *others = read_online_blocks("CRI-O")
+    printed = "".join([debian if family == "Debian" else rhel, *others])
+    result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/tmp/bin:/usr/bin:/bin"})
+    assert result.returncode == 0, result.stderr
+    (fragment,) = (block.text for block in read_code_blocks("requirements.md", "CRI-O") if block.kind == "yaml")
+    conf = {
+        "RUNTIME_ENDPOINT": yaml.safe_load(fragment)["kubelet"]["containerRuntimeEndpoint"],
+        "ETCD_IMAGE": f"registry.k8s.io/etcd:{ETCD_TAG}",
+        "ETCD_IMAGE_EXACT": "yes",
+    }
+    output = host.expect_exit(0, Payload(conf=conf), "preflight")
+    assert f"has registry.k8s.io/pause:{RELEASES_BY_MINOR[DOCUMENTED_MINOR].pause_tag}\n" in output
+    assert "Not checked" not in output
 
 
 def test_signing_key_always_comes_from_the_newest_repository():

@@ -107,6 +107,16 @@ def test_rollback_restores_previous_tag_in_cri_o(host, cri_o):
     assert f"image rm {image_id(ETCD)}" in host.read_stub("podman-calls")
 
 
+@pytest.mark.long("tests/e2e/test_podman.py shows the same with podman")
+def test_rollback_does_not_warn_about_the_image_of_a_stopped_sandbox_in_cri_o(host, cri_o):
+    payload = with_images(RUNTIME_ENDPOINT=cri_o)
+    host.set_stub("images", "")
+    host.expect_exit(0, payload)
+    host.set_stub("sandbox-remains", "")
+    output = host.expect_exit(0, payload, "rollback")
+    assert (output.count("kept the image"), "cannot remove" in output) == (1, False)
+
+
 @pytest.mark.long("bundles are rarely unpacked manually")
 def test_unpacked_payload_verifies_and_imports_images_without_bundle(host, payload):
     host.set_stub("images", "")

@@ -82,6 +82,6 @@ def test_kubelet_1_38_needs_containerd_2_or_the_fallback(host, containerd, setti
 
 @pytest.mark.parametrize(("version", "is_refused"), [("1.27.4", True), ("1.28.0", False)])
 def test_kubelet_1_38_needs_cri_o_1_28(host, cri_o, version, is_refused):
-    host.write("/usr/local/sbin/crio", f"#!/bin/sh\necho crio version {version}\n").chmod(0o755)
+    host.set_stub("crio-version", version)
     payload = Payload(conf={"KUBERNETES_VERSION": "v1.38.0", "RUNTIME_ENDPOINT": cri_o})
     assert (preflight_verdict(host, payload, "cgroup-driver") == "failed") == is_refused

@@ -150,6 +150,7 @@ def test_etcd_is_not_restarted_without_its_images():
     setup = """
     stub get_etcd_image 'printf -v $1 etcd'; prints sandbox_image pause; given import_command
     stub has_runtime_image '[[ $1 != "${missing}" ]]'; without has_bundled_image has_managed_binaries
+    given has_runtime_settings
     """
     table = {
         "missing=": "ok",

@@ -22,6 +22,10 @@ def member(host):
 
 
 def test_reboot_is_allowed_only_while_the_other_members_keep_the_quorum(three):
+    fsyncs = "etcd_disk_wal_fsync_duration_seconds"
+    metrics = (f'{fsyncs}_bucket{{le="0.032"}}', f'{fsyncs}_bucket{{le="0.512"}}', f"{fsyncs}_count")
+    three.set_stub("metrics", "".join(f"{name} 9\n" for name in (*metrics, "etcd_mvcc_db_total_size_in_use_in_bytes")))
+    three.set_stub("roles", "root")
     result = three.execute(HEALTH, "--before-reboot")
     assert (result.returncode, result.stdout.splitlines()[-1]) == (0, "This host is ready to reboot."), result.stdout
     three.execute("/bin/bash", "-c", "kill -9 $(< /var/stub/infra2/pid)")

@@ -56,10 +56,12 @@ def test_every_ctr_call_of_an_install_has_a_time_limit(host):
 
 
 def test_podman_is_called_without_a_time_limit_only_for_etcdctl():
-    unlimited = re.compile(r"(?:^ *|[|&] |\$\(|=/var/tmp )podman (\w+)", re.MULTILINE)
+    """All other calls go through run_podman, which also selects CRI-O's image store."""
+    direct_call = re.compile(r"""(?:^ *|[|&] |\$\(|(?:timeout|_limit) \S+ )podman (\S+)""", re.MULTILINE)
     parts = install_script.load_script_parts()
-    assert {(name, verb) for name, text in parts.items() for verb in unlimited.findall(text)} == {
-        ("effects/etcd_tools.sh", "run")
+    assert {(name, word) for name, text in parts.items() for word in direct_call.findall(text)} == {
+        ("effects/etcd_tools.sh", '"${PODMAN_OPTIONS[@]}"'),
+        ("facts/crio.sh", '"${PODMAN_OPTIONS[@]}"'),
     }
 
 

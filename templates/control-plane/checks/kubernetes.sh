@@ -71,35 +71,46 @@ check_images() {
   fi
 }
 
-# Records whether the images that the installed kubeadm names for a configuration are available.
+# Records whether the images that the installed kubeadm names for a configuration, and the runtime's own sandbox image,
+# are available.
 # Arguments:
 #   The configuration file.
 report_missing_images() {
-  local config_file=$1 images image missing_images='' status hint
+  local config_file=$1 images image missing_images='' status hint='' sandbox=''
   if ! images=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
     2> /dev/null); then
     record_not_checked images "kubeadm cannot list the images" "To see why, run: kubeadm config images list"
     return 0
+  fi
+  if has_runtime_settings; then
+    sandbox=$(sandbox_image)
+  fi
+  if [[ $'\n'${images}$'\n' != *$'\n'"${sandbox}"$'\n'* ]]; then
+    images+=" ${sandbox}"
   fi
   for image in ${images}; do
     if has_bundled_image "${image}"; then
       continue
     fi
     status=0
-    has_runtime_image "${image}" || status=$?
+    confirm_runtime_image "${image}" || status=$?
     # Status 1 means that the image is absent. A higher status means that the runtime could not be queried.
     if ((status == 1)); then
       missing_images+=" ${image}"
     elif ((status != 0)); then
-      record_not_checked images "the container runtime cannot be asked for its images" \
-        "Start the runtime, and install crictl or $(get_image_tool)."
+      record_unknown_runtime_images images
       return 0
     fi
   done
   if [[ -n ${missing_images} ]]; then
-    hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
+    if [[ "${missing_images} " == *" ${sandbox} "* ]]; then
+      hint=$(print_other_sandbox_image_hint "${sandbox}")
+    fi
+    hint+="${hint:+$'\n'}kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
     hint+=" and build again, or import them: $(import_command)"
     warn_check "the container runtime does not have these images:${missing_images}" "${hint}"
+  elif ! has_runtime_settings; then
+    record_unknown_runtime_settings images
   fi
   pass_check_by_default images "the images are present or included in this bundle"
 }

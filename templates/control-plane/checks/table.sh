@@ -10,7 +10,7 @@
 readonly CHECK_TABLE='
 files             report_installed_files
 expiry            report_certificate_expiry
-containers        report_managed_containers
+containers        report_managed_containers    needs:systemctl
 etcd              report_etcd_connectivity     preflight keys
 api-server        report_api_server_readiness  preflight mandatory
 proxy             check_proxy                  preflight
@@ -36,8 +36,8 @@ binaries          -                            preflight mandatory
 kubeadm           -                            preflight binaries setup before-stop
 kubelet           -                            preflight binaries setup before-stop
 image-store       -                            preflight
-cri               -                            preflight binaries setup runtime before-stop
-cgroup-driver     -                            preflight binaries setup runtime before-stop
+cri               -                            preflight binaries setup runtime before-stop needs:kubelet,ss
+cgroup-driver     -                            preflight binaries setup runtime before-stop needs:kubelet,ss
 system            -                            preflight
 forwarding        -                            preflight setup
 endpoint          -                            preflight

@@ -10,7 +10,7 @@ readonly BOOTSTRAP_FLAGS=' initial-cluster initial-cluster-state initial-cluster
 check_adoptable() {
   local pid expected_manifest kubeadm_error running_data_dir
   if ((EUID != 0)); then
-    pass_check_by_default adoptable "skipped: only root can inspect the running etcd"
+    record_needs_root adoptable "inspect the running etcd"
     return 0
   fi
   if ! pid=$(find_serving_etcd_pid); then
@@ -185,7 +185,7 @@ compare_adopted_binaries() {
 compare_adopted_members() {
   local member member_id KEY_SOURCE=bundle
   if ! has_bundle_keys; then
-    pass_check_by_default adoptable "the local etcd matches; members will be checked once the keys are unlocked"
+    record_unavailable_keys adoptable
   elif has_interrupted_transaction && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
     # The interrupted run may have installed a new certificate without its key, so this member may not respond.
     pass_check_by_default adoptable "the local etcd matches; the interrupted run already checked the members"

@@ -30,14 +30,12 @@ print_snapshot_retry_hint() {
 check_backup() {
   local problem
   if [[ -z ${CONF[BACKUP_SCHEDULE]} ]]; then
-    pass_check_by_default backup "no scheduled snapshots are configured"
+    record_not_applicable backup "no scheduled snapshots are configured"
     return 0
   fi
-  if ! is_live_system; then
-    pass_check_by_default backup "the backup schedule is not checked with --root"
-    return 0
-  fi
-  if ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
+  if ! systemd-analyze calendar daily > /dev/null 2>&1; then
+    record_not_checked backup "systemd-analyze is missing or does not work" "Install or repair systemd-analyze."
+  elif ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
     fail_check "backup.schedule is not a valid systemd calendar expression" \
       "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
   fi
@@ -85,7 +83,11 @@ report_backup_age() {
   newest=${newest#* }
   get_epoch_seconds now
   age=$((now - modified_at))
-  get_backup_interval interval || interval=86400
+  if ! get_backup_interval interval; then
+    interval=86400
+    record_not_checked backup "systemd-analyze does not report the interval of the schedule, so a day is assumed" \
+      "Install or repair systemd-analyze."
+  fi
   METRIC_VALUES[last_snapshot_seconds]=$((age < 0 ? 0 : modified_at))
   METRIC_VALUES[snapshot_interval_seconds]=${interval}
   if has_missing_mount "${CONF[BACKUP_DIR]}"; then

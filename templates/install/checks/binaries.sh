@@ -8,10 +8,10 @@ readonly BINARY_SPACE_MARGIN_KIB=8192
 # Globals: those of find_outdated_binaries.
 check_binaries() {
   if ! has_managed_binaries; then
-    pass_check_by_default binaries "this bundle uses the host's own kubelet and container runtime"
+    record_not_applicable binaries "this bundle uses the host's own kubelet and container runtime"
     return 0
   elif ((EUID != 0)); then
-    warn_check "only root can unpack and test the binaries" "Run the same command with sudo."
+    warn_not_checked binaries "only root can unpack and test the binaries" "${NEEDS_ROOT_REMEDY}"
     return 0
   fi
   report_foreign_runtime

@@ -53,8 +53,9 @@ report_kernel_setting_problems() {
   for setting in "${KERNEL_SETTINGS[@]}"; do
     name=${setting%=*}
     proc_file=/proc/sys/${name//.//}
-    { read -r current_value < "${proc_file}"; } 2> /dev/null || continue
-    if [[ ${current_value} != "${setting#*=}" ]]; then
+    if ! { read -r current_value < "${proc_file}"; } 2> /dev/null; then
+      record_not_checked "${CURRENT_CHECK}" "cannot read ${proc_file}" "Make /proc/sys readable."
+    elif [[ ${current_value} != "${setting#*=}" ]]; then
       # Only root can tell whether kubelet will be able to write the file.
       if [[ ${protect_defaults} != false || (${EUID} == 0 && ! -w ${proc_file}) ]]; then
         incorrect+=" ${setting}"
@@ -176,21 +177,38 @@ check_boot() {
     if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then
       report_transient_address
     fi
+  elif ! is_address_in_network_config "${address}"; then
+    # An IPv6 address has several spellings.
+    record_not_checked boot "cannot tell whether the address ${address} is static" \
+      "Write it like that in the network configuration."
   fi
   pass_check_by_default boot "found no unit, mount of a block device or address that a reboot would drop"
 }
 
 # Records a `boot` warning if the installed etcd image or the sandbox image is missing from the container runtime.
 check_kept_images() {
-  local image lookup_status
-  for image in "$(manifest_image "${POD_MANIFEST}" 2> /dev/null || true)" "$(sandbox_image)"; do
+  local image lookup_status hint sandbox=''
+  if has_runtime_settings; then
+    sandbox=$(sandbox_image)
+  fi
+  for image in "$(manifest_image "${POD_MANIFEST}" 2> /dev/null || true)" "${sandbox}"; do
     [[ -n ${image} ]] || continue
     lookup_status=0
-    has_runtime_image "${image}" || lookup_status=$?
+    confirm_runtime_image "${image}" || lookup_status=$?
     if ((lookup_status == 1)); then
+      hint=''
+      if [[ ${image} == "${sandbox}" ]]; then
+        hint=$(print_other_sandbox_image_hint "${image}")
+      fi
+      hint+="${hint:+$'\n'}Run ${CONF[HOST]}.run again, or import the image: $(import_command)"
       record_verdict boot "${NEXT_START_VERDICT}" \
-        "the container runtime no longer has the image ${image}, so etcd could not restart" \
-        "Run ${CONF[HOST]}.run again, or import the image: $(import_command)"
+        "the container runtime no longer has the image ${image}, so etcd could not restart" "${hint}"
+    elif ((lookup_status != 0)); then
+      record_unknown_runtime_images boot
+      return 0
     fi
   done
+  if [[ -z ${sandbox} ]]; then
+    record_unknown_runtime_settings boot
+  fi
 }

@@ -20,7 +20,7 @@ check_destinations() {
     fi
   done
   if ((EUID != 0)); then
-    pass_check_by_default destinations "skipped: only root can test write access"
+    record_needs_root destinations "test write access"
   elif ((${#unwritable[@]} > 0)); then
     fail_check "these paths are not writable: ${!unwritable[*]}" "$(print_unwritable_hint "${!unwritable[@]}")"
   else

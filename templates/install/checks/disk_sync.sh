@@ -1,30 +1,35 @@
 # shellcheck shell=bash
 # The speed of a new member's data disk.
 
-readonly MAX_SYNC_MILLISECONDS=10 # etcd's FAQ asks this of 99% of the WAL syncs.
+readonly MAX_SYNC_MILLISECONDS=10        # etcd's FAQ asks this of 99% of the WAL syncs.
+readonly MAX_AVERAGE_SYNC_MILLISECONDS=5 # The slowest 1% usually take more than twice the average.
 readonly SYNC_TRIAL_WAIT_SECONDS=2
 
-DISK_SYNC_VERDICT=() # The verdict and its message, so that a second preflight of this run does not measure again.
+DISK_SYNC_VERDICT=() # ok, warning or unknown, and a message, so that a second preflight does not measure again.
 
-# Warns if a new member's data disk needs 10 ms or more, on average, for a synchronous write. It measures for at most
-# about a second, so it misses occasional delays. It is skipped in a restore, except while a move-in is prepared.
+# Warns if a new member's data disk needs 5 ms or more, on average, for a synchronous write, because 99% of them should
+# take less than 10 ms. It measures for at most about a second, so it misses occasional delays. It does not run in a
+# restore, except while a move-in is prepared.
 check_disk_sync() {
-  local dir=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}} hint=''
-  if may_be_in_downtime; then
-    pass_check_by_default disk-sync "skipped: the cluster may be waiting for this member"
-  elif [[ ${TASK} != replace ]] && has_wal; then
-    pass_check_by_default disk-sync "skipped: this member is already initialized"
+  local dir=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}} hint
+  if [[ ${TASK} != @(replace|restore) ]] && has_wal; then
+    record_not_applicable disk-sync "this member is already initialized"
+  elif may_be_in_downtime; then
+    record_not_checked disk-sync "the cluster may be waiting for this member" \
+      "Afterward, bundlegen-health reports the disk's latency."
   elif has_missing_mount "${dir}"; then
-    pass_check_by_default disk-sync "skipped: ${MISSING_MOUNT} is not mounted"
+    record_not_checked disk-sync "${MISSING_MOUNT} is not mounted" "Mount ${MISSING_MOUNT}."
   else
     if ((${#DISK_SYNC_VERDICT[@]} == 0)); then
       measure_disk_sync "${dir}"
     fi
-    if [[ ${DISK_SYNC_VERDICT[0]} == warning ]]; then
-      hint="etcd needs less than ${MAX_SYNC_MILLISECONDS} ms, or requests time out and the leader changes."
-      hint+=" For production, put ${dir} on a local SSD that nothing else uses."
-    fi
-    record_verdict disk-sync "${DISK_SYNC_VERDICT[@]}" "${hint}"
+    hint="etcd needs 99% of its writes to take less than ${MAX_SYNC_MILLISECONDS} ms, or requests time out and the"
+    hint+=" leader changes. For production, put ${dir} on a local SSD that nothing else uses."
+    case ${DISK_SYNC_VERDICT[0]} in
+      ok) pass_check_by_default disk-sync "${DISK_SYNC_VERDICT[1]}" ;;
+      warning) warn_check "${DISK_SYNC_VERDICT[1]}" "${hint}" ;;
+      *) record_not_checked disk-sync "${DISK_SYNC_VERDICT[1]}" "Run it as root, with dd installed." ;;
+    esac
   fi
 }
 
@@ -52,7 +57,7 @@ measure_disk_sync() {
     DISK_SYNC_VERDICT=(warning "synchronous test writes in ${dir} had not ended after ${SYNC_TRIAL_WAIT_SECONDS} s")
     return 0
   elif ((${#fields[@]} != 3)); then
-    DISK_SYNC_VERDICT=(ok "skipped: cannot write a test file in ${dir}")
+    DISK_SYNC_VERDICT=(unknown "cannot write a test file in ${dir}")
     return 0
   fi
   # Without its point, the uptime is in hundredths of a second. The average is in tenths of a millisecond.
@@ -67,7 +72,7 @@ measure_disk_sync() {
   tenths=$(((end - start) * 100 / count))
   printf -v message 'a synchronous write in %s takes %d.%d ms (the average of %d, each of %d bytes)' \
     "${dir}" "$((tenths / 10))" "$((tenths % 10))" "${count}" "${SYNC_TRIAL_BYTES}"
-  if ((tenths >= MAX_SYNC_MILLISECONDS * 10)); then
+  if ((tenths >= MAX_AVERAGE_SYNC_MILLISECONDS * 10)); then
     DISK_SYNC_VERDICT=(warning "${message}")
   else
     DISK_SYNC_VERDICT=(ok "${message}")

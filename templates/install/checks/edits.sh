@@ -11,7 +11,7 @@ check_edits() {
   local index path
   EDITED_FILES=()
   if ((EUID != 0)); then
-    pass_check_by_default edits "skipped: only root can read the installed files"
+    record_needs_root edits "read the installed files"
     return 0
   fi
   load_installation_history

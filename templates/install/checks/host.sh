@@ -41,7 +41,7 @@ check_openssl() {
 report_rejected_key_algorithm() {
   local certificate output
   if ! certificate=$(openssl req -new -x509 -key "${OFFERED_KEY_FILE}" -subj /CN=enrollment 2> /dev/null); then
-    pass_check_by_default openssl "skipped: openssl cannot create a certificate"
+    record_not_checked openssl "openssl cannot create a certificate" "Install or repair openssl."
     return 0
   fi
   output=$(timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect 127.0.0.1:0 -key "${OFFERED_KEY_FILE}" \
@@ -77,6 +77,10 @@ check_disk() {
     existing_dirs+=("${existing_dir}")
   done
   mapfile -t df_lines < <(exec df --block-size=1K --output=avail -- "${existing_dirs[@]}")
+  if ((${#df_lines[@]} != ${#paths[@]} + 1)); then
+    warn_not_checked disk "cannot determine the free disk space" "Check the file systems: df -h ${existing_dirs[*]}"
+    return 0
+  fi
   for index in "${!paths[@]}"; do
     required_kib=${sizes_kib[index]}
     # The first line of df's output is a header.
@@ -120,7 +124,7 @@ check_quota() {
 check_selinux() {
   local dir commands=''
   if [[ $(read_first_line /sys/fs/selinux/enforce) != 1 ]]; then
-    pass_check_by_default selinux "SELinux is not enforcing"
+    record_not_applicable selinux "SELinux is not enforcing"
     return 0
   fi
   if ! may_runtime_confine_pod; then
@@ -143,9 +147,8 @@ check_selinux() {
 # Tests whether the container runtime applies SELinux labels to the etcd Pod, or its settings are unknown.
 # By default, containerd labels no Pods, and CRI-O labels none that use the host's network.
 may_runtime_confine_pod() {
-  local line_count value
-  get_runtime_setting lines line_count
-  if [[ ${line_count:-0} == 0 ]]; then
+  local value
+  if ! has_runtime_settings; then
     return 0
   elif is_runtime crio; then
     get_runtime_setting hostnetwork_disable_selinux value

@@ -12,9 +12,9 @@ check_host_keys() {
     fi
   done
   if ((${#HOST_KEY_FILES[@]} == 0)); then
-    pass_check_by_default host-keys "the bundle contains its private keys"
+    record_not_applicable host-keys "the bundle contains its private keys"
   elif ((EUID != 0)); then
-    pass_check_by_default host-keys "skipped: only root can read this host's private keys"
+    record_needs_root host-keys "read this host's private keys"
   elif [[ -n ${missing} ]]; then
     hint="The keys in ${CONF[STATE_DIR]}/keys may be lost, damaged or encrypted, or another machine was enrolled."
     hint+=$'\n'"Generate new keys on this host: ${RUN} ${CONF[HOST]}.run -- enroll"
@@ -25,11 +25,14 @@ check_host_keys() {
   pass_check_by_default host-keys "this host has the private key for each of the bundle's certificates"
 }
 
-# Prints the verdict text of a check that cannot run because the bundle's private keys are not available.
-describe_unavailable_keys() {
+# Records that a check could not ask the members, because the bundle's private keys are not available.
+# Arguments: check name.
+record_unavailable_keys() {
+  local name=$1
   if ((${#HOST_KEY_FILES[@]} > 0)); then
-    printf "skipped: this host's private keys are not available"
+    record_blocked_by "${name}" host-keys
   else
-    printf "deferred until the bundle's sealed keys are unlocked"
+    record_not_checked "${name}" "deferred until the bundle's sealed keys are unlocked" \
+      "The install checks this after it has unlocked the keys."
   fi
 }

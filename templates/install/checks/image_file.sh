@@ -17,6 +17,8 @@ check_image_file() {
       subject="${CONF[IMAGES_FILE]}, which contains this bundle's images"
     fi
     fail_check "cannot find ${subject}$(describe_item_search)" "$(print_payload_hint "${unlocated[@]}")"
+  elif [[ -n $(list_unlocated_items "${IMAGE_ARCHIVES[@]}") ]] && ! list_runtime_images > /dev/null; then
+    record_unknown_runtime_images image-file
   fi
   pass_check_by_default image-file "no image archive is missing"
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Checks that containerd's image store works: on its file system before the install, and for the next start afterward.
+# Checks that the runtime's image store works: on its file system before the install, and for the next start afterward.
 
 # The messages of containerd, bbolt and runc about a damaged database, and about missing or damaged layers.
 readonly DATABASE_DAMAGE_PATTERN='bbolt|meta(data)?\.db|invalid database|checksum error'
@@ -9,14 +9,15 @@ readonly RUNTIME_PROGRAM_PATTERN='unable to retrieve OCI runtime error|failed to
 
 RUNTIME_FAULT=''    # why containerd cannot start a container; empty if it can, or if that is unknown
 IS_STORE_DAMAGED=no # whether that is because its database or its unpacked layers are damaged
+UNTRIED_IMAGE=''    # an image of a Pod that could not be tried
 
 # Checks that the containerd of this bundle will be able to unpack images in its root directory.
 check_image_store() {
   local root=${CONF[CONTAINERD_ROOT]} reason hint
   if ! has_managed_binaries; then
-    pass_check_by_default image-store "skipped: this bundle uses the host's own container runtime"
+    record_not_applicable image-store "this bundle uses the host's own container runtime"
   elif ((EUID != 0)); then
-    pass_check_by_default image-store "skipped: only root can test ${root}"
+    record_needs_root image-store "test ${root}"
   elif [[ -d ${root}/io.containerd.content.v1.content/blobs ]]; then
     pass_check_by_default image-store "containerd already keeps images in ${root}"
   elif ! reason=$(can_hold_image_store); then
@@ -28,10 +29,10 @@ check_image_store() {
 }
 
 # Finds out whether containerd can start the containers of a Pod, by trying. Images that it lacks are left out.
-# Globals: sets RUNTIME_FAULT and IS_STORE_DAMAGED.
+# Globals: sets RUNTIME_FAULT, IS_STORE_DAMAGED and UNTRIED_IMAGE.
 find_runtime_fault() {
   local image output
-  RUNTIME_FAULT='' IS_STORE_DAMAGED=no
+  RUNTIME_FAULT='' IS_STORE_DAMAGED=no UNTRIED_IMAGE=''
   if ! output=$(list_containers); then
     find_database_damage
     return 0
@@ -48,11 +49,12 @@ find_runtime_fault() {
     return 0
   fi
   for image in $(list_pod_images); do
-    if ! has_runtime_image "${image}" || output=$(try_pod_image "${image}"); then
+    if ! has_runtime_image "${image}"; then
+      UNTRIED_IMAGE=${image}
       continue
     fi
     # A single failure can be due to load.
-    if output=$(try_pod_image "${image}"); then
+    if output=$(try_pod_image "${image}") || output=$(try_pod_image "${image}"); then
       continue
     fi
     RUNTIME_FAULT="containerd cannot start a container from ${image}: ${output}"
@@ -135,14 +137,17 @@ has_running_pod_sandbox() {
   return 1
 }
 
-# Records the "containers" verdict: whether containerd could start this host's Pods again.
+# Records the "containers" verdict: whether the container runtime could start this host's Pods again.
 report_containers() {
-  local hint="Check its log: journalctl -u containerd -n 50"
-  if is_runtime containerd && FAILURE_VERDICT=${NEXT_START_VERDICT} CURRENT_CHECK=containers report_noexec_mount \
+  local hint="Check its log: journalctl -u containerd -n 50" CURRENT_CHECK=containers
+  if is_runtime containerd && FAILURE_VERDICT=${NEXT_START_VERDICT} report_noexec_mount \
     "$(find_runtime_program containerd)" "$(find_runtime_program runc)"; then
     return 0
+  elif is_runtime crio && list_runtime_images > /dev/null; then
+    report_crio_containers
+    return 0
   elif ((EUID != 0)) || ! is_runtime containerd || ! has_command ctr; then
-    pass_check_by_default containers "skipped: this check needs root, containerd and ctr"
+    record_unknown_runtime_images containers
     return 0
   fi
   find_runtime_fault
@@ -161,8 +166,12 @@ report_containers() {
     PROBLEM_CODE=damaged-image-store record_verdict containers failed "${RUNTIME_FAULT}" "${hint}"
   elif [[ -n ${RUNTIME_FAULT} ]]; then
     record_verdict containers "${NEXT_START_VERDICT}" "${RUNTIME_FAULT}" "${hint}"
-  elif ! kube_ctr images list --quiet > /dev/null 2>&1; then
-    record_verdict containers ok "skipped: containerd does not respond"
+  elif ! list_runtime_images > /dev/null; then
+    record_unknown_runtime_images containers
+  elif ! has_runtime_settings; then
+    record_unknown_runtime_settings containers
+  elif [[ -n ${UNTRIED_IMAGE} ]]; then
+    record_not_checked containers "the container runtime does not list ${UNTRIED_IMAGE}" "Import that image."
   fi
   pass_check_by_default containers "no trial container has failed"
 }

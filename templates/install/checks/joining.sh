@@ -130,7 +130,7 @@ is_first_start() {
 check_newcomer() {
   local member KEY_SOURCE=bundle
   if ! is_first_start; then
-    pass_check_by_default newcomer "skipped: this member is already initialized"
+    record_not_applicable newcomer "this member is already initialized"
     return 0
   fi
   # The peer port responds even if the cluster has no leader. The client port does not.

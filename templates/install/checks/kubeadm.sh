@@ -7,7 +7,7 @@
 check_kubeadm() {
   local version installed_minor=0 bundle_minor config output
   if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then
-    pass_check_by_default kubeadm "kubeadm is not needed, because the bundle contains the Pod manifest"
+    record_not_applicable kubeadm "the bundle contains the Pod manifest"
     return 0
   fi
   kubeadm_version version

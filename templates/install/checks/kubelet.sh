@@ -46,12 +46,12 @@ check_kubelet_flags() {
   local drop_in flags minor driver error is_supported=yes
   local hint="Install kubelet ${CONF[KUBERNETES_VERSION]}, or build a change for the installed kubernetesVersion."
   if ! get_kubelet_minor_version minor; then
-    pass_check_by_default kubelet-flags "skipped: the kubelet version is unknown"
+    record_not_checked kubelet-flags "the kubelet version is unknown" "Install or repair kubelet."
     return 0
   fi
   get_payload_path "${CONF[KUBELET_DROPIN]}" drop_in
   if [[ ! -f ${drop_in} ]]; then
-    pass_check_by_default kubelet-flags "skipped: ${CONF[KUBELET_DROPIN]} is missing"
+    record_not_checked kubelet-flags "${CONF[KUBELET_DROPIN]} is missing" "Run the bundle again."
     return 0
   fi
   read_text "${drop_in}" flags

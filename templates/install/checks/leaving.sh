@@ -130,7 +130,7 @@ read_member_list_from_any() {
 check_gone() {
   local reachable_members
   if ! has_members_to_remove; then
-    pass_check_by_default gone "this run does not remove any members"
+    record_not_applicable gone "this run does not remove any members"
     return 0
   fi
   if ! read_member_list_from_any _ "${MEMBERS[@]}"; then

@@ -115,7 +115,7 @@ check_peers() {
     warn_check "these hosts do not respond:${unreachable}" \
       "If they are up, open TCP port ${CONF[PEER_PORT]} in all firewalls."
   elif ((${#OTHER_MEMBERS[@]} == 0)); then
-    pass_check_by_default peers "the cluster has no other members"
+    record_not_applicable peers "the cluster has no other members"
   else
     pass_check_by_default peers "the hosts of all other members are reachable"
   fi

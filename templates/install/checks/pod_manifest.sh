@@ -99,7 +99,7 @@ print_relocated_data_hint() {
 check_data_mount() {
   local data_dir
   if has_task_property moves-data; then
-    pass_check_by_default data-mount "skipped: this run replaces or restores the member"
+    record_not_applicable data-mount "this run replaces or restores the member"
   elif is_same_host_installed && data_dir=$(find_relocated_data_dir); then
     fail_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but this bundle would switch to ${CONF[DATA_DIR]}" \
       "$(print_relocated_data_hint "${data_dir}")"

@@ -4,7 +4,7 @@
 # Checks that the profile can be applied, and that kubelet would still start after a reboot.
 check_profile() {
   if ! has_cis_profile; then
-    pass_check_by_default profile "the specification has no hardening profile"
+    record_not_applicable profile "the specification has no hardening profile"
     return 0
   fi
   if ! has_command getent; then

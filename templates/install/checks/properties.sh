@@ -14,6 +14,8 @@
 #     binaries    It runs kubelet, kubeadm or ctr, so it is skipped if the bundle's binaries cannot be used.
 #     advisory    bundlegen-health reports a failure as a warning, because the problem does not affect a running etcd.
 #                 With --before-reboot, it stays a failure. For `bundlegen diagnose`, it is an obstacle.
+#     needs:A,B   It finds no problem if one of these sources of facts is not available, so it then does not count as
+#                 passed. checks/sources.sh lists the sources.
 
 # Tests whether CHECK_TABLE lists a property for a check.
 # Arguments: the name of the check; the property.

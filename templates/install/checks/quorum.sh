@@ -64,7 +64,7 @@ would_install_restart_etcd() {
 # Globals: sets IS_ENDING_OUTAGE, and the same variables as assess_quorum.
 check_quorum() {
   if ! is_etcd_restart_needed; then
-    pass_check_by_default quorum "this run does not restart etcd"
+    record_not_applicable quorum "this run does not restart etcd"
     return 0
   fi
   assess_quorum
@@ -82,13 +82,16 @@ check_quorum() {
 # Checks that all other members are healthy and none is a learner, if etcd restarts. Must run after check_quorum.
 check_other_members() {
   if ! is_etcd_restart_needed; then
-    pass_check_by_default other-members "skipped: this run does not restart etcd"
+    record_not_applicable other-members "this run does not restart etcd"
     return 0
   elif [[ ${IS_REVIVING} == yes || ${IS_RETURNING_MEMBER} == yes ]] && [[ -z $(list_etcd_pids) ]]; then
-    pass_check_by_default other-members "skipped: this member is down, so starting it can only help"
+    record_not_applicable other-members "this member is down, so starting it can only help"
+    return 0
+  elif [[ ${QUORUM_STATE} == none ]]; then
+    record_not_applicable other-members "the cluster has no quorum that a restart could break"
     return 0
   elif [[ ${QUORUM_STATE} != @(kept|small) ]]; then
-    pass_check_by_default other-members "skipped: see the result of the quorum check"
+    record_blocked_by other-members quorum
     return 0
   fi
   compare_member_list "${MEMBERS[@]}" || true

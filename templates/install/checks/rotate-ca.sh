@@ -31,7 +31,7 @@ check_chains() {
   fi
   # The members' certificates may have expired while the CA's new one was on order. It has the same key.
   if ((local_status == 1 || local_status == 3)); then
-    pass_check_by_default chains "skipped: this member is not serving, and the CA keeps its key"
+    record_not_applicable chains "this member is not serving, and the CA keeps its key"
     return 0
   fi
   get_payload_path "${CA_FILE}" new_ca
@@ -66,7 +66,7 @@ check_chains() {
 check_control_planes() {
   local hint
   if [[ ${CONF[CA_ROUND]} == renewal ]]; then
-    pass_check_by_default control-planes "the CA keeps its key, so the control planes' certificates remain valid"
+    record_not_applicable control-planes "the CA keeps its key, so the control planes' certificates remain valid"
     return 0
   fi
   if [[ ${PLANES_READY} != yes ]]; then

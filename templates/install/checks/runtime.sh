@@ -14,14 +14,14 @@ needs_cgroup_driver_from_runtime() {
   [[ ${has_fallback} != true ]]
 }
 
-# Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
+# Checks that the container runtime responds. Before an install, it names another runtime that does.
 # Globals: sets HAS_RUNTIME_TIMED_OUT.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint error logged_code
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint error logged_code other_endpoint
   hint="Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
   if has_managed_binaries; then
     if [[ ${VERB} != health ]]; then
-      pass_check_by_default runtime "the bundle provides containerd and starts it"
+      record_not_applicable runtime "the bundle provides containerd and starts it"
       return 0
     fi
     if report_noexec_mount "${BINARY_DIR}/ctr"; then
@@ -33,16 +33,20 @@ check_runtime() {
       hint="See the containers check."
     fi
   fi
-  probe_runtime || status=$?
+  probe_runtime "${CONF[RUNTIME_ENDPOINT]}" || status=$?
   # An overloaded host can miss the time limit once although its runtime works.
   if [[ -S ${socket} ]] && ((status == TIMEOUT_STATUS)); then
     status=0
-    probe_runtime || status=$?
+    probe_runtime "${CONF[RUNTIME_ENDPOINT]}" || status=$?
   fi
   if [[ -S ${socket} ]] && ((status == TIMEOUT_STATUS)); then
     HAS_RUNTIME_TIMED_OUT=yes
     fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
+  elif [[ -S ${socket} && ! -w ${socket} ]] && ((EUID != 0)); then
+    record_needs_root runtime "ask the container runtime"
+  elif [[ -S ${socket} ]] && ((status == NOT_ASKED_STATUS)); then
+    report_unasked_runtime
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
     error=$(find_runtime_start_error) || error=''
     logged_code=${error:+runtime-error}
@@ -50,22 +54,78 @@ check_runtime() {
       hint="Remove the cause of that error. To see the unit and its drop-ins: systemctl cat $(print_runtime_unit)"
       hint+=$'\n'"Then run: systemctl daemon-reload; systemctl restart $(print_runtime_unit)"
     fi
+    if [[ ${VERB} != health && ! -S ${socket} ]] && other_endpoint=$(find_other_runtime_endpoint); then
+      hint="Another runtime is on this host. To use it, add this to cluster.yaml and build again:"$'\n'
+      hint+="kubelet: {containerRuntimeEndpoint: \"${other_endpoint}\"}"$'\n'
+      hint+="Otherwise, install and start $(print_runtime_unit)."
+    fi
     error=${error:+; it has logged: ${error}}
     if [[ ! -S ${socket} ]]; then
       error=", where there is no socket${error}"
     fi
     PROBLEM_CODE=${logged_code} fail_check "the container runtime does not respond on ${socket}${error}" "${hint}"
   fi
-  pass_check_by_default runtime "found the container runtime at ${socket}"
+  pass_check_by_default runtime "the container runtime responds on ${socket}"
 }
 
-# Asks the container runtime for its version. Succeeds without asking if neither crictl nor ctr is installed.
-# Returns: the tool's status, or 124 if it takes more than 10 seconds.
-probe_runtime() {
-  if has_command crictl; then
-    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1
-  elif is_runtime containerd && has_command ctr; then
-    timeout 10 ctr --address "${CONF[RUNTIME_ENDPOINT]#unix://}" version > /dev/null 2>&1
+# Records the verdict for a runtime that has a socket, but that no tool on this host can ask.
+report_unasked_runtime() {
+  if is_runtime_process_stopped; then
+    fail_check "the process of $(print_runtime_unit) is stopped, so it cannot respond" \
+      "Restart it: systemctl restart $(print_runtime_unit)"
+  else
+    record_not_checked runtime "its socket exists, but no installed tool can ask the container runtime" \
+      "Install crictl."
+  fi
+}
+
+# Records that a check could not run because the runtime has not reported its configuration.
+# Arguments: check name.
+record_unknown_runtime_settings() {
+  local name=$1
+  if [[ ${name} != cri ]] && has_check_problem cri; then
+    record_blocked_by "${name}" cri
+  elif has_check_problem runtime; then
+    record_blocked_by "${name}" runtime
+  elif ((EUID != 0)); then
+    record_needs_root "${name}" "read the container runtime's configuration"
+  else
+    record_not_checked "${name}" "the container runtime does not report its configuration" \
+      "Put the binary of containerd or CRI-O into /usr/bin or /usr/local/bin."
+  fi
+}
+
+# Records that a check could not run because the runtime's images cannot be listed.
+# Arguments: check name.
+record_unknown_runtime_images() {
+  local name=$1 tool
+  tool=$(get_image_tool)
+  if has_check_problem runtime; then
+    record_blocked_by "${name}" runtime
+  elif ((EUID != 0)); then
+    record_needs_root "${name}" "list the container runtime's images"
+  elif is_runtime crio && ! has_runtime_settings; then
+    record_unknown_runtime_settings "${name}"
+  else
+    record_not_checked "${name}" "${tool} is missing, or cannot list the images" "Install or repair ${tool}."
+  fi
+}
+
+# Prints how to make the host's own runtime use a sandbox image that the bundle or the host has, as one line.
+# Prints nothing if there is no such image.
+# Arguments: the sandbox image that is missing.
+print_other_sandbox_image_hint() {
+  local missing_image=$1 image
+  if has_managed_binaries || ! image=$(find_similar_image "${missing_image}"); then
+    return 0
+  fi
+  printf 'To use %s instead, which is available here, ' "${image}"
+  if is_runtime crio; then
+    printf 'run: printf %s %q > %s && systemctl restart crio\n' "'[crio.image]\\npause_image = \"%s\"\\n'" \
+      "${image}" /etc/crio/crio.conf.d/99-pause-image.conf
+  else
+    printf 'set it as sandbox_image (from version 3 of the file, as sandbox) in %s. ' "${RUNTIME_CONFIG_FILE}"
+    printf 'Then run: systemctl restart containerd\n'
   fi
 }
 
@@ -85,19 +145,20 @@ get_containerd_version() {
   printf -v "${version_var}" '%d' "$((major * 1000 + minor))"
 }
 
-# Checks that containerd has its CRI plugin enabled and is recent enough for the installed kubelet.
+# Checks that the container runtime can load its configuration. containerd must have its CRI plugin enabled, and be
+# recent enough for the installed kubelet. CRI-O must have the programs that it names, and keep its image store.
 # kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
 check_cri() {
   local disabled_plugins is_invalid kubelet_minor containerd_version
-  if ! is_runtime containerd; then
-    pass_check_by_default cri "skipped: the container runtime is not containerd"
+  if is_runtime crio; then
+    report_crio_configuration
     return 0
   fi
   get_runtime_setting disabled_plugins disabled_plugins
   if [[ ${disabled_plugins} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
     fail_check "containerd's configuration disables CRI, which kubelet needs" \
       "Remove the CRI plugin from disabled_plugins in ${RUNTIME_CONFIG_FILE}, then run: systemctl restart containerd"
-  elif get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
+  elif is_runtime containerd && get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
     if get_containerd_version containerd_version && ((containerd_version < 1006)); then
       fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
         "Upgrade containerd."
@@ -107,6 +168,8 @@ check_cri() {
   if [[ ${is_invalid} == true ]]; then
     warn_about_next_start "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
       "Correct that file, or copy it from another member. To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
+  elif ! has_runtime_settings; then
+    record_unknown_runtime_settings cri
   fi
   pass_check_by_default cri "containerd's CRI plugin is not disabled"
 }
@@ -114,7 +177,7 @@ check_cri() {
 # Checks that kubelet and the container runtime will use the same cgroup driver. From Kubernetes 1.38, the runtime must
 # report its driver, which takes containerd 2.0 or CRI-O 1.28.
 check_cgroup_driver() {
-  local driver kubelet_driver line_count is_invalid systemd_cgroup runtime_name hint
+  local driver kubelet_driver systemd_cgroup runtime_name hint
   if needs_cgroup_driver_from_runtime && is_runtime_too_old_to_report_driver; then
     fail_check "the container runtime is too old to report its cgroup driver, which Kubernetes 1.38 and later need" \
       "Upgrade to containerd 2.0 or CRI-O 1.28 or later, or use an earlier version of Kubernetes."
@@ -122,11 +185,11 @@ check_cgroup_driver() {
   fi
   get_kubelet_cgroup_driver kubelet_driver
   hint="The runtime must use the same driver as kubelet (${kubelet_driver})."
-  get_runtime_setting lines line_count
-  get_runtime_setting dump_failed is_invalid
-  if [[ ${line_count:-0} == 0 || ${is_invalid} == true ]]; then
-    warn_before_install "cannot determine the container runtime's cgroup driver" "${hint}"
-    pass_check_by_default cgroup-driver "skipped: the container runtime's cgroup driver is unknown"
+  if ! has_runtime_settings && [[ ${VERB} == health ]]; then
+    record_unknown_runtime_settings cgroup-driver
+    return 0
+  elif ! has_runtime_settings; then
+    warn_not_checked cgroup-driver "cannot determine the container runtime's cgroup driver" "${hint}"
     return 0
   fi
   if is_runtime containerd; then

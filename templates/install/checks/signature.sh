@@ -13,7 +13,7 @@ rHMa2u1kx754qf1/h9ALbeXSeOtA0=
 # and, in FIPS mode, a signer whose key is not Ed25519.
 check_trust() {
   if ! demands_signature; then
-    pass_check_by_default trust "the specification does not require signed bundles"
+    record_not_applicable trust "the specification does not require signed bundles"
     return 0
   fi
   if is_live_system && ! has_command ssh-keygen; then
@@ -21,6 +21,8 @@ check_trust() {
       "Install the openssh-client, openssh-clients or openssh package, depending on the distribution."
   elif is_live_system; then
     report_signature_support
+  else
+    record_not_checked trust "it needs a running system" "Run the preflight on that host, without --root."
   fi
   pass_check_by_default trust "later bundles must be signed and run with bundlegen-apply"
 }
@@ -48,5 +50,7 @@ report_signature_support() {
   elif ! grep -qE '^[^#]*(ssh-rsa|rsa-sha2-|ecdsa-sha2-)' -- "${signers_file}"; then
     fail_check "this ssh-keygen cannot verify Ed25519 signatures, possibly because of FIPS mode: ${output%%$'\n'*}" \
       "Add an ECDSA or RSA key to trust.allowedSigners, and sign with it. To create one: ssh-keygen -t ecdsa"
+  elif [[ ${output,,} != *@(ed25519|fips|unsupported|invalid)* ]]; then
+    record_not_checked trust "ssh-keygen cannot verify a sample signature: ${output%%$'\n'*}" "Repair ssh-keygen."
   fi
 }

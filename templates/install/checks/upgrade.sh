@@ -8,15 +8,16 @@ check_v2_requests() {
   local target_version target_minor writer_minor request_pattern hint
   local snap_file file_index request_index snapshot_index=0
   if ! is_starting_upgrade; then
-    pass_check_by_default v2-requests "skipped: this run does not start an upgrade"
+    record_not_applicable v2-requests "this run does not start an upgrade"
     return 0
   elif [[ -z ${ETCD_CLUSTER_VERSION} ]] || ! target_version=$(get_image_version "${CONF[ETCD_IMAGE]}"); then
-    pass_check_by_default v2-requests "skipped: the cluster version or the new etcd version is unknown"
+    record_not_checked v2-requests "the cluster version or the new etcd version is unknown" \
+      "Start all members, and use an etcd.imageTag that contains the version."
     return 0
   fi
   target_minor=$(get_etcd_minor "${target_version}")
   if ((target_minor < 6 || $(get_etcd_minor "${ETCD_CLUSTER_VERSION}") >= target_minor)); then
-    pass_check_by_default v2-requests "skipped: this is not a minor version upgrade to etcd 3.6 or later"
+    record_not_applicable v2-requests "this is not a minor version upgrade to etcd 3.6 or later"
     return 0
   fi
 

@@ -59,7 +59,7 @@ check_versions() {
   local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
   local cluster_minor target_version target_minor member_minor member_patch min_patch hint
   if ! is_starting_upgrade; then
-    pass_check_by_default versions "skipped: this check applies only at the start of an upgrade"
+    record_not_applicable versions "this run does not start an upgrade"
     return 0
   fi
   collect_member_versions unknown_members
@@ -93,6 +93,9 @@ check_versions() {
       "upgrading to etcd 3.${target_minor} requires 3.${cluster_minor}.${min_patch} or later:${outdated_members%;}" \
       "${hint}"
   fi
+  if [[ -z ${target_version} ]]; then
+    record_not_checked versions "the tag ${tag} contains no etcd version" "Use an etcd.imageTag that contains it."
+  fi
   pass_check_by_default versions "cluster version ${ETCD_CLUSTER_VERSION} can be upgraded to etcd ${tag}"
 }
 
@@ -100,10 +103,10 @@ check_versions() {
 check_alarms() {
   local member hint address=${CONF[ADDRESS]}
   if ! is_starting_upgrade; then
-    pass_check_by_default alarms "skipped: this check applies only at the start of an upgrade"
+    record_not_applicable alarms "this run does not start an upgrade"
     return 0
   elif [[ ${QUORUM_STATE} == none ]]; then
-    pass_check_by_default alarms "skipped: the cluster has no quorum"
+    record_not_checked alarms "the cluster has no quorum" "Afterward, bundlegen-health reports the alarms."
     return 0
   fi
   # Alarms apply to the whole cluster, so any healthy member can answer if the local member does not respond.
@@ -134,8 +137,11 @@ is_local_member_leader() {
 # Warns if the local member is the leader and other members still await the upgrade. Must run after check_versions.
 check_leader() {
   local name pending_members='' local_version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
-  if [[ -z ${local_version} ]]; then
-    pass_check_by_default leader "skipped: this member's etcd version is unknown"
+  if ! is_starting_upgrade; then
+    record_not_applicable leader "this run does not start an upgrade"
+    return 0
+  elif [[ -z ${local_version} ]]; then
+    record_blocked_by leader versions
     return 0
   elif ! is_local_member_leader; then
     pass_check_by_default leader "this member is not the leader"

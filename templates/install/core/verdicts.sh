@@ -7,6 +7,8 @@
 # A recap follows the problems if they take more rows than this on a console, which has 25 rows and cannot scroll back.
 readonly CONSOLE_COLUMNS=80 MAX_ROWS_WITHOUT_RECAP=14
 
+readonly NEEDS_ROOT_REMEDY='Run the same command with sudo.'
+
 CURRENT_CHECK=''       # the name of the check that is running
 FAILURE_VERDICT=failed # the verdict that fail_check records; a caller can override it with a local variable
 
@@ -135,7 +137,7 @@ warn_not_checked() {
 # Arguments: check name; what only root can do, such as "read the installed files".
 record_needs_root() {
   local name=$1 action=$2
-  record_not_checked "${name}" "only root can ${action}" "Run the same command with sudo."
+  record_not_checked "${name}" "only root can ${action}" "${NEEDS_ROOT_REMEDY}"
 }
 
 # Records that a check could not run because of a problem that another check has reported.
@@ -324,9 +326,4 @@ report_preflight() {
     fi
   fi
   exit "${exit_status}"
-}
-
-# Prints the verdicts of an enrollment.
-print_preflight_verdicts() {
-  print_verdicts
 }

@@ -76,8 +76,10 @@ start_etcdctl_container() {
     for mount in "${bind_mounts[@]}"; do
       options+=(--volume "${mount%:*}:${mount}")
     done
-    podman run "${options[@]}" --interactive --read-only --read-only-tmpfs=false --name "${ETCDCTL_CONTAINER}" \
-      --pull never --network host --security-opt label=disable --entrypoint "${tool}" "${image}" "$@"
+    load_podman_options
+    podman "${PODMAN_OPTIONS[@]}" run "${options[@]}" --interactive --read-only --read-only-tmpfs=false \
+      --name "${ETCDCTL_CONTAINER}" --pull never --network host --security-opt label=disable --entrypoint "${tool}" \
+      "${image}" "$@"
   else
     for mount in "${bind_mounts[@]}"; do
       options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
@@ -93,7 +95,7 @@ start_etcdctl_container() {
 remove_etcdctl_containers() {
   local names name pid
   if is_runtime crio; then
-    names=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman ps --all --format '{{.Names}}' 2> /dev/null) || true
+    names=$(run_podman "${COMMAND_TIME_LIMIT}" ps --all --format '{{.Names}}' 2> /dev/null) || true
   else
     # A run that was killed before the container was created leaves only its file system snapshot.
     names=$(kube_ctr snapshots list 2> /dev/null) || true

@@ -15,7 +15,7 @@ run_in_image() {
       options+=(--volume "${mount%:*}:${mount}")
     done
     # An SELinux label would deny the container access to the mounted directories.
-    run_with_time_limit "${TRANSFER_TIME_LIMIT}" podman run --rm --name "${HELPER_CONTAINER}" --pull never \
+    run_podman "${TRANSFER_TIME_LIMIT}" run --rm --name "${HELPER_CONTAINER}" --pull never \
       --network "${network}" --security-opt label=disable "${options[@]}" --entrypoint "${command}" "${image}" "$@"
   else
     for mount in ${mounts}; do

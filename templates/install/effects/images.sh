@@ -11,7 +11,7 @@ import_archive() {
     status=2
   elif is_runtime crio; then
     # podman buffers its standard input in a temporary file, which should be on disk rather than in memory.
-    TMPDIR=/var/tmp run_with_time_limit "${TRANSFER_TIME_LIMIT}" podman load --quiet < "${copy}" || status=1
+    TMPDIR=/var/tmp run_podman "${TRANSFER_TIME_LIMIT}" load --quiet < "${copy}" || status=1
   else
     kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - < "${copy}" || status=1
   fi
@@ -24,17 +24,18 @@ import_archive() {
 tag_image() {
   local image=$1 new_name=$2
   if is_runtime crio; then
-    run_with_time_limit "${COMMAND_TIME_LIMIT}" podman tag "${image}" "${new_name}" > /dev/null 2>&1
+    run_podman "${COMMAND_TIME_LIMIT}" tag "${image}" "${new_name}" > /dev/null 2>&1
   else
     kube_ctr images tag --force "${image}" "${new_name}" > /dev/null 2>&1
   fi
 }
 
-# Removes the given image name from the container runtime. Errors are ignored.
+# Removes the given image name from the container runtime. Other errors than the following are ignored.
+# Returns: 1 if a container of CRI-O uses the image, for which podman exits with status 2 (podman-rmi(1)).
 untag_image() {
   local name=$1
   if is_runtime crio; then
-    run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image rm "${name}" > /dev/null 2>&1 || true
+    run_podman "${COMMAND_TIME_LIMIT}" image rm "${name}" > /dev/null 2>&1 || (($? != 2))
   else
     kube_ctr images remove --sync "${name}" > /dev/null 2>&1 || true
   fi
@@ -55,8 +56,12 @@ undo_import() {
   fi
   discard_unfinished_import || warn "cannot remove the images that an unfinished import left in the container runtime"
   if [[ -z ${digest} ]]; then
-    untag_image "${name}"
-    if image_digest "${name}" > /dev/null; then
+    if ! untag_image "${name}"; then
+      # CRI-O keeps the sandbox of a stopped Pod. An image is journaled by its ID and by its name.
+      if [[ ${name} != sha256:* ]]; then
+        log_info "  kept the image ${name}, because a container of CRI-O still refers to it"
+      fi
+    elif image_digest "${name}" > /dev/null; then
       warn "cannot remove the image ${name} from the container runtime"
     fi
   else
@@ -104,7 +109,7 @@ flush_image_store() {
 # may be on different file systems.
 list_image_store_dirs() {
   if is_runtime crio; then
-    run_with_time_limit "${COMMAND_TIME_LIMIT}" podman info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
+    run_podman "${COMMAND_TIME_LIMIT}" info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
   else
     kube_ctr plugins list --detailed 2> /dev/null | sed -nE 's/^[[:blank:]]+root[[:blank:]]+//p' || true
   fi
@@ -169,8 +174,7 @@ discard_unfinished_import() {
     elif [[ ${keyword} != image ]] || ! has_runtime_image_with_id "${image_id}" "${name}"; then
       continue
     fi
-    untag_image "${name}"
-    if image_digest "${name}" > /dev/null; then
+    if ! untag_image "${name}" || image_digest "${name}" > /dev/null; then
       return 1
     fi
   done <<< "${record}"

@@ -18,10 +18,14 @@ kube_ctr() {
     ctr --timeout "${COMMAND_TIME_LIMIT}s" --address "${socket}" --namespace k8s.io "$@"
 }
 
-# Prints the directory in which the container runtime stores images by default.
+# Prints the directory in which the container runtime stores images. For the host's own containerd, it is the default.
 image_store_dir() {
+  local root=''
   if is_runtime crio; then
-    printf /var/lib/containers
+    if is_live_system; then
+      get_runtime_setting root root
+    fi
+    printf '%s' "${root:-/var/lib/containers}"
   else
     printf '%s' "${CONF[CONTAINERD_ROOT]}"
   fi
@@ -30,7 +34,7 @@ image_store_dir() {
 # Prints the command that imports an image archive into the container runtime, for use in hints.
 import_command() {
   if is_runtime crio; then
-    printf 'podman load --input FILE'
+    printf '%s load --input FILE' "$(print_podman_command)"
   else
     printf 'ctr -n k8s.io images import FILE'
   fi
@@ -40,7 +44,7 @@ import_command() {
 pull_command() {
   local name=$1
   if is_runtime crio; then
-    printf 'podman pull %s' "${name}"
+    printf '%s pull %s' "$(print_podman_command)" "${name}"
   else
     get_full_image_name "${name}" name
     printf 'ctr -n k8s.io images pull %s' "${name}"
@@ -124,8 +128,8 @@ is_archive_required() {
 get_image_digest() {
   local _name=$1 _result=$2 _digest='' _status=0
   if is_runtime crio; then
-    _digest=sha256:$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image inspect --format '{{.Id}}' "${_name}" \
-      2> /dev/null) || _status=$?
+    _digest=sha256:$(run_podman "${COMMAND_TIME_LIMIT}" image inspect --format '{{.Id}}' "${_name}" 2> /dev/null) \
+      || _status=$?
     # A podman that ignores SIGTERM at its time limit is killed, which gives a status above 128.
     if ((_status == TIMEOUT_STATUS || _status > 128)); then
       return 2
@@ -173,12 +177,51 @@ has_runtime_image() {
     matches=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
       images --quiet "${name}" 2> /dev/null) || return 2
   elif is_runtime crio; then
-    matches=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman images --quiet "${name}" 2> /dev/null) || return 2
+    matches=$(run_podman "${COMMAND_TIME_LIMIT}" images --quiet "${name}" 2> /dev/null) || return 2
   else
     get_full_image_name "${name}" name
     matches=$(kube_ctr images list --quiet "name==${name}" 2> /dev/null) || return 2
   fi
   [[ -n ${matches} ]]
+}
+
+# Works like has_runtime_image, for a check. It does not accept podman's answer unless that is about CRI-O's store.
+confirm_runtime_image() {
+  local name=$1
+  if is_runtime crio && ! has_command crictl && ! has_podman_access_to_store; then
+    return 2
+  fi
+  has_runtime_image "${name}"
+}
+
+# Tests whether podman is known to use CRI-O's image store. Other users than root have stores of their own.
+has_podman_access_to_store() {
+  ((EUID == 0)) && has_runtime_settings
+}
+
+# Prints the names of all images in the container runtime, one per line.
+# Returns: 1 if the runtime could not be queried.
+list_runtime_images() {
+  if is_runtime crio; then
+    has_podman_access_to_store \
+      && run_podman "${COMMAND_TIME_LIMIT}" images --format '{{.Repository}}:{{.Tag}}' 2> /dev/null
+  else
+    kube_ctr images list --quiet 2> /dev/null
+  fi
+}
+
+# Prints an image of the bundle, or else of the runtime, that has another tag or registry than the given one.
+# Arguments: image name.
+# Returns: 1 if there is none.
+find_similar_image() {
+  local repository=${1##*/} name
+  while read -r name _; do
+    if [[ ${name} != "$1" && ${name} == */"${repository%%[:@]*}":[!\<]* ]]; then
+      printf '%s' "${name}"
+      return 0
+    fi
+  done < <(list_bundled_images | sed -E 's/^[^ ]+ //' && list_runtime_images)
+  return 1
 }
 
 # Tests whether the bundle's runtime endpoint belongs to the given runtime.

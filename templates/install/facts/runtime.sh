@@ -4,7 +4,10 @@
 
 declare -A RUNTIME_SETTINGS=()                  # by key; `lines` is the length of the whole configuration
 RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the configuration file that containerd was started with
-RUNTIME_COMMAND=()                              # containerd's binary and --config option; empty if unknown
+RUNTIME_COMMAND=()                              # the runtime's binary and options; empty if containerd's are unknown
+RUNTIME_PID=''                                  # the process that listens on the runtime's socket, if it is known
+
+readonly NOT_ASKED_STATUS=3 # No tool on this host can ask the runtime.
 
 # Tests whether two bundle.conf files use the same runtime socket. After a switch, kubelet would not stop the
 # containers in the previous runtime. Also succeeds if the first file names no runtime.
@@ -27,15 +30,31 @@ get_runtime_setting() {
   printf -v "${_result}" '%s' "${RUNTIME_SETTINGS[${_key}]-}"
 }
 
-# Extracts the settings that the installer needs from the runtime's TOML configuration. The first value of each key
-# wins. SystemdCgroup is taken from the section of the default OCI runtime.
-# Globals: sets RUNTIME_SETTINGS, RUNTIME_COMMAND and RUNTIME_CONFIG_FILE.
+# Tests whether the runtime has reported its configuration.
+has_runtime_settings() {
+  local line_count
+  get_runtime_setting lines line_count
+  [[ ${line_count} != 0 && -z ${RUNTIME_SETTINGS[dump_failed]-} && -z ${RUNTIME_SETTINGS[dump_missing]-} ]]
+}
+
+# Reads the settings that the installer needs.
+# Globals: sets RUNTIME_SETTINGS, and those of find_runtime_command.
 load_runtime_settings() {
+  find_runtime_command
+  if is_runtime crio; then
+    load_crio_settings
+  else
+    load_containerd_settings
+  fi
+}
+
+# Extracts settings from containerd's TOML configuration. The first value of each key wins. SystemdCgroup is taken from
+# the section of the default OCI runtime.
+# Globals: sets RUNTIME_SETTINGS.
+load_containerd_settings() {
   local line section='' key value line_count=0
-  local keys='cgroup_manager|default_runtime_name|disabled_plugins|pause_image|sandbox|sandbox_image|SystemdCgroup'
-  keys+='|enable_selinux|hostnetwork_disable_selinux'
-  keys+='|dump_failed'
-  find_containerd_command
+  local keys='default_runtime_name|disabled_plugins|sandbox|sandbox_image|SystemdCgroup|enable_selinux'
+  keys+='|dump_failed|dump_missing'
   while IFS= read -r line; do
     line_count=$((line_count + 1))
     key=${line%%=*}
@@ -73,62 +92,69 @@ load_runtime_settings() {
   RUNTIME_SETTINGS[SystemdCgroup]=${RUNTIME_SETTINGS["${key}"]-}
 }
 
-# Finds the binary and the configuration file of the containerd that listens on the bundle's runtime socket. Docker may
-# run a second containerd on the same host. Does nothing for CRI-O.
-# Globals: sets RUNTIME_COMMAND and RUNTIME_CONFIG_FILE.
-find_containerd_command() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} resolved_socket line pid=''
+# Finds the binary and the options of the runtime that listens on the bundle's runtime socket.
+# Globals: sets RUNTIME_COMMAND, RUNTIME_CONFIG_FILE and RUNTIME_PID.
+find_runtime_command() {
+  local name=containerd
   local -a argv=()
-  is_runtime containerd || return 0
   if has_managed_binaries; then
     RUNTIME_COMMAND=(containerd)
     RUNTIME_CONFIG_FILE=${CONTAINERD_CONFIG}
     return 0
+  elif is_runtime crio; then
+    name=crio
+  elif ! is_runtime containerd; then
+    return 0
   fi
-  resolved_socket=$(exec readlink -f -- "${socket}") || resolved_socket=${socket}
-  while IFS= read -r line; do
-    [[ ${line} == *" ${socket} "* || ${line} == *" ${resolved_socket} "* ]] || continue
-    # Match the process name, because systemd may hold the socket too.
-    if [[ ${line} =~ \"containerd\",pid=([1-9][0-9]{0,9}), ]]; then
-      pid=${BASH_REMATCH[1]}
-    fi
-  done < <(exec ss -H -l -x -p 2> /dev/null)
-  if [[ -n ${pid} ]] && mapfile -d '' -t argv 2> /dev/null < "/proc/${pid}/cmdline" && ((${#argv[@]} > 0)); then
-    RUNTIME_COMMAND=(containerd)
-    if [[ ${argv[0]} == /* && -x ${argv[0]} ]]; then
-      RUNTIME_COMMAND=("${argv[0]}")
-    fi
-    if [[ " ${argv[*]} " =~ \ (--config|-c)[=\ ](/[^\ ]+)\  ]]; then
-      RUNTIME_CONFIG_FILE=${BASH_REMATCH[2]}
-      RUNTIME_COMMAND+=(--config "${RUNTIME_CONFIG_FILE}")
-    fi
-  elif [[ -f ${RUNTIME_CONFIG_FILE} ]]; then
-    RUNTIME_COMMAND=(containerd)
+  find_runtime_pid "${name}"
+  if [[ -n ${RUNTIME_PID} ]]; then
+    mapfile -d '' -t argv 2> /dev/null < "/proc/${RUNTIME_PID}/cmdline" || true
+  fi
+  if [[ ${argv[0]-} == /* && -x ${argv[0]} ]]; then
+    RUNTIME_COMMAND=("${argv[0]}")
+  elif [[ ${name} == crio || -n ${argv[0]-} || -f ${RUNTIME_CONFIG_FILE} ]]; then
+    RUNTIME_COMMAND=("${name}")
+  fi
+  if [[ ${name} == crio ]]; then
+    RUNTIME_COMMAND+=("${argv[@]:1}")
+  elif [[ " ${argv[*]} " =~ \ (--config|-c)[=\ ](/[^\ ]+)\  ]]; then
+    RUNTIME_CONFIG_FILE=${BASH_REMATCH[2]}
+    RUNTIME_COMMAND+=(--config "${RUNTIME_CONFIG_FILE}")
   fi
 }
 
-# Prints the runtime's effective configuration as TOML, or nothing if it is unavailable. Call find_containerd_command
-# first. If containerd rejects its configuration file, the output has the extra key `dump_failed`.
+# Finds the process that listens on the bundle's runtime socket. Docker may run a second containerd on the same host.
+# Arguments: the name of the process, because systemd may hold the socket too.
+# Globals: sets RUNTIME_PID.
+find_runtime_pid() {
+  local name=$1 socket=${CONF[RUNTIME_ENDPOINT]#unix://} line address
+  RUNTIME_PID=''
+  while IFS= read -r line; do
+    [[ ${line} =~ \ (/[^\ ]+)\ .*\""${name}"\",pid=([1-9][0-9]{0,9}), ]] || continue
+    address=${BASH_REMATCH[1]}
+    if [[ ${address} -ef ${socket} ]]; then
+      RUNTIME_PID=${BASH_REMATCH[2]}
+    fi
+  done < <(exec ss -H -l -x -p 2> /dev/null)
+}
+
+# Prints containerd's effective configuration as TOML, or nothing if it is unavailable. Call find_runtime_command first.
+# If containerd rejects its configuration file, the output has the extra key `dump_failed`. If it cannot be run, the
+# output is only that file, which may import others, and the key `dump_missing`.
 dump_runtime_config() {
   local config
   if has_managed_binaries; then
     # The bundle's file has every setting that the installer reads. The installer's copy on the host has no payload.
     get_payload_path "${CONTAINERD_CONFIG}" config
     cat -- "${config}" 2> /dev/null || cat -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
-  elif is_runtime crio; then
-    # CRI-O prints its default values as comments.
-    run_with_time_limit "${COMMAND_TIME_LIMIT}" crio config 2> /dev/null \
-      | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
   elif ((${#RUNTIME_COMMAND[@]} > 0)); then
     if ! config=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" "${RUNTIME_COMMAND[@]}" config dump 2> /dev/null); then
-      config=''
+      config='dump_missing = true'
       if [[ -f ${RUNTIME_CONFIG_FILE} && -r ${RUNTIME_CONFIG_FILE} ]] && has_command "${RUNTIME_COMMAND[0]}"; then
         config='dump_failed = true'
       fi
     fi
-    if [[ -n ${config} ]]; then
-      printf '%s\n' "${config}"
-    fi
+    printf '%s\n' "${config}"
     # containerd 1.4 omits the options of its OCI runtimes from the dump, so append the file itself.
     if [[ ${config} != *SystemdCgroup* ]]; then
       cat -- "${RUNTIME_CONFIG_FILE}" 2> /dev/null || true
@@ -145,4 +171,47 @@ sandbox_image() {
     fi
   done
   printf '%s' "${image:-${CONF[PAUSE_IMAGE]-}}"
+}
+
+# Asks a container runtime whether it is running.
+# Arguments: its endpoint.
+# Returns: 0 if it answers, TIMEOUT_STATUS after 10 seconds, NOT_ASKED_STATUS, or the status of the tool that failed.
+probe_runtime() {
+  local endpoint=$1 status=${NOT_ASKED_STATUS}
+  if [[ ${endpoint} == *crio* ]]; then
+    status=0
+    probe_crio "${endpoint#unix://}" || status=$?
+  fi
+  if ((status != NOT_ASKED_STATUS)); then
+    return "${status}"
+  elif has_command crictl; then
+    timeout 10 crictl --runtime-endpoint "${endpoint}" version > /dev/null 2>&1
+  elif [[ ${endpoint} == *containerd* ]] && has_command ctr; then
+    timeout 10 ctr --address "${endpoint#unix://}" version > /dev/null 2>&1
+  else
+    return "${NOT_ASKED_STATUS}"
+  fi
+}
+
+# Tests whether the main process of the runtime's unit was stopped by a signal or a debugger.
+is_runtime_process_stopped() {
+  local pid
+  pid=$(systemctl show -p MainPID "$(print_runtime_unit)" 2> /dev/null) || return 1
+  is_number "${pid#MainPID=}" && grep -q -s -i '^State:.T' "/proc/${pid#MainPID=}/status"
+}
+
+# Prints the default endpoint of a container runtime that this bundle does not use, but that answers on this host.
+# Returns: 1 if there is none.
+find_other_runtime_endpoint() {
+  local endpoint status
+  for endpoint in unix:///var/run/{crio/crio,containerd/containerd}.sock; do
+    [[ -S ${endpoint#unix://} && ! ${endpoint#unix://} -ef ${CONF[RUNTIME_ENDPOINT]#unix://} ]] || continue
+    status=0
+    probe_runtime "${endpoint}" || status=$?
+    if ((status == 0 || status == NOT_ASKED_STATUS)); then
+      printf '%s' "${endpoint}"
+      return 0
+    fi
+  done
+  return 1
 }

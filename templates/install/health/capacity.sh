@@ -42,7 +42,11 @@ report_capacity() {
   read_etcd_metrics
   report_disk_latency
   # The metrics are available even if etcd refuses the status request.
-  parse_number size "${METRIC_VALUES[database_bytes]:-${ETCD_METRICS[size]-}}" || return 0
+  if ! parse_number size "${METRIC_VALUES[database_bytes]:-${ETCD_METRICS[size]-}}"; then
+    record_missing_metric database
+    record_missing_metric fragmentation
+    return 0
+  fi
   METRIC_VALUES[database_bytes]=${size}
   parse_number quota "$(read_quota "${CONF[ADDRESS]}")" || return 0
   METRIC_VALUES[quota_bytes]=${quota}
@@ -52,7 +56,16 @@ report_capacity() {
   report_database_size "${size}" "${quota}"
   if ((in_use > 0)); then
     report_fragmentation "${size}" "${in_use}"
+  else
+    record_missing_metric fragmentation
   fi
+}
+
+# Records that a check could not run because etcd has not reported the figures for it.
+# Arguments: check name.
+record_missing_metric() {
+  local name=$1
+  record_not_checked "${name}" "etcd did not report the figures" "Check that ${CONF[METRICS_URL]}/metrics responds."
 }
 
 # Records the "database" verdict, which warns when the database reaches 80% of its quota.
@@ -95,7 +108,11 @@ print_reclaim_hint() {
 # Call report_member_list first.
 report_maintenance_lock() {
   local id name
-  fetch_maintenance_claims || return 0
+  if ! fetch_maintenance_claims; then
+    record_not_checked maintenance "cannot read the maintenance lock$(describe_refusal)" \
+      "Try again when etcd accepts API requests."
+    return 0
+  fi
   for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
     # The claim of a former member blocks nobody.
     name=${MEMBER_NAME_BY_ID[${id}]-}
@@ -117,9 +134,11 @@ report_maintenance_lock() {
 # Globals: METRIC_VALUES
 report_disk_latency() {
   local total slow stalled hint
-  parse_number total "${ETCD_METRICS[fsyncs]-}" || return 0
-  parse_number slow "${ETCD_METRICS[slow_fsyncs]-}" || return 0
-  parse_number stalled "${ETCD_METRICS[stalled_fsyncs]-}" || return 0
+  if ! parse_number total "${ETCD_METRICS[fsyncs]-}" || ! parse_number slow "${ETCD_METRICS[slow_fsyncs]-}" \
+    || ! parse_number stalled "${ETCD_METRICS[stalled_fsyncs]-}"; then
+    record_missing_metric disk-latency
+    return 0
+  fi
   METRIC_VALUES[wal_fsyncs_total]=${total}
   METRIC_VALUES[wal_slow_fsyncs_total]=${slow}
   hint="Slow writes cause request timeouts and leader elections. Give ${LOCAL_WAL_DIR} an SSD that nothing else uses."

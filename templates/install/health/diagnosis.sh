@@ -73,9 +73,9 @@ print_pod_start_remedy() {
   local error=$1 image
   image=$(sandbox_image)
   if [[ -n ${image} && ${error} == *"${image}"* ]]; then
-    printf 'The container runtime needs the sandbox image %s. Import it: %s\n' "${image}" "$(import_command)"
-    printf 'Or name a pause image that it has in its configuration (sandbox_image, sandbox or pause_image), and '
-    printf 'restart it.\nThen run: systemctl restart kubelet'
+    printf 'The container runtime needs the sandbox image %s.\n' "${image}"
+    print_other_sandbox_image_hint "${image}"
+    printf 'To import it, run: %s\nThen run: systemctl restart kubelet' "$(import_command)"
   elif [[ ${error} == *'not admitted'* ]]; then
     printf 'Free that resource, for example by moving other Pods out of %s.\n' "${POD_MANIFEST%/*}"
     printf 'Then run: systemctl restart kubelet'

@@ -144,7 +144,7 @@ report_disk_space() {
   mapfile -t df_lines < <(df --block-size=1K --output=size,avail,itotal,iavail -- "${existing_dirs[@]}" 2> /dev/null)
   # The first line is a header.
   if ((${#df_lines[@]} != ${#paths[@]} + 1)); then
-    warn_check "cannot determine the free disk space" "Check the file systems: df -h ${existing_dirs[*]}"
+    warn_not_checked disk "cannot determine the free disk space" "Check the file systems: df -h ${existing_dirs[*]}"
     return 0
   fi
   parse_number used_kib "$(database_kib)" || true

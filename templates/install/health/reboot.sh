@@ -83,6 +83,8 @@ report_unit_problems() {
     if [[ -z ${version} ]] && ! report_noexec_mount "${binary}"; then
       fail_check "${unit} would not start, because ${binary} does not run" "To see the error, run: ${binary} --version"
     fi
+  else
+    record_not_checked units "systemd does not report the command of ${unit}" "Check the unit: systemctl cat ${unit}"
   fi
 }
 

@@ -82,7 +82,7 @@ report_member_health() {
 report_member_list() {
   local local_id hint severity=warning
   if ! fetch_member_list "${CONF[ADDRESS]}" local; then
-    record_verdict member-list warning "cannot read the etcd member list over HTTP$(describe_refusal)" \
+    warn_not_checked member-list "cannot read the etcd member list over HTTP$(describe_refusal)" \
       "Read it with etcdctl instead: $(print_tool_command etcdctl member list)"
   elif ! find_member_id "${LOCAL_PEER_URL}" local_id && find_own_member_id local_id; then
     hint=$(print_etcdctl_command "${CONF[ADDRESS]}" member update "$(printf '%x' "${local_id}")" \
@@ -132,7 +132,7 @@ report_alarms() {
       "If a recent change of etcd.extraArgs is the cause, correct it and run: bundlegen build cluster.yaml"
     return 0
   elif [[ ${ALARM} == unknown ]]; then
-    record_verdict alarms warning "cannot read this member's alarms$(describe_refusal)"
+    warn_not_checked alarms "cannot read this member's alarms$(describe_refusal)"
     return 0
   fi
   if [[ -z ${ALARM} ]]; then

@@ -21,4 +21,5 @@ run_host_health_checks() {
     fi
     "${handler}"
   done
+  withdraw_unfounded_passes
 }

@@ -29,16 +29,16 @@ run_preflight() {
   clear_verdicts
   for name in ${CHECKS[${TASK}]}; do
     if ! is_live_system && ! has_check_property "${name}" tree; then
-      continue
-    fi
-    if has_check_property "${name}" keys && ! has_bundle_keys; then
-      record_verdict "${name}" ok "$(describe_unavailable_keys)"
+      record_not_checked "${name}" "it needs a running system" "Run the preflight on that host, without --root."
+    elif has_check_property "${name}" keys && ! has_bundle_keys; then
+      record_unavailable_keys "${name}"
     elif has_check_property "${name}" binaries && has_unusable_binaries; then
-      record_verdict "${name}" ok "skipped: see the result of the binaries check"
+      record_blocked_by "${name}" binaries
     else
       run_preflight_check "${name}"
     fi
   done
+  withdraw_unfounded_passes
 }
 
 # Runs the preflight checks, prints their failures and warnings, and exits with EXIT_PREFLIGHT if any check fails.
@@ -52,4 +52,5 @@ require_preflight_pass() {
       "\`--ignore NAME\` turns a failed check into a warning, unless it protects this host or its cluster." \
       "$(print_amend_hint)"
   fi
+  print_unchecked_summary
 }

@@ -6,8 +6,8 @@ remove_container() {
   local name=$1
   if is_runtime crio; then
     # `rm` alone would allow ten seconds for a graceful stop, and it has no --time option before podman 4.0.
-    timeout 30 podman kill "${name}" > /dev/null 2>&1 || true
-    timeout 30 podman rm --force "${name}" > /dev/null 2>&1 || true
+    run_podman 30 kill "${name}" > /dev/null 2>&1 || true
+    run_podman 30 rm --force "${name}" > /dev/null 2>&1 || true
   else
     kube_ctr tasks delete --force "${name}" > /dev/null 2>&1 || true
     if ! kube_ctr containers delete "${name}" > /dev/null 2>&1; then

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Trials of containerd's image store. Each one removes what it has created.
+# Trials of the container runtime's image store. Each one removes what it has created.
 
 readonly TRIAL_CONTAINER=bundlegen-trial-$$
 
@@ -34,9 +34,9 @@ can_hold_image_store() {
   return "${status}"
 }
 
-# Starts a container from an image in containerd, without a network, and removes it again.
-# Arguments: the image; optionally a command that exits at once. Without one, the image's own command is started.
-# Outputs: the last line of ctr's output, if the container does not start.
+# Starts a container from an image in the runtime's store, without a network, and removes it again.
+# Arguments: the image; a command that exits at once. Without one, containerd starts the image's own command.
+# Outputs: the last line of the tool's output, if the container does not start.
 # Returns: 1 in that case.
 try_container() {
   local image=$1 mode=--rm output status=0
@@ -45,8 +45,13 @@ try_container() {
     mode=--detach
   fi
   get_full_image_name "${image}" image
-  output=$(kube_ctr run "${mode}" --null-io --read-only "${image}" "${TRIAL_CONTAINER}" "$@" 2>&1 < /dev/null 9>&-) \
-    || status=$?
+  if is_runtime crio; then
+    output=$(run_podman "${COMMAND_TIME_LIMIT}" run --rm --name "${TRIAL_CONTAINER}" --pull never --network none \
+      --read-only --security-opt label=disable --entrypoint "$1" "${image}" "${@:2}" 2>&1 < /dev/null 9>&-) || status=$?
+  else
+    output=$(kube_ctr run "${mode}" --null-io --read-only "${image}" "${TRIAL_CONTAINER}" "$@" 2>&1 < /dev/null 9>&-) \
+      || status=$?
+  fi
   if [[ ${mode} == --detach ]] || ((status != 0)); then
     remove_container "${TRIAL_CONTAINER}"
   fi

@@ -59,6 +59,7 @@ run_health_checks() {
   if [[ ${NEXT_START_VERDICT} == failed ]]; then
     report_reboot_readiness
   fi
+  withdraw_unfounded_passes
   update_member_record
   has_passed_health_checks
 }
