@@ -175,7 +175,7 @@ describe_connection_failure() {
   elif ((status == TIMEOUT_STATUS)); then
     printf 'no response within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
   else
-    errors=$(grep -a -v -E '^(depth=|verify return:|Connecting to |Can.t use SSL_get_servername)' <<< "${errors}") \
+    errors=$(grep -a -v -E '^($|depth=|verify return:|Connecting to |Can.t use SSL_get_servername)' <<< "${errors}") \
       || errors='the connection ended without a valid response'
     errors=${errors%%$'\n'*}
     errors=${errors//[^[:print:]]/?}
