@@ -42,7 +42,7 @@ def make_history_entry(
         moves_in=plan.moves_in,
         lapsed_protections=plan.lapsed_protections,
         tools={name: record.versions[name] for name in ("python", "zlib") if name in record.versions},
-        further_steps=list_further_steps(record.procedure),
+        further_steps=list_further_steps(record),
     )
 
 

@@ -112,7 +112,7 @@ def _check_steps_of_record(record: ChangeRecord, result: ReconcileResult) -> Ope
 
 
 def _list_steps_of_record(record: ChangeRecord) -> tuple[FurtherStep, ...]:
-    return list_further_steps(record.procedure) if record.procedure.steps else (UNRECORDED_STEPS,)
+    return list_further_steps(record) if record.procedure.steps else (UNRECORDED_STEPS,)
 
 
 def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | None, now: datetime) -> Reconciliation:

@@ -39,11 +39,6 @@ _UNAFFECTED_BY_FIELD: Final = {
 """For the fields that kubeadm also uses outside the manifests and the ConfigMap, what an edit does not reach."""
 
 
-def format_link_command(cluster: str) -> str:
-    """Return the command that makes a control plane use the members and the CA of its installed bundle."""
-    return format_installed_command(cluster, "link")
-
-
 def update_control_planes(change: Outline) -> list[Step]:
     """Return the steps that run the control planes' bundles and make Kubernetes use the new files."""
     return [

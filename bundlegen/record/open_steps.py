@@ -11,11 +11,12 @@ from typing import Final, NamedTuple
 
 from pydantic import Field
 
-from bundlegen.record.bundle_commands import WRITE_BACK_OPTION
 from bundlegen.record.comparison import RecordModel
 from bundlegen.record.formatting import join_with_and
-from bundlegen.record.procedure import PLACE_NAMES, Procedure, Step
+from bundlegen.record.procedure import PLACE_NAMES, Step
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
+from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.store.entries import STEP_VERBS, FurtherStep, ReceiptEntry
 from bundlegen.store.history import UNDONE_OUTCOMES
 
@@ -49,22 +50,23 @@ class OpenSteps(NamedTuple):
     unconfirmed: tuple[OpenStep, ...] = ()
 
 
-def list_further_steps(procedure: Procedure) -> tuple[FurtherStep, ...]:
+def list_further_steps(record: ChangeRecord) -> tuple[FurtherStep, ...]:
     """Return the required steps that the receipts of the installs do not imply. A repeated verb counts once."""
     steps: dict[tuple[str, str], FurtherStep] = {}
-    for step in procedure.steps:
+    directory = name_drive_directory(record.cluster, record.change)
+    for step in record.procedure.steps:
         if step.bundle_verb in STEP_VERBS:
-            steps |= {(item.where, item.verb): item for item in _split_by_host(step)}
+            steps |= {(item.where, item.verb): item for item in _split_by_host(step, directory)}
         elif not (step.optional or step.bundle_verb or STEP_KINDS[step.kind].is_implied):
             where = join_with_and(step.hosts) if step.hosts else PLACE_NAMES.get(step.place, "the workstation")
             steps[where, step.description] = FurtherStep(where=where, description=step.description)
     return tuple(steps.values())
 
 
-def _split_by_host(step: Step) -> Iterable[FurtherStep]:
+def _split_by_host(step: Step, directory: str) -> Iterable[FurtherStep]:
     outcome = "linked" if step.bundle_verb == "link" else "upgraded" if step.bundle_options else "applied"
     for action in step.actions:
-        command = f"{(action.command or '').removesuffix(f' {WRITE_BACK_OPTION}')} {WRITE_BACK_OPTION}"
+        command = format_step_visit(step, action.command or "", directory)
         yield FurtherStep(
             where=action.host, description=step.description, command=command, verb=step.bundle_verb, outcome=outcome
         )
@@ -120,4 +122,4 @@ def _make_open_step(step: FurtherStep, reason: str) -> OpenStep:
 def describe_open_step(step: OpenStep) -> str:
     """Return one line that names a step, and the command that does it."""
     line = f"on {step.where}: {step.description.removesuffix('.')} ({step.reason})."
-    return f"{line} In the change's directory, run: {step.command}" if step.command else line
+    return f"{line} Run there: {step.command}" if step.command else line

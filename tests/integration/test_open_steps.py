@@ -60,7 +60,7 @@ def assert_no_step_can_be_left_out(site, change):
             assert COMPLETE not in result.stdout, step.description
             if get_outcome(step, steps[index + 1 :]) in ("linked", "applied", "upgraded"):
                 assert result.returncode == 6
-                assert f"sh {name}.run -- {step.bundle_verb}" in result.stdout
+                assert f"-{change}/{name}.run -- {step.bundle_verb}" in result.stdout
             elif not (step.bundle_verb or step.kind.startswith("wait-")):
                 assert (result.returncode, step.description[:-1] in result.stdout) == (0, True)
     return record["operation"], COMPLETE in everything.stdout
@@ -131,7 +131,7 @@ def test_store_remembers_a_missing_step_until_a_receipt_confirms_it(site, tmp_pa
     site.edit(controlPlane=CONTROL_PLANE)
     site.run("build cluster.yaml")
     run_bundles("2-add")
-    command = "sh cp0.run -- link --write-back"
+    command = "sudo sh /mnt/usb/prod-2-add/cp0.run -- link --write-back"
     assert list_missing(6) == [("cp0", command, "there is no receipt")]
     assert command in site.run("status")
     assert list_missing(6, "link", "failed", 13) == [("cp0", command, "it has failed")]

@@ -70,8 +70,13 @@ def write_enrollment(directory: Path, host: str, keys: Keys, cluster: str = "pro
     return path
 
 
-def write_receipt(path: Path, change: Path, host: str, signer: Keys | None = None, offered: Keys | None = None) -> None:
-    """Write the receipt of a successful install. If keys are ``offered``, the current keys in ``signer`` sign them."""
+def write_receipt(
+    path: Path, change: Path, host: str, signer: Keys | None = None, offered: Keys | None = None, **fields: str
+) -> None:
+    """Write the receipt of a successful install, unless ``fields`` differ.
+
+    If keys are ``offered``, the current keys in ``signer`` sign them.
+    """
     record = json.loads((change / "change.json").read_text())
     bundle = next(item for item in record["hosts"] if item["name"] == host)
     time = f"{datetime.now(UTC) + timedelta(seconds=next(_run_numbers)):%Y-%m-%dT%H:%M:%SZ}"
@@ -85,4 +90,4 @@ def write_receipt(path: Path, change: Path, host: str, signer: Keys | None = Non
         signing_key = signer.get("etcd-peer") or signer["apiserver-etcd-client"]
         receipt["nextKeys"] = {"keys": _make_offer(*subject), "signature": _sign(signing_key, *subject)}
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(serialize_receipt({**receipt, "previousReceiptDigest": None}))
+    path.write_bytes(serialize_receipt({**receipt, "previousReceiptDigest": None, **fields}))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import hashlib
 import json
 import shutil
 import subprocess
@@ -12,6 +13,8 @@ from typing import Any, Final
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.images.required import list_required_images
 from bundlegen.pki import host_keys
+from bundlegen.record.open_steps import list_further_steps
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.model import Cluster
 from tests.support import binaries, company_pki, enrollment, image_archives
 from tests.support.builds import make_spec_data, read_host_bundle, run_cli_in_process, write_spec
@@ -129,7 +132,7 @@ class Site:
         assert result.returncode == 0, result.stderr
 
     def write_receipts(self, change: str) -> None:
-        """Fill ``receipts/`` as if every host had run its bundle of ``change``."""
+        """Fill ``receipts/`` as if every host had run its bundle of ``change``, and the verbs that follow it."""
         directory, receipts = self.directory / OUTPUT / "prod" / change, self.directory / "receipts"
         shutil.rmtree(receipts, ignore_errors=True)
         for host in json.loads((directory / "change.json").read_text())["hosts"]:
@@ -137,6 +140,13 @@ class Site:
             if self.choices.keys == "host" and name in self.host_names:
                 key_sets = (self._find_certified_keys(directory, name, host["role"]), self._generate_keys(name))
             enrollment.write_receipt(receipts / f"{name}.json", directory, name, *key_sets)
+        newest = {path.stem: path for path in receipts.iterdir()}
+        for step in list_further_steps(ChangeRecord.model_validate_json((directory / "change.json").read_bytes())):
+            if step.verb:
+                previous = hashlib.sha256(newest[step.where].read_bytes()).hexdigest()
+                path = newest[step.where] = receipts / f"{step.where}-{step.verb}.json"
+                fields = {"verb": step.verb, "outcome": step.outcome, "previousReceiptDigest": previous}
+                enrollment.write_receipt(path, directory, step.where, **fields)
 
     def install(self, change: str) -> None:
         """Import a receipt of ``change`` from each of its hosts."""

@@ -88,6 +88,7 @@ run_enrollment_checks() {
         "The bundle runs these checks before it changes anything."
     fi
   done
+  withdraw_unfounded_passes
 }
 
 # Prints the enrollment file. Call prepare_key_offer first.
