@@ -24,7 +24,8 @@ def assert_same_data(session: Session) -> None:
     clusters: dict[int, dict[Host, int]] = defaultdict(dict)
     for host in hosts:
         status = _query(session, host, "endpoint", "status").get("Status", {})
-        if status.get("leader") and not status.get("errors"):
+        # A learner does not serve its hash.
+        if status.get("leader") and not status.get("errors") and not status.get("isLearner"):
             clusters[status["header"]["cluster_id"]][host] = status["header"]["revision"]
     for revisions in clusters.values():
         if len(revisions) > 1:
