@@ -16,12 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Writer, keys_of
-from tests.support.e2e.bare_hosts import bare_layers, release_spec_fields
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle, run_bundlegen
 from tests.support.e2e.host_keys import HOST_KEYS, only_write_spec
 from tests.support.e2e.image_baking import (
@@ -150,22 +148,20 @@ def site(
     request: pytest.FixtureRequest,
     make_cluster: Callable[..., BuiltCluster],
     session: Session,
-    binaries: Binaries,
+    archives: tuple[Path, ...],
     layers: tuple[Path, ...],
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[Site]:
-    """Start a cluster on clones. The production site has binaries, host keys, signatures and the CIS profile."""
+    """Start a cluster on clones. The production site has host keys, signatures and the CIS profile."""
     downloads = tmp_path_factory.mktemp("downloads")
-    fields, key = release_spec_fields(binaries, downloads), None
+    for archive in archives:
+        (downloads / f"{archive.parent.name}.tar").symlink_to(archive)
+    fields, key = {"images": [f"{downloads}/*.tar"], "pki": {"encryptionAlgorithm": "ECDSA-P256"}}, None
     if request.param == "production":
         key = generate_ssh_key(downloads / "signing-key")
         trust = {"signer": "ops", "signers": [f"ops {key.with_suffix('.pub').read_text().strip()}"]}
         fields |= {"pki": HOST_KEYS, "trust": trust, "profile": "cis"}
-    else:
-        fields = {"pki": {"encryptionAlgorithm": "ECDSA-P256"}, "images": fields["images"]}
     site = Site(make_cluster("prod-etcd", built_by=only_write_spec, **fields), session, layers, key)
-    if key:
-        site.layers = bare_layers()
     image, names = site.bake_image("first"), [host.name for host in site.cluster.hosts]
     for name in names:
         site.boot_clone(name, image)
