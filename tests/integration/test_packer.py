@@ -73,6 +73,16 @@ def test_printed_steps_lead_to_bundles_without_the_images(tmp_path: Path, is_bui
     assert (record["base"]["bundle"], record["payload"]["file"]) == ("base.run", "payload.tar.gz")
 
 
+def test_build_with_a_base_bundle_starts_its_steps_with_the_image_and_thin_bundles(tmp_path: Path) -> None:
+    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
+    builds.write_spec(tmp_path, builds.make_spec_data(1, images=["*.tar"]))
+    notes = run_bundlegen(tmp_path, "build", "--base").stdout.partition("\n1. ")[0]
+    packer, rebuild = re.findall(r"^  bundlegen (.*)", notes, re.MULTILINE)
+    assert packer == "packer cluster.yaml"
+    assert "--thin" not in run_bundlegen(tmp_path, *shlex.split(rebuild)).stdout
+    assert (tmp_path / "out/prod/create/payload.tar.gz").is_file()
+
+
 @pytest.mark.long("test_printed_steps_find_the_base_bundle_after_a_build covers a site without signatures")
 def test_next_image_requires_the_signer_of_the_previous_one(tmp_path: Path) -> None:
     builds.write_spec(tmp_path, builds.make_spec_data(1))
