@@ -136,10 +136,9 @@ describe_damaged_snapshot() {
 
 # Fails the current check because this member's data was moved in from another snapshot or by another build.
 report_data_from_other_snapshot() {
-  local change hint
+  local hint
   if has_other_move_in; then
-    change=$(installed_conf_value CHANGE) || change='an earlier change'
-    hint="To keep that data, use the bundles and the snapshot of ${change} on all members."
+    hint="To keep that data, give all members the bundles and the snapshot that it was restored with."
     hint+=$'\n'"To start over, as after a rehearsal, run this on every member that was restored, and then this bundle."
     if is_same_host_installed; then
       hint+=" It moves the data aside and deletes nothing: ${INSTALLED_COMMAND} rollback"
