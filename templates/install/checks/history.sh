@@ -116,7 +116,7 @@ check_history() {
     hint="Run ${CONF[HOST]}.run from change ${required} first."
     if [[ -n ${installed} && ${required} != *-@(restore|replace|add) ]]; then
       hint+=$'\n'"If that bundle is lost or has expired, and all other members are healthy, stop this member and run"
-      hint+=" this bundle again: systemctl stop kubelet; pkill -x etcd"
+      hint+=" this bundle again: $(print_verb_command stop --local)"
     fi
     if [[ ${previous} == "${required}" ]]; then
       hint+=$'\n'$(print_steps_to_correct_change "${required}" "${installed}")

@@ -22,7 +22,7 @@ check_replaceable() {
     if [[ ${is_responding} == yes ]] && ! is_local_etcd_at "${previous_address}"; then
       hint=$(print_clone_hint 'This machine is a clone. Before you use it')
       hint+=$'\n'"To replace the original with it, then run this on ${previous_address}:"
-      hint+=" systemctl stop kubelet; pkill -x etcd"
+      hint+=" ${INSTALLED_COMMAND} stop --local"
       fail_check \
         "${CONF[HOST]} still responds at its previous address (${previous_address}), so the data here is a copy" \
         "${hint}"
