@@ -40,8 +40,9 @@ def install_cri_o(host: Host) -> None:
 
 def read_containers_check(host: Host) -> tuple[int, str, str]:
     result = host.exec([HEALTH, "--before-reboot", "--accept-downtime", "--json"], check=False)
-    (check,) = (check for check in json.loads(result.stdout)["checks"] if check["name"] == "containers")
-    print(result.stdout)
+    checks = json.loads(result.stdout)["checks"]
+    assert [check for check in checks if check["state"] == "not-checked"] == []
+    (check,) = (check for check in checks if check["name"] == "containers")
     return result.returncode, check["verdict"], check["state"]
 
 
@@ -69,11 +70,11 @@ def test_life_of_a_member_uses_podman_on_the_image_store_of_cri_o(
     run_bundle(host, cluster.bundle(0))
     list_images = [*PODMAN, "images", "--format", "{{.Repository}}:{{.Tag}}"]
     assert set(host.exec(list_images).stdout.split()) == {binaries.etcd_image, binaries.pause_image}
-    assert not host.path("/var/lib/containers/storage").exists()
+    assert list(host.path("/var/lib/containers/storage").glob("*-images/*/manifest")) == []
     assert read_containers_check(host) == (0, "ok", "checked")
 
     host.exec([ETCDCTL, "put", "key"], stdin="kept")
-    host.exec(["/usr/local/sbin/bundlegen-snapshot", "--output", "/root/snapshot.db"])
+    run_bundle(host, cluster.bundle(0), "snapshot", "--output", "/root/snapshot.db")
     host.exec([ETCDCTL, "put", "key", "lost"])
     snapshot = tmp_path / "snapshot.db"
     snapshot.write_bytes(host.path("/root/snapshot.db").read_bytes())

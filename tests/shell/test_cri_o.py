@@ -47,6 +47,7 @@ def test_host_is_not_ready_to_reboot_if_cri_o_would_not_start_etcd_again(host, p
     report = read_health_report(host, *BEFORE_REBOOT)
     assert (report.exit_code, report.problems) == (14, {check: "failed"}), report.messages
     assert text in report.messages[check]
+    assert "Put the binary" not in "".join(report.messages.values())
 
 
 def test_intact_cri_o_passes_even_without_an_oci_runtime_that_is_not_the_default(host, payload):

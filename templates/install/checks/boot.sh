@@ -53,7 +53,9 @@ report_kernel_setting_problems() {
   for setting in "${KERNEL_SETTINGS[@]}"; do
     name=${setting%=*}
     proc_file=/proc/sys/${name//.//}
-    if ! { read -r current_value < "${proc_file}"; } 2> /dev/null; then
+    current_value=''
+    { read -r current_value < "${proc_file}"; } 2> /dev/null || true
+    if [[ -z ${current_value} ]]; then
       record_not_checked "${CURRENT_CHECK}" "cannot read ${proc_file}" "Make /proc/sys readable."
     elif [[ ${current_value} != "${setting#*=}" ]]; then
       # Only root can tell whether kubelet will be able to write the file.

@@ -82,8 +82,9 @@ report_unasked_runtime() {
 # Records that a check could not run because the runtime has not reported its configuration.
 # Arguments: check name.
 record_unknown_runtime_settings() {
-  local name=$1
-  if [[ ${name} != cri ]] && has_check_problem cri; then
+  local name=$1 is_invalid
+  get_runtime_setting dump_failed is_invalid
+  if [[ ${is_invalid} == true ]]; then
     record_blocked_by "${name}" cri
   elif has_check_problem runtime; then
     record_blocked_by "${name}" runtime
