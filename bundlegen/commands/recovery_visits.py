@@ -26,7 +26,7 @@ _CHECKSUM_NOTE: Final = (
 )
 _REPORT_DESCRIPTION: Final = (
     "Write a report. If a machine is gone, skip it, and add --lost HOST to the last command. If it has neither its "
-    "address nor its installation, add --host HOST."
+    "address nor its installation, add --host HOST to the command on that machine."
 )
 
 

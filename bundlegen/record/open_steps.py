@@ -57,10 +57,15 @@ def list_further_steps(record: ChangeRecord) -> tuple[FurtherStep, ...]:
     for step in record.procedure.steps:
         if step.bundle_verb in STEP_VERBS:
             steps |= {(item.where, item.verb): item for item in _split_by_host(step, directory)}
-        elif not (step.optional or step.bundle_verb or STEP_KINDS[step.kind].is_implied):
+        elif not (step.optional or step.bundle_verb or STEP_KINDS[step.kind].is_implied or _is_next_task(record, step)):
             where = join_with_and(step.hosts) if step.hosts else PLACE_NAMES.get(step.place, "the workstation")
             steps[where, step.description] = FurtherStep(where=where, description=step.description)
     return tuple(steps.values())
+
+
+def _is_next_task(record: ChangeRecord, step: Step) -> bool:
+    """Return whether a step only advises connecting a new cluster's clients, which is no part of its creation."""
+    return record.operation == "create" and step.kind == "copy-credentials" and not step.hosts
 
 
 def _split_by_host(step: Step, directory: str) -> Iterable[FurtherStep]:

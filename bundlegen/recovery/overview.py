@@ -25,6 +25,8 @@ def _judge_service(survey: Survey) -> Answer:
     if survey.has_quorum(survey.serving_members):
         has_alarm = any(report.etcd.alarms for report in survey.serving_reports)
         return Answer("yes", f"{count} have a leader{', but an alarm blocks writes' if has_alarm else ''}")
+    if unknown and not survey.reports and survey.has_quorum(unknown):
+        return Answer("unknown", "there is no report yet")
     is_seen = any(peer.is_healthy for report in survey.reports for peer in report.peers)
     if is_seen or survey.serving_reports or survey.has_quorum([*unknown, *survey.serving_members]):
         return Answer("unknown", f"the reports show a leader on {count}")

@@ -105,6 +105,7 @@ def test_move_in_and_adoption_are_not_complete_without_one_of_their_steps(site, 
 def test_control_planes_without_bundles_are_never_confirmed(site):
     site.edit()
     site.run("build cluster.yaml")
+    assert assert_no_step_can_be_left_out(site, "create") == ("create", True)
     site.run("renew cluster.yaml")
     assert assert_no_step_can_be_left_out(site, "2-renew") == ("renew", False)
 

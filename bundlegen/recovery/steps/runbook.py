@@ -327,7 +327,7 @@ class Runbook:
         script = self.site.output / layout.REPORT_DIR / layout.REPORT_SCRIPT
         if not self._has_report_script:
             self._has_report_script, self._script_trust = True, self.forecast.spec.trust
-            description = "Write the script that examines and repairs any machine."
+            description = "Write the script for the hosts. It repairs nothing unless a step gives it a verb."
             expected = f"Wrote {script}. Continue here, not with the steps that it prints."
             self._prepare_on_workstation(description, Command("report", SPEC), expected)
         return script

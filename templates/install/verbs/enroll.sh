@@ -39,7 +39,11 @@ do_enroll() {
   fi
   log_info "Wrote ${file}, which contains no secret. The private keys stay in ${HOST_STATE_DIR}/keys."
   log_info "Key fingerprint: ${KEY_FINGERPRINT}"
-  log_info "Write it down. When you import the file, \`bundlegen enroll\` must print the same fingerprint."
+  if [[ ${VERB} == enroll ]]; then
+    log_info "Write it down. When you import the file, \`bundlegen enroll\` must print the same fingerprint."
+  else
+    log_info "Write it down. You need it only if a step of the recovery names this host's fingerprint."
+  fi
   if [[ ${has_earlier_keys} == yes ]]; then
     log_info "It replaces the fingerprint of any earlier run, which does not match this file."
   fi

@@ -53,7 +53,7 @@ do_install() {
 # Announces the install and opens its transaction.
 begin_install_transaction() {
   log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  if [[ -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
+  if [[ -n ${INCLUDED_SKIPPED_CHANGE} && ${CONF[OPERATION]} != replace ]]; then
     log_info "  Change ${INCLUDED_SKIPPED_CHANGE} was skipped on this host, so this run also applies it."
   fi
   begin_transaction roll_back_failed_install
