@@ -105,7 +105,6 @@ def test_move_in_and_adoption_are_not_complete_without_one_of_their_steps(site, 
 def test_control_planes_without_bundles_are_never_confirmed(site):
     site.edit()
     site.run("build cluster.yaml")
-    assert assert_no_step_can_be_left_out(site, "create") == ("create", True)
     site.run("renew cluster.yaml")
     assert assert_no_step_can_be_left_out(site, "2-renew") == ("renew", False)
 
@@ -165,3 +164,12 @@ def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(site, tm
 
 def test_every_kind_of_step_has_its_properties():
     assert STEP_KINDS.keys() == set(get_args(StepKind))
+
+
+def test_new_cluster_is_complete_before_it_has_clients(site, tmp_path):
+    site.edit()
+    site.run("build cluster.yaml")
+    host = Host(tmp_path, "infra0")
+    host.install(site.output / "create")
+    host.copy_receipts(site.path)
+    assert site.attempt("reconcile cluster.yaml receipts").stdout.endswith(f"{COMPLETE}\n")
