@@ -114,13 +114,14 @@ def test_adopted_cluster_supports_rollback_and_later_changes(
 ) -> None:
     """Adoption, its rollback and a renewal do not restart etcd."""
     change = build_adoption(running, make_cluster)
-    pids = etcd_pids(running)
+    pids, mismatches = etcd_pids(running), []
     before = running.snapshot("infra1", times=False)
     with running.background_writer() as writer:
-        with comparing_files(change.change_dir, running.hosts, new=running.hosts):
+        with comparing_files(change.change_dir, running.hosts, mismatches, new=running.hosts):
             for name, host in running.hosts.items():
                 result = run_bundle(host, change.bundle(name))
                 assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
+        assert mismatches == []
         run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback")
         changes = difference(before, running.snapshot("infra1", times=False))
         # Receipts are kept.

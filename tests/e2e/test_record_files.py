@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 import yaml
 
+from bundlegen.record.files import load_change_record
 from tests.e2e.rig import etcd_image
 from tests.e2e.rig.session import at_once
 from tests.support import company_pki
@@ -18,14 +19,14 @@ from tests.support.e2e.diagnosed_site import MEMBERS, STATE_DIR, DiagnosedSite
 pytestmark = pytest.mark.long("integration/test_host_keys.py checks the files that the hosts generate")
 
 
-def run_change(site, command, arguments="", *, new=(), order=()):
+def run_and_compare(site, mismatches, command, *, new=()):
     """Build a change, run its bundles one at a time, compare the files, and import the receipts."""
     name, _, options = command.partition(" ")
     change = site.build(f"{name} cluster.yaml {options}")
     directory = site.directory / "out/shop" / change
-    with comparing_files(directory, site.machines, new=new):
-        for host in order or sorted(bundle.stem for bundle in directory.glob("*.run")):
-            site.run_bundle(host, change, arguments)
+    with comparing_files(directory, site.machines, mismatches, new=new):
+        for host in load_change_record(directory).hosts:
+            site.run_bundle(host.name, change, "--accept-downtime")
     import_receipts(site)
     return change.partition("-")[2]
 
@@ -58,39 +59,42 @@ def edit_payload(site, binaries):
 
 def test_record_lists_the_files_that_each_operation_changes(session, binaries, tmp_path):
     site = DiagnosedSite.prepare(tmp_path, session, binaries, has_control_plane=False)
-    with comparing_files(tmp_path / "out/shop/create", site.machines, new=MEMBERS):
+    mismatches = []
+    run_change = partial(run_and_compare, site, mismatches)
+    with comparing_files(tmp_path / "out/shop/create", site.machines, mismatches, new=MEMBERS):
         at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
     import_receipts(site)
-    operations = [run_change(site, "renew")]
+    operations = [run_change("renew")]
 
     site.wipe("db3")
     enroll(site, "db3")
-    operations.append(run_change(site, "replace db3 --thin", new=["db3"]))
+    operations.append(run_change("replace db3 --thin", new=["db3"]))
     first, second, _ = site.spec["hosts"]
     site.edit(hosts=[first])
-    operations.append(run_change(site, "build", new=["db2", "db3"], order=["db2", "db3", "db1"]))
+    operations.append(run_change("build", new=["db2", "db3"]))
     site.remove_machine("db3")
 
     site.edit(backup={}, etcd={"extraArgs": {"snapshot-count": "5000"}})
-    operations.append(run_change(site, "build"))
+    operations.append(run_change("build"))
     spec = {field: value for field, value in site.spec.items() if field != "backup"}
     (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec))
-    operations.append(run_change(site, "build"))
+    operations.append(run_change("build"))
     edit_payload(site, binaries)
-    operations.append(run_change(site, "build --thin"))
+    operations.append(run_change("build --thin"))
     next_ca = company_pki.make_ca("next CA", company_pki.ROOT_CA)
     site.edit(pki=site.spec["pki"] | {"ca": company_pki.write_pkcs12(tmp_path / "next-ca.p12", next_ca)})
-    operations.append(run_change(site, "rotate-ca --now", "--accept-downtime"))
+    operations.append(run_change("rotate-ca --now"))
 
     site.on("db1", f"bash {STATE_DIR}/bundle/install.sh snapshot --output /root/saved.db")
     shutil.copy(site.machines["db1"].path("/root/saved.db"), tmp_path)
     change = site.build("restore cluster.yaml --thin --snapshot saved.db")
-    with comparing_files(tmp_path / "out/shop" / change, site.machines):
+    with comparing_files(tmp_path / "out/shop" / change, site.machines, mismatches):
         site.run_bundle("db1", change, "stop")
         site.run_bundle("db1", change)
     import_receipts(site)
 
     site.edit(hosts=[first, second])
     enroll(site, "db2")
-    operations.append(run_change(site, "build --thin", new=["db2"], order=["db2", "db1"]))
+    operations.append(run_change("build --thin", new=["db2"]))
+    assert mismatches == []
     assert operations == ["renew", "replace", "remove", "configure", "configure", "upgrade", "rotate-ca", "add"]

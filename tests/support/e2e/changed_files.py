@@ -41,8 +41,10 @@ def list_changed_files(record: ChangeRecord, name: str) -> set[str]:
 
 
 @contextmanager
-def comparing_files(change: Path, hosts: Mapping[str, Host], *, new: Collection[str] = ()) -> Iterator[None]:
-    """Require that the block changes on each host what the record says.
+def comparing_files(
+    change: Path, hosts: Mapping[str, Host], mismatches: list[str], *, new: Collection[str] = ()
+) -> Iterator[None]:
+    """Add to ``mismatches`` where the block changes other files on a host than the record says.
 
     The ``new`` hosts get or lose all of their files, although they may have some of them already, or keep some.
     """
@@ -57,5 +59,7 @@ def comparing_files(change: Path, hosts: Mapping[str, Host], *, new: Collection[
         print(f"{change.name} on {host.name}: {len(changed)} files changed, {len(listed)} listed")
         untouched = listed - changed - (old.keys() if host.name in new else set())
         omitted = {path for path in changed if path not in listed or path not in text}
-        assert not omitted, f"{change.name} omits files of {host.name}: {sorted(omitted)}"
-        assert not untouched, f"{change.name} lists files that stay as they are on {host.name}: {sorted(untouched)}"
+        for problem, paths in (("omits", omitted), ("wrongly lists", untouched)):
+            if paths:
+                mismatches.append(f"{change.name} {problem} files of {host.name}: {sorted(paths)}")
+                print(mismatches[-1])
