@@ -22,9 +22,13 @@ UNLISTED = re.compile(
 
 
 def read_files(host: Host) -> Tree:
-    """Return a host's files, apart from what the operator has copied to /root."""
+    """Return the files on a host's disk, apart from what the operator has copied to /root."""
     tree = host.snapshot(without=["/root"], times=False)
-    return {path: entry for path, entry in tree.items() if entry.kind != "folder" and not UNLISTED.fullmatch(path)}
+    return {
+        path: entry
+        for path, entry in tree.items()
+        if entry.kind in ("file", "link", "removed") and not UNLISTED.fullmatch(path)
+    }
 
 
 def list_all_files(record: ChangeRecord, host: RecordHost) -> set[str]:
