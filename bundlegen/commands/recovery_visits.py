@@ -14,7 +14,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.commands import drive
-from bundlegen.record.bundle_commands import format_bundle_command
+from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
 from bundlegen.recovery.result import HOST_DIR, FileRun, Place, RecoveryStep, Target
 from bundlegen.system.invocation import Command, quote_path
@@ -76,7 +76,7 @@ class _Drive:
         rounds_left = sum(not is_at_workstation for is_at_workstation, _ in groupby(steps, key=_is_at_workstation))
         for is_at_workstation, group in groupby(steps, key=_is_at_workstation):
             if is_at_workstation:
-                yield from map(self._adapt_workstation_step, group)
+                yield from (self._adapt_workstation_step(step) for step in group if step.purpose != "verify-script")
                 continue
             rounds_left -= 1
             note = "" if self._directories or self._has_loose_dir else f" {DRIVE_NOTE}"
@@ -139,6 +139,8 @@ class _Drive:
             self._directories.add(run.file.parent)
             self._outbound[drive.format_copy_command(run.file.parent, self._name_directory(run))] = None
         for path in step.files:
+            if path.name == FALLBACK_RUNNER:
+                continue  # Trust must not come from the drive.
             if run is not None and f"{HOST_DIR}/{path.name}" not in run.command:
                 if path.parent != run.file.parent:
                     self._outbound[f"cp {quote_path(path)} {self._name_directory(run)}/"] = None

@@ -22,6 +22,8 @@ SIGNERS_FILE: Final = "/root/allowed_signers"
 """The trusted keys on a host without the apply command. A file next to the bundle could be replaced along with it."""
 SIGNED_RUNNER: Final = "/root/run-signed"
 """The script that stands in for the apply command on such a host, so that a procedure spells out the checks once."""
+FALLBACK_RUNNER: Final = "verify-and-run"
+"""The same script with the trusted keys in it. A program copies it over the connection that carries its commands."""
 
 
 def format_bundle_command(bundle: str, arguments: str = "", *, signer: str = "", has_verifier: bool = False) -> str:
@@ -52,14 +54,28 @@ def _format_signature_command(signer: str) -> str:
 
 def format_runner_command(signer: str) -> str:
     """Return the command that writes :data:`SIGNED_RUNNER`, which starts a bundle only if ``signer`` has signed it."""
+    return f"printf '%s\\n' {shlex.join(_list_runner_lines(signer))} > {SIGNED_RUNNER}"
+
+
+def format_fallback_runner_command(trust: Trust, directory: str) -> str:
+    """Return the command that writes :data:`FALLBACK_RUNNER` into a directory, whose path is already quoted."""
+    lines = (format_signers_command(trust), *_list_runner_lines(trust.signer))
+    return f"printf '%s\\n' {shlex.join(lines)} > {directory}/{FALLBACK_RUNNER}"
+
+
+def format_command_with_fallback(bundle: str, arguments: str) -> str:
+    """Return the command that verifies and runs a file on a host that may have lost its apply command."""
+    return f"$(command -v {layout.APPLY_COMMAND} || echo sh {FALLBACK_RUNNER}) {bundle} -- {arguments}"
+
+
+def _list_runner_lines(signer: str) -> tuple[str, ...]:
     checksums = layout.CHECKSUMS_FILE
-    lines = (
+    return (
         "set -e",
         _format_signature_command(signer),
         f'grep -qFx "$(sha256sum "$1")" {checksums} || {{ echo "$1 does not match {checksums}" >&2; exit 1; }}',
         'exec sh "$@"',
     )
-    return f"printf '%s\\n' {shlex.join(lines)} > {SIGNED_RUNNER}"
 
 
 def format_signers_command(trust: Trust) -> str:

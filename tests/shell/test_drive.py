@@ -4,6 +4,7 @@ import json
 import re
 import shlex
 import shutil
+import subprocess
 
 import pytest
 
@@ -13,6 +14,7 @@ from bundlegen.record.bundle_commands import SIGNED_RUNNER
 from tests.older import OldRelease
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
+from tests.support.enrollment import write_receipt
 from tests.support.shell.hints import read_report_file
 from tests.support.shell.signing import SIGNER
 
@@ -175,6 +177,28 @@ def test_control_plane_verifies_its_first_bundle_and_leaves_its_receipts(host, s
     assert f"Signed by {SIGNER}" in run(host, f"{command} --ignore etcd --ignore forwarding --ignore system")
     receipts = host.path("/media/prod-create/receipts").iterdir()
     assert {json.loads(file.read_text())["outcome"] for file in receipts} == {"refused", "installed"}
+
+
+def test_program_gets_a_verified_report_from_a_reinstalled_machine(host, site, keys):
+    write_spec(site, make_spec_data(1, trust={"signer": SIGNER, "allowedSigners": "allowed"}, **SANDBOX_FIELDS))
+    (site / "allowed").write_bytes(keys.allowed)
+    signing = ("--sign-key", str(keys.good))
+    run_bundlegen(site, "build", *signing)
+    write_receipt(site / "receipt.json", site / "out/prod/create", "infra0")
+    run_bundlegen(site, "reconcile", "cluster.yaml", "receipt.json")
+    steps = json.loads(run_bundlegen(site, "diagnose", "--json", *signing, expect=6).stdout)["steps"]
+    run_bundlegen(site, "report", *signing)
+    subprocess.run(
+        next(step["command"] for step in steps if "printf" in step["command"]), shell=True, cwd=site, check=True
+    )
+    (step,) = (step for step in steps if step["host"])
+    run(host, "mount -t tmpfs home /root")
+    for file in step["copy"]:
+        shutil.copy(site / file, host.path("/root"))
+    run(host, f"cd /root && {step['command']} && test -s infra0.report.txt")
+    run(host, f"rm {layout.APPLY_COMMAND} && echo >> /root/report.run")
+    assert "does not match" in run(host, f"cd /root && {step['command']}", expect=1)
+    assert "verify-and-run" not in run_bundlegen(site, "diagnose", *signing, expect=6).stdout
 
 
 def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scripts(host, site, keys):

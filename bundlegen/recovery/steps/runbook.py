@@ -13,6 +13,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.plan.model import Plan
+from bundlegen.record import bundle_commands
 from bundlegen.record.bundle_commands import compute_verifier_checksum, format_bundle_command, format_signers_command
 from bundlegen.record.visit import WRITE_BACK_VERBS
 from bundlegen.recovery.assessment import problems
@@ -28,7 +29,7 @@ from bundlegen.recovery.steps.machine_state import Machine, describe_machine
 from bundlegen.recovery.steps.spec_edits import SpecEditor
 from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import Request
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, quote_path
 
 EXIT_UNHEALTHY: Final = 14
 _MAX_ATTEMPTS: Final = 3
@@ -122,7 +123,13 @@ class Runbook:
         return next((change for change in reversed(self.changes) if host in change.bundles), None)
 
     def add_workstation_step(
-        self, description: str, command: Command | str | None, expected: str, *, exit_codes: tuple[int, ...] = (0,)
+        self,
+        description: str,
+        command: Command | str | None,
+        expected: str,
+        *,
+        exit_codes: tuple[int, ...] = (0,),
+        purpose: Purpose = "other",
     ) -> None:
         """Add a step on the workstation."""
         self.steps.append(
@@ -133,6 +140,7 @@ class Runbook:
                 expected=expected,
                 exit_codes=exit_codes,
                 bundlegen_command=command if isinstance(command, Command) else None,
+                purpose=purpose,
             )
         )
 
@@ -332,6 +340,14 @@ class Runbook:
             self._prepare_on_workstation(description, Command("report", SPEC), expected)
         return script
 
+    def _provide_fallback_runner(self, trust: Trust) -> Path:
+        """Return the script that stands in for bundlegen-apply, and add the step that writes it unless there is one."""
+        command = bundle_commands.format_fallback_runner_command(trust, quote_path(self.site.output))
+        if not any(step.command == command for step in self.steps):
+            description = "Write the script that verifies report.run on a reinstalled machine."
+            self._prepare_on_workstation(description, command, "No output.", purpose="verify-script")
+        return self.site.output / bundle_commands.FALLBACK_RUNNER
+
     def run_report_script(
         self, machine: Machine, description: str, expected: str, suffixes: Sequence[str]
     ) -> list[Path]:
@@ -342,11 +358,15 @@ class Runbook:
         run = self._prepare_run(machine, script, f"--host {name}", writes_back=True)
         if any(machine.target == (host.name, host.address) for host in self.site.cluster.all_hosts):
             run = run._replace(arguments="")
-        if is_report and machine.report is None and run.proof != "none" and not machine.is_blank:
+        copy, trust = [], self.site.cluster.trust
+        if is_report and machine.report is None and trust is not None and not machine.is_blank:
             if run.proof == "signature":
-                expected += " If the command is missing, the machine was reinstalled: treat it as gone."
+                # The machine may have been reinstalled since its last receipt.
+                run = run._replace(command=bundle_commands.format_command_with_fallback(script.name, f"--host {name}"))
+                copy.append(self._provide_fallback_runner(trust))
             run = run._replace(proof="either")
-        self._add_run(machine, run, description, expected, fetch=fetch, purpose="report" if is_report else "other")
+        purpose: Purpose = "report" if is_report else "other"
+        self._add_run(machine, run, description, expected, copy=copy, fetch=fetch, purpose=purpose)
         if machine.is_blank and not machine.enrolled_verifier and self._script_trust is not None:
             machine.enrolled_verifier = compute_verifier_checksum(self._script_trust)
         return [item.destination for item in fetch]
@@ -567,12 +587,14 @@ class Runbook:
                 "The files that the specification names exist again.",
             )
 
-    def _prepare_on_workstation(self, description: str, command: Command | str, expected: str) -> None:
+    def _prepare_on_workstation(
+        self, description: str, command: Command | str, expected: str, *, purpose: Purpose = "other"
+    ) -> None:
         """Add a step to the last stay at the workstation, before the operator goes to the hosts."""
         host_steps = []
         while self.steps and self.steps[-1].place != "workstation":
             host_steps.append(self.steps.pop())
-        self.add_workstation_step(description, command, expected)
+        self.add_workstation_step(description, command, expected, purpose=purpose)
         self.steps += reversed(host_steps)
 
     def _find_enrollment_file(self, machine: Machine) -> Path | None:

@@ -81,6 +81,8 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
     elif "cp -p pki/prod.outdated" in command:
         assert model.has_passphrase
         model.files[Path("pki/prod/ca/ca.key")] = "key"
+    elif command.endswith("/verify-and-run"):
+        model.files[Path(command.split()[-1])] = "runner"
     elif "download.sh" in command:
         model.has_downloads = True
     elif command.startswith("bundlegen "):
@@ -170,6 +172,9 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
     elif repetition := re.fullmatch(r"test ! -e \S+/rejoin \|\| \{ (.*); \}", step.command):
         if machine.is_rejoining:
             _on_host(model, replace(step, command=repetition[1]))
+    elif run := re.fullmatch(r"\$\(command -v \S+ \|\| echo sh (\S+)\) report\.run -- (.*)", step.command):
+        assert {run[1], "SHA256SUMS", "SHA256SUMS.sig"} <= machine.files.keys()
+        _run_file(model, machine, "report", run[2].split())
     elif run := re.search(r"(?:^|&& )(sh|/usr/local/sbin/bundlegen-apply) (\S+)\.run(?: -- (.*))?$", step.command):
         _require_signature(model, machine, step.command, run[1], run[2])
         if step.command.endswith(" link"):
