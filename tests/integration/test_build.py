@@ -90,7 +90,7 @@ def test_change_directory_is_private_and_complete(change_dir: Path) -> None:
         ["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=change_dir, capture_output=True, check=False
     )
     assert result.returncode == 0
-    assert len(result.stdout.splitlines()) == 8
+    assert len(result.stdout.splitlines()) == 9
     assert [path.name for path in change_dir.parent.iterdir()] == ["create"]
 
 

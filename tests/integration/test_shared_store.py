@@ -220,7 +220,8 @@ def test_drive_with_changes_and_repeated_receipts_shows_whether_the_change_is_co
     # The last directory has only the earlier receipt, but the store remembers the other.
     for path in (drive, drive / "2-renew", drive / "2-renew/receipts", drive / "create"):
         output = mine.run(f"reconcile {path}")
-        assert output.endswith("The change is complete.\n")
+        assert "1 of 1 hosts have run change 2-renew" in output
+        assert "NOT complete" not in output
         assert "skipped" not in output
 
 

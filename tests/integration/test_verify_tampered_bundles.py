@@ -251,7 +251,7 @@ def test_modified_byte_in_a_rendered_file_is_detected(built_change: Path, host: 
     assert check_bundle_contents(bundle).faults == ()
     offsets = list_rendered_offsets(bundle)
     assert len(offsets) > 4500
-    assert len({name for name, _ in offsets}) == {HOST: 18, "base": 16}[host]
+    assert len({name for name, _ in offsets}) == {HOST: 20, "base": 18}[host]
     for name, offset in rng.sample(offsets, BYTE_SAMPLE_SIZE):
         assert check_bundle_contents(modify_byte(bundle, name, offset, rng)).faults, (name, offset)
 

@@ -334,8 +334,8 @@ def test_member_that_rejects_a_raft_request_is_healthy_only_if_authentication_ex
     script = """
         ERROR=$1 CONF[ADDRESS]=10.0.0.6
         has_no_alarm() { ALARM=unknown HTTP_STATUS=400 HTTP_BODY="etcdserver: ${ERROR}"; }
-        record_verdict() { echo "$2"; }
         report_alarms
+        echo "${CHECK_VERDICT[@]}"
     """
     assert run_with_functions(build_install_script(), script, error) == [verdict]
 

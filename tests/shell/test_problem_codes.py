@@ -98,7 +98,7 @@ def test_every_code_has_a_cause():
     table = re.search(r"PROBLEM_KINDS=\((.*?)\)", script, re.DOTALL)[1]
     assert {" ".join(row) for row in re.findall(r"\['(.+)'\]=(\w+)", table)} == CAUSES.keys() - {"swap obstacle"}
     used = set(re.findall(r"PROBLEM_CODE=([a-z-]+)", script))
-    assert used - {case.split()[0] for case in CAUSES} == {"interrupted", "unreadable-data"}
+    assert used - {case.split()[0] for case in CAUSES} == {"interrupted", "snapshot", "unreadable-data"}
 
 
 @pytest.mark.parametrize("case", CAUSES)

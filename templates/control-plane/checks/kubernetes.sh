@@ -106,8 +106,8 @@ report_missing_images() {
     if [[ "${missing_images} " == *" ${sandbox} "* ]]; then
       hint=$(print_other_sandbox_image_hint "${sandbox}")
     fi
-    hint+="${hint:+$'\n'}kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
-    hint+=" and build again, or import them: $(import_command)"
+    hint+="${hint:+$'\n'}kubeadm will pull them. If no registry is reachable, add them to \`images\`"
+    hint+=" in the specification and build again, or import them: $(import_command)"
     warn_check "the container runtime does not have these images:${missing_images}" "${hint}"
   elif ! has_runtime_settings; then
     record_unknown_runtime_settings images
