@@ -132,9 +132,9 @@ def _list_entries(
 def _render_verifier_conf(cluster: str) -> bytes:
     """Return the bundle.conf with which the bundlegen-apply of every release runs the script, once it has verified it.
 
-    That command wants a bundle of its cluster, for an address of the machine, and of no earlier change than the
-    installed one. A script is for any machine and outlasts every change, so it has the loopback address and the highest
-    change number. select_host.sh refuses to run in the place of another file.
+    bundlegen-apply accepts only a bundle that names its cluster and one of the machine's addresses, and that is not
+    older than the installed change. A script must run on any machine after any change, so it has the loopback address
+    and the highest change number. select_host.sh refuses to run if the script has been renamed.
     """
     values = {
         "KIND": "script",
