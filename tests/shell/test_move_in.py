@@ -43,7 +43,8 @@ def test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back(host):
     host.expect_exit(0, move_in_payload(), "prepare")
     prepared_files = snapshot_host_files(host)
     assert host.path(f"{PKI}/etcd/server.key").exists()
-    assert not host.path(POD_MANIFEST).exists()
+    # kubelet notices the manifest at once only if it is already watching the directory.
+    assert list(host.path(POD_MANIFEST).parent.iterdir()) == []
     host.expect_exit(0, move_in_payload(), "--snapshot", put_snapshot(host, OTHER_SNAPSHOT))
     host.write(DATA_MARKER)
     final = put_snapshot(host)

@@ -90,6 +90,9 @@ start_idle_kubelet() {
   if [[ -e ${POD_MANIFEST} || -e ${HOST_STATE_DIR}/member || -n ${ETCD_BEFORE// /} ]]; then
     return 0
   fi
+  # kubelet can watch only a directory that exists. If it misses the manifest, it finds it up to 20 seconds later
+  # (pkg/kubelet/config/file_linux.go).
+  create_directory "${POD_MANIFEST%/*}"
   enable_kubelet
   if has_journaled_kubelet_file || ! is_kubelet_active; then
     restart_kubelet
