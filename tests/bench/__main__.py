@@ -13,6 +13,7 @@ import statistics
 import sys
 import tempfile
 import time
+import traceback
 from pathlib import Path
 
 from bundlegen.verify import reader
@@ -40,30 +41,38 @@ BY_HAND = Path(__file__).parent / "byhand.sh"
 
 
 def main() -> int:
-    """Run all benchmarks and print their results."""
+    """Run all benchmarks and print their results. Return 1 if one of them has failed."""
+    benchmarks = (
+        lambda work: compare(work, hosts=3, algorithm="RSA-2048", runs=3, goal=0.30),
+        lambda work: compare(work, hosts=40, algorithm="ECDSA-P256", runs=3, goal=0.20),
+        measure_startup,
+        stores.main,
+        growth.main,
+        sites.main,
+        enrolled_sites.main,
+        one_file.main,
+        lambda work: measure_memory(work, hosts=300),
+        images.main,
+        binaries.main,
+        hosts.main,
+        bare_host.main,
+        snapshots.main,
+        leader_stops.main,
+        reports.main,
+        move_in.main,
+        restores.main,
+        playbook.main,
+    )
     print(f"{platform.python_implementation()} {platform.python_version()}, {os.cpu_count()} CPUs")
-    with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
-        work = Path(name)
-        compare(work / "small", hosts=3, algorithm="RSA-2048", runs=3, goal=0.30)
-        compare(work / "large", hosts=40, algorithm="ECDSA-P256", runs=3, goal=0.20)
-        measure_startup()
-        stores.main(work)
-        growth.main(work)
-        sites.main(work)
-        enrolled_sites.main(work)
-        one_file.main(work)
-        measure_memory(work / "memory", hosts=300)
-        images.main(work)
-        binaries.main(work)
-        hosts.main(work)
-        bare_host.main(work)
-        snapshots.main(work)
-        leader_stops.main(work)
-        reports.main(work)
-        move_in.main(work)
-        restores.main(work)
-        playbook.main(work)
-    return 0
+    status = 0
+    for benchmark in benchmarks:
+        with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
+            try:
+                benchmark(Path(name))
+            except Exception:  # A run takes long, so the other benchmarks go on.
+                traceback.print_exc()
+                status = 1
+    return status
 
 
 def compare(work: Path, *, hosts: int, algorithm: str, runs: int, goal: float) -> None:
@@ -116,17 +125,16 @@ def prepare_manual_trees(directory: Path, hosts: int) -> Path:
     return trees
 
 
-def measure_startup() -> None:
+def measure_startup(work: Path) -> None:
     """Print the time that ``bundlegen --version`` takes."""
-    times = [timed(lambda: run([*BUNDLEGEN_ARGV, "--version"], Path.cwd())) for _ in range(21)]
-    bare = [timed(lambda: run([sys.executable, "-c", "pass"], Path.cwd())) for _ in range(21)]
+    times = [timed(lambda: run([*BUNDLEGEN_ARGV, "--version"], work)) for _ in range(21)]
+    bare = [timed(lambda: run([sys.executable, "-c", "pass"], work)) for _ in range(21)]
     ours, python = statistics.median(times), statistics.median(bare)
     print(f"bundlegen --version: {ours:.3f} s (goal 0.150); Python alone {python:.3f} s", flush=True)
 
 
 def measure_memory(work: Path, *, hosts: int) -> None:
     """Print the peak resident memory of a build with ``hosts`` hosts."""
-    work.mkdir()
     write_hosts_spec(work, hosts, "ECDSA-P256")
     before = time.perf_counter()
     peak = peak_memory([*BUNDLEGEN_ARGV, "build", "cluster.yaml"], work)

@@ -6,7 +6,6 @@ import os
 import shutil
 import statistics
 import subprocess
-import sys
 from pathlib import Path
 
 from tests.bench.timing import peak_memory, run, spread, timed
@@ -21,11 +20,7 @@ MAKESELF = ("makeself", "--quiet", "--sha256", "--nomd5", "--nocrc", "--nox11", 
 
 def main(work: Path) -> None:
     """Print the results for three and seven hosts with a 70 MiB image."""
-    # Use a separate process, because memory held by this one would count toward the peak of every child.
-    script = (
-        f"from pathlib import Path; from tests.bench.images import program_image as make; make(Path({str(work)!r}))"
-    )
-    run([sys.executable, "-c", script], work)
+    program_image(work)
     image = work / IMAGE
     few, many = prepare(work / "3", image, 3), prepare(work / "7", image, 7)
     ours, once, more, more_copies = [], [], [], []

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.builds import make_environment
+
+# A process inherits the peak memory of the one that starts it, so the benchmark must not start the command itself.
+_PRINT_PEAK_MEMORY = """
+import resource, subprocess, sys
+subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
+print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+"""
 
 
 class Cost(NamedTuple):
@@ -49,10 +57,4 @@ def spread(times: list[float]) -> str:
 
 def peak_memory(argv: Sequence[str], directory: Path) -> float:
     """Run a command and return the peak resident memory of its largest process, in MiB."""
-    quiet = subprocess.DEVNULL
-    started = subprocess.Popen(argv, cwd=directory, env=make_environment(), stdout=quiet, stderr=quiet)
-    _, status, used = os.wait4(started.pid, 0)
-    started.returncode = os.waitstatus_to_exitcode(status)
-    if started.returncode:
-        raise subprocess.CalledProcessError(started.returncode, argv)
-    return used.ru_maxrss / 1024
+    return int(run([sys.executable, "-S", "-c", _PRINT_PEAK_MEMORY, *argv], directory)) / 1024
