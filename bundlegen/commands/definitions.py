@@ -45,7 +45,7 @@ class CommandDefinition(NamedTuple):
 
 _DIRECTORY_OPTIONS: Final = ("--output", "--pki")
 _REPORTING_OPTIONS: Final = ("--json", "--quiet", "--verbose")
-_BUILD_OPTIONS: Final = (
+BUILD_OPTIONS: Final = (
     "--amend",
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
@@ -93,7 +93,7 @@ COMMAND_DEFINITIONS: Final = {
             (
                 *("--change", "--existing", "--by", "--previous", "--base", "--require-signer", "--allowed-signers"),
                 "--encrypt-ca-key",
-                *_BUILD_OPTIONS,
+                *BUILD_OPTIONS,
             ),
         ),
         CommandDefinition(
@@ -103,7 +103,7 @@ COMMAND_DEFINITIONS: Final = {
             "Builds a bundle for each host that you name, or for all hosts by default. The bundles can run in any "
             "order and restart nothing. With --within, nothing is written unless a certificate is due. If you have "
             "also edited the specification, run bundlegen build first.",
-            ("--within", "--new", *_BUILD_OPTIONS),
+            ("--within", "--new", *BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -113,7 +113,7 @@ COMMAND_DEFINITIONS: Final = {
             "Issues new keys for the host and builds a bundle that removes the failed member and adds a new one, "
             "initially as a learner. If the host still has its data and only its address changed, the existing "
             "member is kept. Nothing restarts on the other hosts.",
-            ("--new", *_BUILD_OPTIONS),
+            ("--new", *BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -123,7 +123,7 @@ COMMAND_DEFINITIONS: Final = {
             "Builds the first change for a running cluster. The specification must describe that cluster, and "
             "pki.ca must point to its CA. Each bundle compares the host with the specification and refuses to run "
             "if they differ. Otherwise, it installs new certificates and bundlegen's files without restarting etcd.",
-            _BUILD_OPTIONS,
+            BUILD_OPTIONS,
             module="build",
         ),
         CommandDefinition(
@@ -141,7 +141,7 @@ COMMAND_DEFINITIONS: Final = {
                 "--require-signer",
                 "--allowed-signers",
                 "--encrypt-ca-key",
-                *_BUILD_OPTIONS,
+                *BUILD_OPTIONS,
             ),
             module="build",
         ),
@@ -154,7 +154,7 @@ COMMAND_DEFINITIONS: Final = {
             "etcd restarts on one host at a time. The change record explains how to update the control planes "
             "between the rounds. To rebuild the latest round instead of building the next one, add --replace. "
             "If pki.ca holds a renewed certificate for the same key, one round without downtime is enough.",
-            ("--now", "--new", "--encrypt-ca-key", *_BUILD_OPTIONS),
+            ("--now", "--new", "--encrypt-ca-key", *BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -205,7 +205,7 @@ COMMAND_DEFINITIONS: Final = {
             summarized_options=(
                 *("--change", "--now", "--snapshot", "--new", "--previous", "--require-signer", "--allowed-signers"),
                 "--encrypt-ca-key",
-                *_BUILD_OPTIONS,
+                *BUILD_OPTIONS,
             ),
         ),
         CommandDefinition(

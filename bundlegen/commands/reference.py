@@ -8,7 +8,12 @@ from functools import cache
 from typing import Final
 
 from bundlegen.bundle import install_script
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_documented_options
+from bundlegen.commands.definitions import (
+    BUILD_OPTIONS,
+    COMMAND_DEFINITIONS,
+    CommandDefinition,
+    list_documented_options,
+)
 from bundlegen.commands.help import format_usage
 from bundlegen.commands.options import DOCUMENTED_OPTIONS, OPERANDS
 from bundlegen.manual.checks import render_checks_page
@@ -20,6 +25,7 @@ _INTRODUCTION: Final = """\
 
 This page contains the help of every command [on the workstation](#on-the-workstation) and
 [on an etcd host](#on-an-etcd-host). For the exit codes, see [Exit codes](scripting.md#exit-codes)."""
+_BUILD_OPTIONS: Final = tuple(name for name in BUILD_OPTIONS if name in DOCUMENTED_OPTIONS)
 
 
 @cache
@@ -34,20 +40,29 @@ def _render_commands() -> str:
         blocks += _render_command(definition)
     blocks += ["### Operands", _render_descriptions("Operand", OPERANDS.items())]
     options = sorted((option.syntax, option.help_text) for option in DOCUMENTED_OPTIONS.values())
-    blocks += ["### Options", _render_descriptions("Option", options), "## On an etcd host"]
+    build_options = f"The *build options* are {_join_options(_BUILD_OPTIONS)}."
+    blocks += ["### Options", build_options, _render_descriptions("Option", options), "## On an etcd host"]
     for title, text in _list_installer_help():
         blocks += [f"### {title}", f"```text\n{text}\n```"]
     return "\n\n".join(blocks) + "\n"
 
 
 def _render_command(definition: CommandDefinition) -> list[str]:
-    options = ", ".join(f"`{name}`" for name in list_documented_options(definition))
+    names = list_documented_options(definition)
+    options = _join_options(names)
+    if set(_BUILD_OPTIONS) <= set(names):
+        own_options = _join_options(name for name in names if name not in _BUILD_OPTIONS)
+        options = f"{own_options}, and the build options" if own_options else "the build options"
     return [
         f"### {definition.command}",
         f"```text\nbundlegen {format_usage(definition)}\n```",
         _format_sentence(f"{definition.summary}. {definition.description}".strip()),
         f"[Options](#options): {options}",
     ]
+
+
+def _join_options(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
 
 
 def _render_descriptions(heading: str, rows: Iterable[tuple[str, str]]) -> str:

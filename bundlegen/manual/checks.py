@@ -13,11 +13,13 @@ label such as ``Globals:``.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from bundlegen.bundle import install_script
 from bundlegen.manual.markdown import escape_text, render_table
+
+_Row = tuple[str, str]
 
 _FUNCTION_COMMENT: Final = r"((?:^#.*\n)+){prefix}_(\w+)\(\)"
 _VERDICT_COMMENT: Final = re.compile(
@@ -27,7 +29,6 @@ _VERDICT_COMMENT: Final = re.compile(
 _DEVELOPER_LABEL: Final = re.compile(r"\b(?:Arguments|Globals|Outputs|Returns|Source):")
 _DEVELOPER_SENTENCE: Final = re.compile(r"\b[a-z]+_[a-z_]+\b(?!`)|\b[A-Z]+_[A-Z_]+\b|^Call ")
 _CITATION: Final = re.compile(r" \([^()]*(?:\.go|CHANGELOG)[^()]*\)")
-_SEE_PREFLIGHT: Final = "See the preflight check."
 
 _PAGE: Final = """\
 # Checks
@@ -94,36 +95,39 @@ def render_checks_page() -> str:
     control_plane_table = _read_check_table(control_plane_script)
     control_plane_functions = _describe_functions(control_plane_script, "check")
     image_script = install_script.build_image_script().decode()
-    preflight_descriptions = {name: functions[name] for name in preflight if name in functions}
+    preflight_rows = _make_rows(preflight, functions, mandatory)
+    control_plane_rows = _make_rows(
+        _select_checks(control_plane_table, "preflight"),
+        control_plane_functions,
+        _select_checks(control_plane_table, "mandatory"),
+    )
+    control_plane_health_rows = _make_rows(
+        ["components", "kubeadm-config", "member-list"],
+        control_plane_functions | _describe_verdicts(control_plane_script),
+    )
+    hygiene = _read_words(image_script, "HYGIENE_CHECKS")
     return _PAGE.format(
-        preflight=_render_checks(preflight, functions, mandatory),
-        health=_render_checks(health, _replace_repetitions(health, preflight_descriptions)),
-        control_plane=_render_checks(
-            _select_checks(control_plane_table, "preflight"),
-            _replace_repetitions(control_plane_functions, preflight_descriptions),
-            _select_checks(control_plane_table, "mandatory"),
-        ),
-        control_plane_health=_render_checks(
-            ["components", "kubeadm-config", "member-list"],
-            control_plane_functions | _describe_verdicts(control_plane_script),
-        ),
-        hygiene=_render_checks(
-            _read_words(image_script, "HYGIENE_CHECKS"), _describe_functions(image_script, "hygiene")
-        ),
+        preflight=_render_checks(preflight_rows),
+        health=_render_checks(_make_rows(health, health), _make_rows(preflight, functions)),
+        control_plane=_render_checks(control_plane_rows, preflight_rows),
+        control_plane_health=_render_checks(control_plane_health_rows),
+        hygiene=_render_checks(_make_rows(hygiene, _describe_functions(image_script, "hygiene"))),
     )
 
 
-def _replace_repetitions(descriptions: Mapping[str, str], preflight: Mapping[str, str]) -> dict[str, str]:
-    """Replace each description that the table of preflight checks already has with a reference to that table."""
-    return {name: _SEE_PREFLIGHT if text == preflight.get(name) else text for name, text in descriptions.items()}
-
-
-def _render_checks(names: Iterable[str], descriptions: Mapping[str, str], mandatory: Collection[str] = ()) -> str:
+def _make_rows(names: Iterable[str], descriptions: Mapping[str, str], mandatory: Collection[str] = ()) -> list[_Row]:
     rows = []
     for name in sorted(names):
         description = escape_text(descriptions.get(name, ""))
         rows.append((f"`{name}`", f"{description} **Cannot be ignored.**" if name in mandatory else description))
-    return render_table(("Check", "Description"), rows)
+    return rows
+
+
+def _render_checks(rows: Sequence[_Row], preflight_rows: Collection[_Row] = ()) -> str:
+    """Return the table of the rows. Those that the table of preflight checks already has are only named below it."""
+    table = render_table(("Check", "Description"), [row for row in rows if row not in preflight_rows])
+    shared_names = ", ".join(row[0] for row in rows if row in preflight_rows)
+    return f"{table}\n\nThese [preflight checks](#preflight-checks) run too: {shared_names}." if shared_names else table
 
 
 def _read_check_table(script: str) -> dict[str, list[str]]:

@@ -97,7 +97,7 @@ def test_every_pointer_in_the_rendered_manual_names_a_topic(sections: list[Secti
 def test_every_check_field_and_exit_code_is_a_topic(sections: list[Section]) -> None:
     pages = render_generated_pages()
     names = re.findall(r"^\| `(\S+)` \|", pages["checks"] + pages["fields"], re.MULTILINE)
-    assert len(names) > 200
+    assert len(names) > 190
     for name in (*names, "0", "4", "11", "14", "130"):
         blocks = [block for section in find_topic(sections, name) for block in section.blocks]
         rows = [row for block in blocks if isinstance(block, PageTable) for row in block.rows]
