@@ -22,6 +22,7 @@ MOVED_SECTIONS: Final = {
     "commands-exit-codes-and-file-formats": "scripting",
     "if-the-first-boot-fails": "golden-images/the-first-boot",
     "limits": "recovery/limits-of-a-diagnosis",
+    "move-a-member-to-a-faster-machine": "operations/replace",
     "options": "recovery/options-of-diagnose",
     "the-specification": "fields",
 }
