@@ -86,8 +86,8 @@ list_addresses_before_removal() {
 # Returns:
 #   1 if there is no such difference.
 describe_outdated_members() {
-  local urls=${1-} url name address current=' '
-  for url in ${urls}; do
+  local url_list=${1-} url name address current=' '
+  for url in ${url_list}; do
     current+="$(address_of_url "${url}") "
   done
   for name in "${ABSENT_MEMBERS[@]}"; do

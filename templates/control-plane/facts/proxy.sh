@@ -130,14 +130,14 @@ describe_cut_off_members() {
 
 # Prints how to let the API server bypass the proxy.
 print_proxy_hint() {
-  local name addresses='' place
+  local name address_list='' place
   for name in "${CUT_OFF_MEMBERS[@]}"; do
-    addresses+=,${MEMBER_ADDRESS[${name}]}
+    address_list+=,${MEMBER_ADDRESS[${name}]}
   done
   place="in $(print_api_server_manifest_path), or in apiServer.extraEnvs if cluster.yaml sets it"
   if ! is_control_plane; then
     place='in the shell that runs kubeadm, or in apiServer.extraEnvs if cluster.yaml sets it'
   fi
-  printf 'Append "%s" to NO_PROXY, or to no_proxy if only that is set, %s.\n' "${addresses}" "${place}"
+  printf 'Append "%s" to NO_PROXY, or to no_proxy if only that is set, %s.\n' "${address_list}" "${place}"
   printf 'If that proxy does reach the members, pass: --ignore proxy'
 }

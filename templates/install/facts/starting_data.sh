@@ -65,7 +65,7 @@ select_starting_data() {
 classify_data_in_place() {
   local _result=$1 _class=none
   if has_other_move_in; then
-    _class=other-restore
+    _class='other-restore'
   elif has_foreign_data; then
     _class=foreign
   elif [[ ${CONF[OPERATION]} == restore ]] && has_restored_data; then
@@ -86,7 +86,7 @@ classify_set_aside_data() {
   elif ! can_move_data_back; then
     _class=stranded
   elif is_moving_in && is_from_other_move_in "${SET_ASIDE_DIRS[0]}"; then
-    _class=other-restore
+    _class='other-restore'
   fi
   printf -v "${_result}" '%s' "${_class}"
 }
