@@ -157,7 +157,7 @@ def test_steps_do_not_rely_on_a_signer_that_was_edited_after_the_enrollment(host
 def test_image_of_a_production_cluster_is_baked_before_its_hosts_enroll(host, site, keys):
     write_production_spec(site, keys)
     words = re.findall(r"^  bundlegen (.*)$", run_bundlegen(site, "packer").stdout, re.MULTILINE)[0].split()
-    run_bundlegen(site, *words)
+    run_bundlegen(site, *(str(keys.good) if word == "KEY" else word for word in words))
     shutil.copy(site / "out/prod/packer/base/base.run", host.path("/media"))
     run(host, "sh /media/base.run -- bake")
     enroll(host, site)

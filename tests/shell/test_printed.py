@@ -69,7 +69,8 @@ def test_inline_commands_succeed(host, tmp_path):
         # The fake etcd cannot grant the maintenance lock. tests/e2e/test_maintain.py runs this verb.
         # A single member cannot rejoin. tests/e2e/test_rejoin.py runs that verb from report.run.
         # Only a control plane has a link to etcd. test_link.py runs that verb.
-        if not command.endswith((" maintain", " rejoin", " link"))
+        # Only a clone of a golden image has a first boot. tests/e2e/test_bake.py starts that service.
+        if not command.endswith((" maintain", " rejoin", " link", " bundlegen-firstboot"))
     )
     for command in dict.fromkeys(["sh infra0.run", *commands]):
         # The sandbox has a single member, whose reboot always causes downtime.
@@ -81,13 +82,18 @@ def test_inline_commands_succeed(host, tmp_path):
 
 
 @pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
-def test_commands_for_signed_and_sealed_bundles_succeed(host, keys, tmp_path):
-    apply, unseal = read_host_blocks("protect-bundles.md")
+def test_command_for_signed_bundles_succeeds(host, keys, tmp_path):
+    apply, _ = read_host_blocks("protect-bundles.md")
     (tmp_path / "allowed_signers").write_bytes(keys.allowed)
     trust = {"signer": SIGNER, "allowedSigners": "../allowed_signers"}
     build_onto_usb_drive(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)
     for command in ("sh infra0.run", apply):
         run_command(host, command)
+
+
+@pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
+def test_command_for_sealed_bundles_succeeds(host, tmp_path):
+    _, unseal = read_host_blocks("protect-bundles.md")
     build_onto_usb_drive(host, tmp_path / "sealed", "--seal")
     run_cli_in_process(
         tmp_path / "sealed", "unlock-codes", "prod-etcd", "--file", str(host.path(USB_DIR) / "codes.txt")

@@ -88,8 +88,9 @@ def test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request(host, si
 def test_switch_refuses_members_with_different_cluster_ids(host, site):
     payload = make_move_in_payload(MEMBERS=f"etcd0={MEMBER_ADDRESS} etcd1={PEER_ADDRESS}")
     stop_and_restore(site, payload)
+    # Unlike a bundle, this does not raise the revision.
     site.start_member_of_other_cluster("/media/final.db")
-    assert host.expect_refusal(payload) == {"snapshot"}
+    assert host.expect_refusal(payload) == {"snapshot", "revisions"}
 
 
 @pytest.mark.long("the switch also refuses a running API server, and a snapshot that lacks its last write")
