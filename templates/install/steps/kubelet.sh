@@ -313,7 +313,22 @@ restart_etcd_if_needed() {
     stop_etcd_sandbox
   fi
   for pid in "${outdated_pids[@]}"; do
-    terminate_etcd_process "${pid}"
+    end_etcd_process "${pid}"
+  done
+}
+
+# Terminates an etcd process, and kills it unless it exits within ETCD_STOP_SECONDS. etcd can hang after it has closed
+# its client port, and kubelet does not start the next one until it has exited.
+# Arguments: the process ID.
+end_etcd_process() {
+  local pid=$1 polls_left=$((ETCD_STOP_SECONDS * 5))
+  terminate_etcd_process "${pid}"
+  while find_etcd_processes && [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]]; do
+    if ((polls_left-- == 0)); then
+      terminate_etcd_process "${pid}" KILL
+      return 0
+    fi
+    sleep 0.2
   done
 }
 
