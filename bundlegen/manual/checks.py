@@ -124,7 +124,7 @@ def _make_rows(names: Iterable[str], descriptions: Mapping[str, str], mandatory:
 
 
 def _render_checks(rows: Sequence[_Row], preflight_rows: Collection[_Row] = ()) -> str:
-    """Return the table of the rows. Those that the table of preflight checks already has are only named below it."""
+    """Return a table of checks, followed by the names of any that are described among the preflight checks."""
     table = render_table(("Check", "Description"), [row for row in rows if row not in preflight_rows])
     shared_names = ", ".join(row[0] for row in rows if row in preflight_rows)
     return f"{table}\n\nThese [preflight checks](#preflight-checks) run too: {shared_names}." if shared_names else table
