@@ -18,7 +18,10 @@ HOST_CHECKS = [
     "swap", "tools", "hostname", "clock", "ports", "source", "leftovers", "boot", "disk", "data-dir", "data-mount",
     "containers",
 ]  # fmt: skip
-DETAILED_CHECKS = ["member-list", "alarms", "leader", "database", "past", "cluster-id", "one-leader", "voters", "hash"]
+DETAILED_CHECKS = [
+    "member-list", "alarms", "leader", "database", "fragmentation", "disk-latency", "maintenance", "past", "cluster-id",
+    "one-leader", "voters", "hash",
+]  # fmt: skip
 OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "sed", "find", "ps")
 
 
