@@ -101,14 +101,14 @@ def test_hint_for_missing_keys_depends_on_the_data_that_the_host_has(host):
         hint = host.expect_exit(11, with_host_keys(payload)).partition("host-keys: ")[2].partition("error: ")[0]
         return re.findall(r"bundlegen ([a-z]+)", hint)
 
-    assert list_advised_commands(Payload()) == ["enroll", "diagnose"]
-    assert list_advised_commands(restore_payload(b"snapshot")) == ["enroll", "restore", "diagnose"]
+    assert list_advised_commands(Payload()) == ["enroll", "diagnose", "report"]
+    assert list_advised_commands(restore_payload(b"snapshot")) == ["enroll", "restore", "diagnose", "report"]
     host.expect_exit(0, create_with_enrolled_keys(host)[0])
     host.execute("/bin/sh", "-c", "systemctl stop kubelet; kill $(cat /var/stub/etcd-pid)")
     for directory in (CLUSTER_STATE_DIR, "/etc/kubernetes"):
         shutil.rmtree(host.path(directory))
     assert list_advised_commands(Payload()) == ["enroll", "renew"]
-    assert list_advised_commands(restore_payload(b"snapshot")) == ["enroll", "restore", "diagnose"]
+    assert list_advised_commands(restore_payload(b"snapshot")) == ["enroll", "restore", "diagnose", "report"]
 
 
 @LONG
