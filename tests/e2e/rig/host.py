@@ -18,7 +18,15 @@ from tests.e2e.rig.nspawn import Container
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX, HUGE_PAGES_ENV
 
 # These paths change whenever a host runs, and the installer does not write to them.
-RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")
+RESTLESS = (
+    "/var/log",
+    "/var/lib/containerd",
+    "/var/lib/kubelet",
+    "/var/lib/systemd",
+    "/var/tmp",
+    "/etc/mtab",
+    "/var/cache/ldconfig",  # It records the root's device number, which depends on this machine's other mounts.
+)
 BOOT_PATIENCE = 180  # Seconds. A first boot may include installing a member.
 POWER_OFF_PATIENCE = 60  # Seconds. On a busy machine, killed processes are slow to exit.
 
