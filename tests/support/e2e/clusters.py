@@ -102,12 +102,17 @@ class BuiltCluster:
         return replace(self, change_name=change)
 
     def import_receipts(self, hosts: Mapping[str, Host]) -> None:
-        """Import the newest install receipt of each host into the store."""
+        """Import each host's newest install receipt, and those of any later `link`, into the store."""
         files = []
         for name, host in hosts.items():
-            receipts = sorted(host.path(f"/var/lib/bundlegen/{self.name}/receipts").glob("*-install.json"))
+            receipt_dir = host.path(f"/var/lib/bundlegen/{self.name}/receipts")
+            install = max(receipt_dir.glob("*-install.json"))
             files.append(self.directory / f"{self.change_name}-{name}.json")
-            files[-1].write_bytes(receipts[-1].read_bytes())
+            files[-1].write_bytes(install.read_bytes())
+            for link in sorted(receipt_dir.glob("*-link.json")):
+                if link > install:
+                    files.append(self.directory / link.name)
+                    files[-1].write_bytes(link.read_bytes())
         run_bundlegen(["reconcile", str(self.change_dir), *map(str, files), "--pki", "pki"], self.directory)
 
     def _build_change(self, *args: str) -> Self:
