@@ -9,7 +9,7 @@ from bundlegen.record.procedure import StepKind
 
 
 class KindProperties(NamedTuple):
-    """What all steps of one kind have in common.
+    """The properties that all steps of one kind share.
 
     Attributes:
         recovery: What ``diagnose`` does with such a step on a named host. It runs the host's ``bundle``, or the step's
