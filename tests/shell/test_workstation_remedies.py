@@ -136,17 +136,17 @@ def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(site):
 
 @pytest.mark.long("tests only a hint")
 @pytest.mark.parametrize(
-    ("required", "command"),
+    ("required", "commands"),
     [
-        ("2-adopt", "bundlegen adopt cluster.yaml --amend 2-adopt"),
-        ("2-add", "bundlegen replace cluster.yaml infra0"),
-        ("2-restore", "bundlegen restore cluster.yaml --snapshot FILE"),
+        ("2-adopt", ["bundlegen adopt cluster.yaml --amend 2-adopt"]),
+        ("2-add", ["bundlegen replace cluster.yaml infra0"]),
+        ("2-restore", ["bundlegen restore cluster.yaml --snapshot FILE", "bundlegen report cluster.yaml"]),
     ],
 )
-def test_correction_hint_ends_with_the_command_for_the_required_change(host, required, command):
+def test_correction_hint_ends_with_the_commands_for_the_required_change(host, required, commands):
     output = host.expect_exit(11, configure_payload("3-configure", after=required, required=required))
     hint = output.partition("error: history: ")[2].partition("error: ")[0]
-    assert find_commands(hint)[-1] == command
+    assert find_commands(hint)[-len(commands) :] == commands
 
 
 @pytest.mark.long("tests only a hint")
