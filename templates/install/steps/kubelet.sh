@@ -317,8 +317,8 @@ restart_etcd_if_needed() {
   done
 }
 
-# Terminates an etcd process, and kills it unless it exits within ETCD_STOP_SECONDS. etcd can hang after it has closed
-# its client port, and kubelet does not start the next one until it has exited.
+# Sends SIGTERM to an etcd process, and SIGKILL if it is still running after ETCD_STOP_SECONDS. etcd can hang after it
+# has closed its client port, and kubelet does not start a new container until the old one has exited.
 # Arguments: the process ID.
 end_etcd_process() {
   local pid=$1 polls_left=$((ETCD_STOP_SECONDS * 5))
