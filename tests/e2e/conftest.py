@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
 from tests.support.e2e.data_comparison import assert_same_data
+from tests.support.e2e.etcd_events import list_events
 from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
 
 BootHosts = Callable[..., list[Host]]
@@ -45,6 +46,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Start the modules of FIRST_MODULES first, in that order."""
     rank = {f"test_{name}.py": index for index, name in enumerate(FIRST_MODULES)}
     items.sort(key=lambda item: rank.get(item.path.name, len(rank)))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add the events in etcd's logs to the report of a failed test."""
+    report = yield
+    if report.failed and report.when == "call" and isinstance(session := item.funcargs.get("session"), Session):
+        report.sections += [(f"etcd on {host.name}", list_events(host)) for host in session.hosts if host.is_up]
+    return report
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -23,6 +23,7 @@ import uuid
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
 from itertools import pairwise
 from pathlib import Path
 from types import TracebackType
@@ -54,6 +55,10 @@ class Report:
     """The number of failed writes, by endpoint and reason."""
     longest_gap: float = 0
     """The longest time between two acknowledgments, in seconds. It is at least about one tick."""
+    idle_at: list[str] = field(default_factory=list)
+    """The time of each idle tick in UTC, for comparison with etcd's logs."""
+    writer_delay: float = 0
+    """The longest delay of a tick, in seconds. A long one means that this machine was stalled."""
 
     @property
     def failed(self) -> int:
@@ -190,12 +195,14 @@ class Diary:
         self._latencies: dict[int, float] = {}
         self._acknowledged_at: list[float] = []
         self._refused: dict[str, Counter[str]] = {}
-        self._ticks = 0
+        self._tick_times: list[str] = []
+        self._longest_delay = 0.0
 
-    async def tick(self) -> None:
-        """Put one key through each endpoint, and wait for all results."""
-        number, start = self._ticks, time.monotonic()
-        self._ticks += 1
+    async def tick(self, due: float) -> None:
+        """Put one key through each endpoint, and wait for all results. ``due`` is the tick's planned monotonic time."""
+        number, start = len(self._tick_times), time.monotonic()
+        self._tick_times.append(datetime.now(UTC).time().isoformat("milliseconds"))
+        self._longest_delay = max(self._longest_delay, start - due)
 
         async def put(index: int, endpoint: str) -> None:
             key, value = f"{self._prefix}{number:08}/{index}", f"{number} through {endpoint}"
@@ -217,11 +224,13 @@ class Diary:
         for endpoint in self.endpoints:
             stored = await self._read(endpoint)
             lost |= {key for key, value in self._acknowledged.items() if stored.get(key) != value}
-        idle = [number for number in range(self._ticks) if number not in self._latencies]
+        ticks = len(self._tick_times)
+        idle = [number for number in range(ticks) if number not in self._latencies]
         refused = {endpoint: dict(reasons) for endpoint, reasons in self._refused.items()}
         slowest = round(max(self._latencies.values(), default=0), 3)
         gap = round(max((later - earlier for earlier, later in pairwise(self._acknowledged_at)), default=0), 3)
-        return Report(self._ticks, len(self._acknowledged), sorted(lost), idle, slowest, refused, gap)
+        idle_at, delay = [self._tick_times[number] for number in idle], round(self._longest_delay, 3)
+        return Report(ticks, len(self._acknowledged), sorted(lost), idle, slowest, refused, gap, idle_at, delay)
 
     async def _read(self, endpoint: str) -> dict[str, str]:
         stored: dict[str, str] = {}
@@ -254,7 +263,7 @@ def _message(answer: str) -> str:
 async def _write(credentials: Path, tick: float, endpoints: Sequence[str]) -> None:
     """Write until standard input is closed. Each line of input replaces the list of endpoints."""
     diary = Diary(Client(credentials), endpoints)
-    await diary.tick()
+    await diary.tick(time.monotonic())
     print("writing", flush=True)
     running: set[asyncio.Task[None]] = set()
     next_line = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
@@ -265,7 +274,7 @@ async def _write(credentials: Path, tick: float, endpoints: Sequence[str]) -> No
                 break
             diary.endpoints = new_endpoints
             next_line = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
-        task = asyncio.create_task(diary.tick())
+        task = asyncio.create_task(diary.tick(due))
         running.add(task)
         task.add_done_callback(running.discard)
         due += tick
