@@ -20,34 +20,62 @@ POD_START_ERROR=''      # What kubelet last logged about a start of the Pod, whi
 POD_START_ERROR_LINE='' # That line of the log, with its time.
 POD_START_ERROR_COUNT=0 # How many such errors kubelet has logged since counting began.
 
-# Determines whether etcd must restart, by comparing the installed files with their backups in ORIGINAL_FILES.
+# Decides how etcd must restart. It looks at nothing but its arguments.
+# Arguments:
+#   The Pod: `none` if no etcd ran from a manifest before, `same` or `changed`.
+#   The container runtime: `same` or `changed`.
+#   The files that etcd reads only when it starts: `same` or `changed`.
+# Outputs:
+#   The values of EXPECTED_RESTART, MUST_STOP_ETCD and RUNTIME_CHANGES.
+decide_restart() {
+  local pod=$1 runtime=$2 files=$3 runtime_changes=no
+  if [[ ${runtime} == changed ]]; then
+    runtime_changes=yes
+  fi
+  if [[ ${pod} == none ]]; then
+    printf 'no no no'
+  elif [[ ${pod} == changed ]]; then
+    # A new Pod rereads all files anyway, so no separate restart is needed.
+    printf 'pod no %s' "${runtime_changes}"
+  elif [[ ${files} == changed ]]; then
+    printf 'container yes %s' "${runtime_changes}"
+  elif [[ ${runtime} == changed ]]; then
+    printf 'container no yes'
+  else
+    printf 'no no no'
+  fi
+}
+
+# Compares the installed files with their backups in ORIGINAL_FILES, and decides how etcd must restart.
 # Call load_rollback_state first.
 # Globals: EXPECTED_RESTART, MUST_STOP_ETCD, RUNTIME_CHANGES
 detect_expected_restart() {
-  local conf_file=${CONF[STATE_DIR]}/bundle/bundle.conf
-  local original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-} original_ca=${ORIGINAL_FILES[${CA_FILE}]-}
-  EXPECTED_RESTART=no
-  MUST_STOP_ETCD=no
-  RUNTIME_CHANGES=no
+  local conf_file=${CONF[STATE_DIR]}/bundle/bundle.conf original_ca=${ORIGINAL_FILES[${CA_FILE}]-}
+  local pod runtime=same files=same
+  pod=$(classify_pod_change)
+  if [[ ${pod} != none ]]; then
+    if ! is_same_runtime "${ORIGINAL_FILES[${conf_file}]-}" "${conf_file}"; then
+      runtime=changed
+    fi
+    if { [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; } || has_changed_etcd_file; then
+      files=changed
+    fi
+  fi
+  read -r EXPECTED_RESTART MUST_STOP_ETCD RUNTIME_CHANGES <<< "$(decide_restart "${pod}" "${runtime}" "${files}")"
+}
+
+# Prints how the Pod manifest differs from its backup in ORIGINAL_FILES, for decide_restart.
+classify_pod_change() {
+  local original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-}
   if ! is_live_system || [[ ${original_manifest} == absent ]]; then
-    return 0
-  fi
-  # Before the first manifest is written, there is no etcd that new binaries could affect.
-  if has_managed_binaries && [[ -z ${original_manifest} && ! -e ${POD_MANIFEST} ]]; then
-    return 0
-  fi
-  if ! is_same_runtime "${ORIGINAL_FILES[${conf_file}]-}" "${conf_file}"; then
-    EXPECTED_RESTART=container
-    RUNTIME_CHANGES=yes
-  fi
-  if { [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; } || has_changed_etcd_file; then
-    EXPECTED_RESTART=container
-    MUST_STOP_ETCD=yes
-  fi
-  if [[ -f ${original_manifest} ]] && ! is_same_pod "${original_manifest}" "${POD_MANIFEST}"; then
-    # A new Pod rereads all files anyway, so no separate restart is needed.
-    EXPECTED_RESTART=pod
-    MUST_STOP_ETCD=no
+    printf none
+  elif has_managed_binaries && [[ -z ${original_manifest} && ! -e ${POD_MANIFEST} ]]; then
+    # Before the first manifest is written, there is no etcd that new binaries could affect.
+    printf none
+  elif [[ -f ${original_manifest} ]] && ! is_same_pod "${original_manifest}" "${POD_MANIFEST}"; then
+    printf changed
+  else
+    printf same
   fi
 }
 

@@ -79,64 +79,6 @@ declare -rA TASK_STEPS=(
 readonly OFFLINE_ROOT_STEPS=" place_files create_data_dir move_data_back retire_replaced_member_data \
   install_pod_manifest "
 
-# Determines this host's task from bundle.conf and from the current state of the host.
-# Globals: sets TASK, IS_RETURNING_MEMBER and IS_REVIVING.
-select_task() {
-  derive_task_from_bundle
-  IS_RETURNING_MEMBER=no
-  if can_reinstate_member; then
-    IS_RETURNING_MEMBER=yes
-    TASK=create
-  elif [[ ${TASK} == join ]] && has_managed_binaries && is_live_system && has_wal && is_change_complete; then
-    # Repairing a binary restarts etcd, and `join` has neither that step nor the quorum check.
-    TASK=configure
-  elif [[ ${TASK} == renew ]] && has_runtime_to_restore; then
-    TASK=configure
-  fi
-  if [[ ${TASK} == trust && ${CONF[CA_ROUND]} == renewal && ${DOWNTIME} == yes ]]; then
-    # With expired certificates, the members may still serve old connections, but their quorum cannot be checked.
-    TASK=trust_now
-  fi
-  IS_REVIVING=no
-  if needs_revival; then
-    # The task must install all files and start etcd.
-    IS_REVIVING=yes
-    case ${TASK} in
-      renew | join | adopt) TASK=configure ;;
-      *) ;;
-    esac
-    if [[ ${TASK} == configure ]] && has_skipped_minor_upgrade; then
-      TASK=upgrade
-    fi
-  elif [[ ${TASK} == replace ]] && is_live_system && has_wal; then
-    if is_change_complete; then
-      # Running the bundle again only reinstalls missing files.
-      TASK=configure
-    elif can_move_member; then
-      TASK=move
-    fi
-  fi
-}
-
-# Succeeds if this bundle is the installed one, and a file of the runtime is lost or containerd is not running.
-# `renew` leaves those alone, so a second run of such a bundle becomes a repair, with the quorum check.
-has_runtime_to_restore() {
-  local path
-  if ! has_managed_binaries || ! is_live_system || has_interrupted_transaction \
-    || [[ $(sha256 "${HOST_STATE_DIR}/bundle/MANIFEST") != "${PAYLOAD_DIGEST}" ]]; then
-    return 1
-  fi
-  # A host that has skipped an upgrade with --ignore must not get it without the checks of an upgrade.
-  if [[ ${CONF[ETCD_IMAGE]##*:} != "$(manifest_image "${POD_MANIFEST}" 2> /dev/null | sed -E 's/.*://')" ]]; then
-    return 1
-  fi
-  for path in "${CONTAINERD_UNIT}" "${CONTAINERD_CONFIG}" "${KUBELET_UNIT}"; do
-    [[ -f ${path} ]] || return 0
-  done
-  find_outdated_binaries
-  ((${#OUTDATED_BINARIES[@]} > 0)) || ! is_containerd_active_and_enabled
-}
-
 # Succeeds if this bundle is completely installed, so that running it would change nothing.
 # Globals: sets DESIRED_FILES and MISSING_FILES, and for a restore those of select_starting_data.
 is_already_installed() {
