@@ -17,6 +17,7 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
+from tests.support.e2e.controllers import assert_controllers_act
 from tests.support.e2e.data_comparison import assert_same_data
 from tests.support.e2e.etcd_events import list_events
 from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
@@ -82,12 +83,19 @@ def session(worker_session: Session) -> Iterator[Session]:
 
 
 @pytest.fixture(autouse=True)
-def _compare_members(request: pytest.FixtureRequest) -> Iterator[None]:
-    """End each test by comparing the hashes of the members that it leaves serving."""
+def _judge_as_users(request: pytest.FixtureRequest) -> Iterator[None]:
+    """End each test by checking what the site's users would notice.
+
+    The test's clients have lost no acknowledged write, and each of their watches got every one, once and in order. The
+    members that are left serving have the same data. Where an API server is left ready, the controllers act.
+    """
     session = request.getfixturevalue("session") if "session" in request.fixturenames else None
     yield
     if session is not None:
+        faults, session.client_faults = session.client_faults, []
+        assert faults == []
         assert_same_data(session)
+        assert_controllers_act(session)
 
 
 @pytest.fixture(scope="session")

@@ -113,7 +113,7 @@ def test_leader_keeps_running_if_the_others_cannot_reach_each_other(running: Run
 @pytest.mark.long("tests the write load generator, not the product")
 def test_writer_detects_downtime_and_lost_writes(running: RunningCluster) -> None:
     hosts = [running.hosts["infra0"], running.hosts["infra1"]]
-    with running.background_writer() as writer:
+    with running.background_writer(may_lose_writes=True) as writer:
         time.sleep(1)
         for host in hosts:
             host.exec(["pkill", "-STOP", "--exact", "etcd"])

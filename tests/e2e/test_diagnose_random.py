@@ -235,7 +235,7 @@ def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, 
     faults = list(zip(chance.sample(sorted(FAULTS), 2), chance.sample(sorted(MEMBERS), 2), strict=True))
     # A swap needs both machines and their data.
     faults.sort(key=lambda fault: fault[0] not in ("disks_swapped", "snapshot_taken"))
-    with Writer(session, site.endpoints, credentials) as writer:
+    with Writer(session, site.endpoints, credentials, may_lose_writes=True) as writer:
         site.collect_reports()
         for fault, host in faults:
             time.sleep(1)

@@ -18,10 +18,10 @@ from tests.e2e.rig import cache
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.rootfs import rootfs
 
-# Debian 13 has etcd 3.5.16. It serves /livez and /readyz (added in 3.5.11), which the probes of Kubernetes 1.31 and
-# later use, and accepts the flags of kubeadm up to 1.33. Debian 12's etcd 3.4 does neither. BUNDLEGEN_E2E_ETCD_SUITE
-# selects another suite. An image's tag does not reflect the etcd version in it.
-ETCD_SUITE = os.environ.get("BUNDLEGEN_E2E_ETCD_SUITE", "trixie")
+# Sid has Debian's newest etcd. Like every release since 3.5.18, it keeps serving watches after SIGTERM, which the
+# 3.5.16 of Debian 13 does not. Debian 12's etcd 3.4 lacks /livez and /readyz, which the probes of Kubernetes 1.31 and
+# later use. BUNDLEGEN_E2E_ETCD_SUITE selects another suite. An image's tag does not reflect the etcd version in it.
+ETCD_SUITE = os.environ.get("BUNDLEGEN_E2E_ETCD_SUITE", "sid")
 OLD_ETCD_SUITE = "bookworm"
 
 REGISTRY_SUITE = "bookworm"

@@ -39,6 +39,8 @@ class Session:
         self._keeper = Keeper()
         network.make(self._keeper)
         self.hosts: list[Host] = []
+        self.client_faults: list[str] = []
+        """What the clients in this session's network have lost or missed since the last test ended."""
         atexit.register(self.close)
 
     def __enter__(self) -> Self:

@@ -1,8 +1,9 @@
-"""A client that writes to etcd continuously and verifies every write afterward.
+"""A client that continuously writes to etcd and watches it, and verifies every write afterward.
 
-Twice a second, it puts a unique key through each endpoint, using a new TLS connection every time. At the end, it reads
-all keys back through each endpoint. It reports the acknowledged writes that were lost, and the ticks in which no
-endpoint accepted a write.
+Twice a second, it puts a unique key through each endpoint, using a new TLS connection every time. It also keeps a watch
+open on each endpoint (watcher.py). At the end, it reads all keys back through each endpoint. It reports the
+acknowledged writes that were lost or that a watch missed, and the ticks in which no endpoint accepted a write. The
+closing fixture of the tests fails on the first two. Whether downtime is acceptable is up to the test:
 
     with Writer(session, cluster.endpoints.split(","), keys_of(host, directory)) as writer:
         ...  # Change the cluster.
@@ -21,7 +22,7 @@ import sys
 import time
 import uuid
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
 from itertools import pairwise
@@ -30,13 +31,25 @@ from types import TracebackType
 from typing import Any, Self
 from urllib.parse import urlsplit
 
+from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
+from tests.e2e.rig.watcher import (
+    CREDENTIALS,
+    KEEPALIVE_SECONDS,
+    KEEPALIVE_TIMEOUT_SECONDS,
+    EventLog,
+    etcdctl_argv,
+    keep_watching,
+)
 
 TICK = 0.5  # Seconds. This is shorter than an etcd restart, and a higher rate would cost CPU time.
 PATIENCE = 10  # Seconds. etcd times out a proposal after 7 s.
 PAGE = 500
-CREDENTIALS = ("ca.crt", "client.crt", "client.key")
+# Seconds. A watch on a member that has lost power resumes only when its keepalive has failed.
+WATCH_PATIENCE = KEEPALIVE_SECONDS + KEEPALIVE_TIMEOUT_SECONDS + 30
+# Seconds. An event is this late only if nothing but the keepalive has ended a dead connection.
+STALLED_WATCH = KEEPALIVE_SECONDS - 5
 
 
 @dataclass(frozen=True)
@@ -59,6 +72,15 @@ class Report:
     """The time of each idle tick in UTC, for comparison with etcd's logs."""
     writer_delay: float = 0
     """The longest delay of a tick, in seconds. A long one means that this machine was stalled."""
+    watch_faults: list[str] = field(default_factory=list)
+    """The missing, repeated and misordered events of each watch."""
+    longest_event_delay: float = 0
+    """The longest time from the acknowledgment of a write to its event on any watch, in seconds."""
+
+    @property
+    def has_stalled_watch(self) -> bool:
+        """Whether a member has vanished without closing its connections, as it does in a power failure."""
+        return self.longest_event_delay >= STALLED_WATCH
 
     @property
     def failed(self) -> int:
@@ -66,10 +88,10 @@ class Report:
         return sum(count for reasons in self.refused.values() for count in reasons.values())
 
     def harm(self) -> str:
-        """Describe the lost writes and the downtime. Return an empty string if there were none."""
+        """Describe the lost writes, the downtime and the watches' faults. Return an empty string if there were none."""
         problems = [f"{len(self.lost)} acknowledged writes lost"] * bool(self.lost)
         problems += [f"{len(self.idle)} ticks without an acknowledged write"] * bool(self.idle)
-        return ", ".join(problems)
+        return ", ".join([*problems, *self.watch_faults])
 
 
 def keys_of(host: Host, folder: Path, name: str = "apiserver-etcd-client") -> Path:
@@ -87,13 +109,31 @@ def keys_of(host: Host, folder: Path, name: str = "apiserver-etcd-client") -> Pa
 
 
 class Writer:
-    """A context manager that writes during its block, and sets ``report`` on exit."""
+    """A context manager that writes and watches during its block, and sets ``report`` on exit."""
 
     report: Report
 
-    def __init__(self, session: Session, endpoints: Sequence[str], credentials: Path, tick: float = TICK) -> None:
-        """Start the writer. ``endpoints`` are URLs, and ``credentials`` is a directory with the CREDENTIALS files."""
-        argv = [sys.executable, "-m", __name__, str(credentials), str(tick), *endpoints]
+    def __init__(
+        self,
+        session: Session,
+        endpoints: Sequence[str],
+        credentials: Path,
+        tick: float = TICK,
+        *,
+        may_lose_writes: bool = False,
+    ) -> None:
+        """Start the writer.
+
+        Args:
+            session: The session in whose network the writer runs.
+            endpoints: The members' URLs.
+            credentials: A directory with the CREDENTIALS files.
+            tick: The seconds between two writes through an endpoint.
+            may_lose_writes: Whether the test destroys data on purpose, and judges the report itself.
+        """
+        self._session, self._may_lose_writes = session, may_lose_writes
+        etcdctl = images.etcd_programs() / "usr/bin/etcdctl"
+        argv = [sys.executable, "-m", __name__, str(etcdctl), str(credentials), str(tick), *endpoints]
         self._process = subprocess.Popen(
             session.entering(argv),
             stdin=subprocess.PIPE,
@@ -120,12 +160,20 @@ class Writer:
                 assert self._process.stdin
                 self._process.stdin.close()
                 self.report = Report(**json.loads(self._read_line("report")))
+                self._record_faults()
         finally:
             self._process.kill()
             self._process.wait()
             for stream in (self._process.stdin, self._process.stdout):
                 if stream:
                     stream.close()
+
+    def _record_faults(self) -> None:
+        """Leave the faults for the closing fixture. After a loss, the watches have seen a history that is gone."""
+        if not self.report.lost:
+            self._session.client_faults += self.report.watch_faults
+        elif not self._may_lose_writes:
+            self._session.client_faults.append(f"{len(self.report.lost)} acknowledged writes lost")
 
     def _read_line(self, prefix: str) -> str:
         """Read a line that must start with ``prefix``, and return the rest of it."""
@@ -185,15 +233,20 @@ class Client:
 
 
 class Diary:
-    """A record of the writes and their results."""
+    """A record of the writes, their results and their events."""
 
-    def __init__(self, client: Client, endpoints: Sequence[str]) -> None:
+    def __init__(self, etcdctl: Path, credentials: Path, endpoints: Sequence[str]) -> None:
         self.endpoints = list(endpoints)
-        self._client = client
+        self._client = Client(credentials)
+        self._etcdctl, self._credentials = etcdctl, credentials
         self._prefix = f"writer/{uuid.uuid4().hex}/"
         self._acknowledged: dict[str, str] = {}
         self._latencies: dict[int, float] = {}
-        self._acknowledged_at: list[float] = []
+        self._acknowledged_at: dict[str, float] = {}
+        self._revisions: dict[str, int] = {}
+        self._is_serving: dict[str, bool] = {}
+        self._event_logs: dict[str, EventLog] = {}
+        self._watches: list[asyncio.Task[None]] = []
         self._refused: dict[str, Counter[str]] = {}
         self._tick_times: list[str] = []
         self._longest_delay = 0.0
@@ -206,17 +259,44 @@ class Diary:
 
         async def put(index: int, endpoint: str) -> None:
             key, value = f"{self._prefix}{number:08}/{index}", f"{number} through {endpoint}"
+            body = {"key": _encoded(key), "value": _encoded(value)}
             try:
-                await self._client.post(endpoint, "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)})
+                response = await self._client.post(endpoint, "/v3/kv/put", body)
             except (OSError, ValueError) as failed:
                 reason = str(failed) or type(failed).__name__
                 self._refused.setdefault(endpoint, Counter())[reason] += 1
+                self._is_serving[endpoint] = False
             else:
                 self._acknowledged[key] = value
-                self._acknowledged_at.append(time.monotonic())
+                self._acknowledged_at[key] = time.monotonic()
+                self._revisions[key] = int(response["header"]["revision"])
                 self._latencies.setdefault(number, time.monotonic() - start)
+                self._is_serving[endpoint] = True
+                if endpoint not in self._event_logs:
+                    self._start_watch(endpoint, self._revisions[key])
 
         await asyncio.gather(*(put(index, endpoint) for index, endpoint in enumerate(self.endpoints)))
+
+    def _start_watch(self, endpoint: str, revision: int) -> None:
+        def list_serving() -> list[str]:
+            return [candidate for candidate in self.endpoints if self._is_serving.get(candidate)]
+
+        def watch_argv(target: str) -> list[str]:
+            return [*etcdctl_argv(self._etcdctl, target, self._credentials), "watch", "--prefix", self._prefix]
+
+        log = self._event_logs[endpoint] = EventLog(revision)
+        self._watches.append(asyncio.create_task(keep_watching(log, endpoint, list_serving, watch_argv)))
+
+    async def wait_for_events(self, lost: Collection[str] = ()) -> None:
+        """Wait up to WATCH_PATIENCE until every watch has received every acknowledged write that is not lost."""
+        revisions = {key: revision for key, revision in self._revisions.items() if key not in lost}
+        deadline = time.monotonic() + WATCH_PATIENCE
+        while any(log.list_missing(revisions) for log in self._event_logs.values()) and time.monotonic() < deadline:
+            # A watch ends only with an exception.
+            for watch in self._watches:
+                if watch.done():
+                    watch.result()
+            await asyncio.sleep(0.05)
 
     async def report(self) -> Report:
         """Read all keys back through each endpoint, and return the report."""
@@ -224,13 +304,35 @@ class Diary:
         for endpoint in self.endpoints:
             stored = await self._read(endpoint)
             lost |= {key for key, value in self._acknowledged.items() if stored.get(key) != value}
+            self._is_serving[endpoint] = True
+        await self.wait_for_events(lost)
         ticks = len(self._tick_times)
         idle = [number for number in range(ticks) if number not in self._latencies]
         refused = {endpoint: dict(reasons) for endpoint, reasons in self._refused.items()}
         slowest = round(max(self._latencies.values(), default=0), 3)
-        gap = round(max((later - earlier for earlier, later in pairwise(self._acknowledged_at)), default=0), 3)
-        idle_at, delay = [self._tick_times[number] for number in idle], round(self._longest_delay, 3)
-        return Report(ticks, len(self._acknowledged), sorted(lost), idle, slowest, refused, gap, idle_at, delay)
+        gaps = (later - earlier for earlier, later in pairwise(self._acknowledged_at.values()))
+        event_delays = (
+            received_at - self._acknowledged_at.get(key, received_at)
+            for log in self._event_logs.values()
+            for key, received_at in log.received_at.items()
+        )
+        return Report(
+            ticks,
+            len(self._acknowledged),
+            sorted(lost),
+            idle,
+            slowest,
+            refused,
+            longest_gap=round(max(gaps, default=0), 3),
+            idle_at=[self._tick_times[number] for number in idle],
+            writer_delay=round(self._longest_delay, 3),
+            watch_faults=[
+                f"the watch of {endpoint}: {fault}"
+                for endpoint, log in self._event_logs.items()
+                for fault in log.list_faults(self._revisions)
+            ],
+            longest_event_delay=round(max(event_delays, default=0), 3),
+        )
 
     async def _read(self, endpoint: str) -> dict[str, str]:
         stored: dict[str, str] = {}
@@ -260,10 +362,11 @@ def _message(answer: str) -> str:
         return answer[:100]
 
 
-async def _write(credentials: Path, tick: float, endpoints: Sequence[str]) -> None:
+async def _write(etcdctl: Path, credentials: Path, tick: float, endpoints: Sequence[str]) -> None:
     """Write until standard input is closed. Each line of input replaces the list of endpoints."""
-    diary = Diary(Client(credentials), endpoints)
+    diary = Diary(etcdctl, credentials, endpoints)
     await diary.tick(time.monotonic())
+    await diary.wait_for_events()
     print("writing", flush=True)
     running: set[asyncio.Task[None]] = set()
     next_line = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
@@ -284,4 +387,4 @@ async def _write(credentials: Path, tick: float, endpoints: Sequence[str]) -> No
 
 
 if __name__ == "__main__":
-    asyncio.run(_write(Path(sys.argv[1]), float(sys.argv[2]), sys.argv[3:]))
+    asyncio.run(_write(Path(sys.argv[1]), Path(sys.argv[2]), float(sys.argv[3]), sys.argv[4:]))

@@ -225,7 +225,7 @@ class DiagnosedSite:
         marker = os.urandom(8).hex()
         self.on("db1", f"{ETCDCTL} put marker {marker}")
         credentials = keys_of(self.machines["db1"], self.directory / "client")
-        with Writer(self.session, self.endpoints[:1], credentials) as writer:
+        with Writer(self.session, self.endpoints[:1], credentials, may_lose_writes=True) as writer:
             time.sleep(WRITING_SECONDS)
             yield
             diagnosis = self.diagnose(options)

@@ -54,8 +54,9 @@ class RunningCluster:
         argv = ["pgrep", "--exact", "etcd|kubelet"]
         return {name: host.exec(argv).stdout for name, host in self.hosts.items()}
 
-    def background_writer(self) -> Writer:
-        return Writer(self.session, self.cluster.endpoints.split(","), self.credentials)
+    def background_writer(self, *, may_lose_writes: bool = False) -> Writer:
+        endpoints = self.cluster.endpoints.split(",")
+        return Writer(self.session, endpoints, self.credentials, may_lose_writes=may_lose_writes)
 
     def update_client_credentials(self, change: BuiltCluster) -> None:
         """Install the client credentials from the first round of a CA rotation, replacing each file atomically."""
