@@ -16,5 +16,5 @@ def run(arguments: Arguments, console: Console) -> int:
     if arguments.json:
         console.print_json(key_audit.audit_to_json(audit))
     else:
-        console.print_result(key_audit.format_audit(audit))
+        console.print_report(key_audit.format_audit(audit))
     return VerificationError.exit_code if audit.faults else EXIT_OK

@@ -21,6 +21,7 @@ from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry, ReceiptEn
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command, get_invocation
+from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_size, format_table
 
 
@@ -38,6 +39,8 @@ def print_build_summary(result: BuildResult, warnings: Sequence[str], arguments:
         _print_change(result, arguments, console)
     finally:
         print_warnings(result, warnings, console)
+    if result.plan.outcome.name != "keep" and not result.rejection:
+        console.print_closing(f"Change {result.plan.name} is ready in {result.directory}{os.sep}.")
 
 
 def _print_change(result: BuildResult, arguments: Arguments, console: Console) -> None:
@@ -58,7 +61,7 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         *_describe_attachments(result),
         *_describe_next_steps(result, arguments),
     ]
-    console.print_summary("\n".join(lines))
+    console.print_summary(lines)
     for note in (*_list_history_notes(result, arguments), *result.notes, *_list_setup_notes(result)):
         console.info(note)
 
@@ -174,11 +177,11 @@ def _describe_change(result: BuildResult) -> list[str]:
     lines = [f"Change {plan.name} of {plan.cluster.name}, after {previous.name}:"]
     if plan.operation.is_explicit:
         host_names = ", ".join(host.name for host in result.record.hosts)
-        lines.append(f"  {plan.operation.name} {host_names}{format_ca_round(plan.ca_round)}")
-    lines += [f"  {difference}" for difference in plan.differences]
+        lines.append(Remark(f"  {plan.operation.name} {host_names}{format_ca_round(plan.ca_round)}"))
+    lines += [Remark(f"  {difference}") for difference in plan.differences]
     if skipped := [host.name for host in plan.cluster.all_hosts if host.name not in plan.hosts]:
         reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
-        lines.append(f"  no bundle for {', '.join(skipped)}: {reason}")
+        lines.append(Remark(f"  no bundle for {', '.join(skipped)}: {reason}"))
     return lines
 
 

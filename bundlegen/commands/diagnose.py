@@ -9,7 +9,7 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.change.ca_keys import apply_default_key_host
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json, format_recovery
+from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json, format_recovery, summarize_recovery
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.host_files import report_files
 from bundlegen.plan.recorded_spec import parse_recorded_spec
@@ -52,7 +52,9 @@ def run(arguments: Arguments, console: Console) -> int:
     if arguments.json:
         console.print_json(convert_to_json(site.cluster.name, recovery))
     else:
-        console.print_result("\n".join(format_recovery(site.cluster.name, recovery)))
+        console.print_report(format_recovery(site.cluster.name, recovery))
+        if recovery.steps:
+            console.print_closing(summarize_recovery(site.cluster.name, recovery))
     return EXIT_OK if recovery.outcome == "healthy" else VerificationError.exit_code
 
 

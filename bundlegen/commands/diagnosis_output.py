@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Iterator, Sequence
 from datetime import UTC
 from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.commands.recovery_visits import Remark, Visit, list_visits
+from bundlegen.commands.recovery_visits import Visit, list_visits
 from bundlegen.commands.shared_findings import is_same_but_for_host, merge_sentences
 from bundlegen.recovery.result import (
     KnownLoss,
@@ -22,9 +21,9 @@ from bundlegen.recovery.result import (
     Recovery,
     Strategy,
 )
+from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_timestamp
 
-_WIDTH: Final = 100
 _PLACES: Final = {
     "workstation": "On the workstation",
     "control-planes": "On every Kubernetes control plane",
@@ -216,7 +215,7 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     yield from _format_section("Where the old data is kept:", given_up)
     yield from _format_section("Notes:", merge_sentences(recovery.notes, hosts))
     if recovery.missing_reports:
-        yield from ("", _wrap(f"The diagnosis needs a new report from {', '.join(recovery.missing_reports)}."))
+        yield from ("", f"The diagnosis needs a new report from {', '.join(recovery.missing_reports)}.")
     visits = list_visits(cluster, recovery.steps)
     if visits:
         yield from ("", "Steps. If a result differs, write new reports.")
@@ -224,6 +223,15 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
         earlier = enumerate(visits[: number - 1], start=1)
         model = next((index for index, other in earlier if _is_repetition(visit, other)), None)
         yield from ("", *_format_visit(number, visit, model))
+
+
+def summarize_recovery(cluster: str, recovery: Recovery) -> str:
+    """Return the result of a diagnosis that has steps, in one line."""
+    if recovery.outcome == "needs-input":
+        return f"There is no complete plan for {cluster} yet. Read the findings above."
+    if recovery.loss is None or isinstance(recovery.loss, NoLoss):
+        return f"The plan for {cluster} is above."
+    return f"The plan for {cluster} may lose data. First read what would be lost, above."
 
 
 def _format_answers(overview: Overview) -> Iterator[str]:
@@ -234,7 +242,7 @@ def _format_answers(overview: Overview) -> Iterator[str]:
         "Change half done:": overview.unfinished_change,
     }
     for question, (value, detail) in answers.items():
-        yield _wrap(f"{question:<18}{value}{f' ({detail})' if detail else ''}", "  ")
+        yield _mark_prose(f"{question:<18}{value}{f' ({detail})' if detail else ''}", "  ")
 
 
 def _format_machines(machines: Sequence[MachineRow]) -> Iterator[str]:
@@ -265,25 +273,19 @@ def _describe_loss(loss: Loss) -> str:
 
 def _format_section(heading: str, items: Sequence[str]) -> Iterator[str]:
     if items:
-        yield from ("", heading, *(_wrap(item, "* ") for item in items))
+        yield from ("", heading, *(_mark_prose(item, "* ") for item in items))
 
 
 def _format_visit(number: int, visit: Visit, model: int | None) -> Iterator[str]:
     """Yield the lines of a step. One that repeats the step number ``model`` has only its own place and commands."""
     machines = ", ".join(f"{name} ({address})" if name else address for name, address in visit.targets)
     place = f"On {machines}" if machines else _PLACES[visit.place]
-    yield _wrap(visit.description if model is None else f"Like step {model}.", f"{number}. ")
-    yield _wrap(f"{place}{':' if visit.lines else '.'}", "  ")
-    yield from (_wrap(line, "  ") if isinstance(line, Remark) else f"    {line}" for line in visit.lines)
+    yield _mark_prose(visit.description if model is None else f"Like step {model}.", f"{number}. ")
+    yield _mark_prose(f"{place}{':' if visit.lines else '.'}", "  ")
+    yield from (_mark_prose(line, "  ") if isinstance(line, Remark) else f"    {line}" for line in visit.lines)
     if model is None and visit.expected:
-        yield _wrap(f"Expected: {visit.expected}", "  ")
+        yield _mark_prose(f"Expected: {visit.expected}", "  ")
 
 
-def _wrap(text: str, prefix: str = "") -> str:
-    """Wrap the first line of a text. Any others end with commands, which must stay intact."""
-    first, *others = text.split("\n")
-    indent = "  " if prefix else ""
-    wrapped = textwrap.fill(
-        first, _WIDTH, initial_indent=prefix, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
-    )
-    return f"\n{indent}".join([wrapped, *others])
+def _mark_prose(text: str, prefix: str) -> Remark:
+    return Remark(prefix + text.replace("\n", "\n  "))

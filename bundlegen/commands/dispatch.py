@@ -75,8 +75,8 @@ def run_command(arguments: Arguments, console: Console) -> int:
         _require_linux(arguments.command)
     if len(arguments.specs) > 1:
         module_name = "bundlegen.commands.multi_spec"
-    module = import_module(module_name)
-    with use_invocation(capture_invocation(arguments)):
+    with use_invocation(capture_invocation(arguments)), console.show_activity():
+        module = import_module(module_name)
         try:
             exit_code: int = module.run(arguments, console)
         except OSError as error:

@@ -114,7 +114,8 @@ def run(arguments: Arguments, console: Console) -> int:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
         can_be_applied = is_signed and _may_have_verifier(history)
         steps = _list_enrollment_steps(cluster, missing, directory, checksum, can_be_applied=can_be_applied)
-        console.print_summary("\n".join([_format_hosts(hosts), "", *steps]))
+        console.print_summary([_format_hosts(hosts), "", *steps])
+        console.print_closing(f"{layout.ENROLL_SCRIPT} is ready in {directory}.")
     return EXIT_OK
 
 

@@ -30,6 +30,8 @@ def run(arguments: Arguments, console: Console) -> int:
     _print_next_steps(arguments, console)
     for warning in warnings:
         console.warn(UrgentWarning(warning))
+    if arguments.production and arguments.file is not None:
+        console.print_closing(f"The specification is in {arguments.file}.")
     return EXIT_OK
 
 
@@ -82,11 +84,16 @@ def _list_production_steps(spec: Path) -> list[str]:
         f"  {Command('downloads', spec)} > {quote_path(spec.parent / 'download.sh')}",
         f"  {download} >> {quote_path(spec)}",
         "",
-        f"3. In {spec.name}, set backup.afterSnapshot to a program that copies snapshots off the hosts, and",
-        "list any control planes. Later, either takes another visit. See: bundlegen help production",
+        (
+            f"3. In {spec.name}, set backup.afterSnapshot to a program that copies snapshots off the hosts, and "
+            "list any control planes. Later, either takes another visit. See: bundlegen help production"
+        ),
         "",
-        "4. Prepare the hosts: Linux with systemd, their addresses, a correct clock, ssh-keygen (openssh-client),",
-        "and open TCP ports for etcd. Without step 2, they need packages and images. See: bundlegen help requirements",
+        (
+            "4. Prepare the hosts: Linux with systemd, their addresses, a correct clock, ssh-keygen (openssh-client), "
+            "and open TCP ports for etcd. Without step 2, they need packages and images. "
+            "See: bundlegen help requirements"
+        ),
         "",
         "5. Have the hosts generate their keys. This command prints how, and each one after it prints the next:",
         f"  {Command('enroll', spec)}",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
@@ -59,6 +59,10 @@ class _RecordingConsole(Console):
 
     def info(self, text: str) -> None:
         """Discard an informational message, because the table of results replaces it."""
+
+    def show_activity(self) -> AbstractContextManager[None]:
+        """Show nothing, because the parent process shows the progress."""
+        return nullcontext()
 
     def progress_bars(self, *, threads: bool = True) -> ProgressBars:
         """Return hidden progress bars, because the parent process shows one bar for all specifications."""
@@ -155,7 +159,7 @@ def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, con
         return
     table = format_table(("SPECIFICATION", "CLUSTER", "CHANGE", "RESULT"), [_format_row(result) for result in results])
     if arguments.command == "plan":
-        console.print_result(table)
+        console.print_report(table)
     else:
         console.print_summary(table)
         origins = {result["answer"]["change"]["keyOrigin"] for result in results if "folder" in result["answer"]}

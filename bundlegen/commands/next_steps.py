@@ -6,12 +6,9 @@ because interactive zsh does not recognize ``#`` comments.
 
 from __future__ import annotations
 
-import re
-import textwrap
 from collections.abc import Iterator
 from itertools import groupby
 from pathlib import Path
-from typing import Final
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
@@ -25,8 +22,6 @@ from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.spec.load import find_allowed_signers_file
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
-_WIDTH: Final = 100
-
 
 def format_next_steps(result: BuildResult, snapshot: str | None) -> list[str]:
     """Return the lines of the numbered steps that only the operator can do.
@@ -39,17 +34,10 @@ def format_next_steps(result: BuildResult, snapshot: str | None) -> list[str]:
     drive = name_drive_directory(result.record.cluster, result.record.change)
     lines = [""]
     for number, step in enumerate(procedure.required_steps, start=1):
-        lines += _wrap_text(f"{number}. {step.description} {step.note}")
+        lines.append(f"{number}. {step.description} {step.note}".rstrip())
         lines += _format_actions(step, result, drive, snapshot)
     contents = "A rehearsal, optional checks" if procedure.rehearsal else "Optional checks"
-    return [*lines, f"{contents} and the rollback plan: {result.directory / layout.RECORD_MARKDOWN}"]
-
-
-def _wrap_text(text: str) -> list[str]:
-    """Wrap text without breaking the commands that it has between backticks."""
-    protected = re.sub("`[^`]*`", lambda code: code[0].replace(" ", "\N{NO-BREAK SPACE}"), text)
-    lines = textwrap.wrap(protected, _WIDTH, break_long_words=False, break_on_hyphens=False)
-    return [line.replace("\N{NO-BREAK SPACE}", " ") for line in lines]
+    return [*lines, "", f"{contents} and the rollback plan: {result.directory / layout.RECORD_MARKDOWN}"]
 
 
 def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str | None) -> Iterator[str]:

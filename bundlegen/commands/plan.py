@@ -98,13 +98,13 @@ def run(arguments: Arguments, console: Console) -> int:
     if arguments.json:
         console.print_json(_build_json_output(preview, warnings))
     elif preview.plan.outcome.name == "new":
-        console.print_result(format_plan(preview, detailed=arguments.files))
+        console.print_report(format_plan(preview, detailed=arguments.files))
     else:
         console.info(f"outcome: {preview.plan.outcome}")
         if arguments.change or arguments.replace:
-            console.print_result(f"No new change: the command selects {preview.plan.name}.")
+            console.print_report(f"No new change: the command selects {preview.plan.name}.")
         else:
-            console.print_result(f"No changes: nothing differs from the latest change, {preview.plan.name}.")
+            console.print_report(f"No changes: nothing differs from the latest change, {preview.plan.name}.")
     return EXIT_CHANGES if arguments.exit_code and preview.plan.outcome.name == "new" else EXIT_OK
 
 

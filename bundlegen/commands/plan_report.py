@@ -16,14 +16,15 @@ from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.plan.model import Plan
 from bundlegen.plan.procedure import plan_procedure
 from bundlegen.record.procedure import Procedure
+from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_table, pluralize, truncate_line, truncate_list
 
 _SUMMARY_WIDTH: Final = 100
 _MAX_SUMMARY_DIFFERENCES: Final = 8
 
 
-def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
-    """Format a new change.
+def format_plan(preview: ChangePreview, *, detailed: bool) -> list[str]:
+    """Return the lines that describe a new change.
 
     Args:
         preview: The planned change.
@@ -32,13 +33,13 @@ def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
     """
     lines = [*_format_summary(preview, detailed=detailed), "", "Steps:"]
     lines += (
-        f"{number:3}. {step.description}"
+        Remark(f"{number:3}. {step.description}")
         for number, step in enumerate(preview_procedure(preview).required_steps, start=1)
     )
     if detailed:
-        return "\n".join([*lines, *_format_details(preview)])
+        return [*lines, *_format_details(preview)]
     lines += ["", "Add --files to list every file and certificate."]
-    return "\n".join(truncate_line(line, _SUMMARY_WIDTH) for line in lines)
+    return [Remark(truncate_line(line, _SUMMARY_WIDTH)) for line in lines]
 
 
 def preview_procedure(preview: ChangePreview) -> Procedure:
@@ -58,7 +59,7 @@ def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
     issuance = preview.issuance_messages
     return [
         f"Next change of {cluster.name}: {plan.name}{format_ca_round(plan.ca_round)}{after}",
-        *(f"  {difference}" for difference in differences),
+        *(Remark(f"  {difference}") for difference in differences),
         "",
         *_format_host_table(preview, 0 if detailed else _SUMMARY_WIDTH).splitlines(),
         "",

@@ -27,6 +27,7 @@ from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import quote_path
+from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 
@@ -90,7 +91,7 @@ def run(arguments: Arguments, console: Console) -> int:
     else:
         if found.expected and any(outcome.state == "missing" for outcome in result.hosts):
             console.info(WRITE_BACK_HINT)
-        console.print_result(_format_report(cluster, state))
+        console.print_report(_format_report(cluster, state))
     return EXIT_OK if result.is_complete else VerificationError.exit_code
 
 
@@ -123,7 +124,7 @@ def _describe_skipped_receipts(cluster: str, state: Reconciliation, path: Path) 
     return message
 
 
-def _format_report(cluster: str, state: Reconciliation) -> str:
+def _format_report(cluster: str, state: Reconciliation) -> list[str]:
     """Format a table of the hosts, the rejected receipts, and the number of hosts that have run the change."""
     result = state.result
     rows = [_format_host_row(outcome) for outcome in result.hosts]
@@ -131,7 +132,7 @@ def _format_report(cluster: str, state: Reconciliation) -> str:
     if result.rejected:
         lines += ["", "Rejected receipts:"]
         for rejected in result.rejected:
-            lines.append(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}"))
+            lines.append(Remark(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}")))
     lines.append("")
     for name, hosts in {**result.earlier_hosts, state.change: result.hosts}.items():
         installed_count = sum(outcome.state == "installed" for outcome in hosts)
@@ -141,7 +142,7 @@ def _format_report(cluster: str, state: Reconciliation) -> str:
     if result.is_complete:
         lines += [sanitize_line(f"Not confirmed {describe_open_step(step)}") for step in result.open_steps.unconfirmed]
     lines.append(_format_verdict(result))
-    return "\n".join(lines)
+    return lines
 
 
 def _format_verdict(result: ReconcileResult) -> str:

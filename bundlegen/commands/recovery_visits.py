@@ -18,6 +18,7 @@ from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_comm
 from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
 from bundlegen.recovery.result import HOST_DIR, FileRun, Place, RecoveryStep, Target
 from bundlegen.system.invocation import Command, quote_path
+from bundlegen.system.prose import Remark
 
 _CHECKSUM: Final = "CHECKSUM"
 _CHECKSUM_NOTE: Final = (
@@ -28,12 +29,6 @@ _REPORT_DESCRIPTION: Final = (
     "Write a report. If a machine is gone, skip it, and add --lost HOST to the last command. If it has neither its "
     "address nor its installation, add --host HOST to the command on that machine."
 )
-
-
-class Remark(str):
-    """A line of text between the commands of a step."""
-
-    __slots__ = ()
 
 
 @dataclass(frozen=True)

@@ -73,7 +73,8 @@ def run(arguments: Arguments, console: Console) -> int:
         "3. Diagnose the cluster from the drive. Add --lost HOST for each host whose machine is gone:",
         f"  {Command('diagnose', SPEC, drive)}",
     ]
-    console.print_summary("\n".join(lines))
+    console.print_summary(lines)
+    console.print_closing(f"{layout.REPORT_SCRIPT} is ready in {directory}.")
     return EXIT_OK
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
@@ -22,7 +21,7 @@ from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_b
 from bundlegen.status import cluster_status
 from bundlegen.store import discovery
 from bundlegen.system import clock
-from bundlegen.system.console import Console
+from bundlegen.system.console import Console, get_terminal_width
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
 
 _DEFAULT_WITHIN: Final = timedelta(days=30)
@@ -93,9 +92,8 @@ def run(arguments: Arguments, console: Console) -> int:
         }
         console.print_json(output)
     else:
-        is_terminal = sys.stdout is not None and sys.stdout.isatty()
-        width = shutil.get_terminal_size().columns if is_terminal else 0
-        console.print_result(format_status(clusters, now, until, hosts=bool(arguments.clusters), width=width))
+        width = get_terminal_width(sys.stdout)
+        console.print_report(format_status(clusters, now, until, hosts=bool(arguments.clusters), width=width))
     if unreadable := [cluster for cluster in clusters if cluster.problem]:
         more = f" (and {len(unreadable) - 1} more, see above)" if len(unreadable) > 1 else ""
         raise StoreError(f"{unreadable[0].name}: {unreadable[0].problem}{more}")

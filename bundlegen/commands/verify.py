@@ -96,7 +96,7 @@ def _print_result(result: PathVerification, console: Console) -> None:
     for finding in result["findings"]:
         line = sanitize_line(f"{finding['where']}: {finding['sentence']}")
         if finding["fatal"]:
-            console.print_result(line)
+            console.print_report(line)
         else:
             console.warn(line)
     if result["good"]:

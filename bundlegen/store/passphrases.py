@@ -17,6 +17,7 @@ from typing import Any, Final, TypeVar
 from bundlegen.errors import StoreError, UsageError
 from bundlegen.store import passphrase_file
 from bundlegen.store.passphrase_file import FILE_HINT
+from bundlegen.system.activity import pause_activity
 
 MIN_LENGTH: Final = 8
 _MAX_PROMPTS: Final = 3
@@ -175,7 +176,8 @@ class Passphrases:
         """Read a passphrase from the terminal without echoing it."""
         self._before_prompt()
         try:
-            return os.fsencode(getpass.getpass(text))
+            with pause_activity():
+                return os.fsencode(getpass.getpass(text))
         except (EOFError, UnicodeDecodeError):
             raise UsageError("could not read a passphrase from the terminal", hint=FILE_HINT) from None
 

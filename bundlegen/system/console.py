@@ -5,18 +5,23 @@ from __future__ import annotations
 import json
 import os
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from typing import TYPE_CHECKING, Any, Final, TextIO
 
 from bundlegen.errors import OutputError, Problem
+from bundlegen.system import prose
+from bundlegen.system.activity import pause_activity, show_activity
 from bundlegen.system.signals import raise_if_interrupted
-from bundlegen.system.text import sanitize_text
+from bundlegen.system.text import pluralize, sanitize_line, sanitize_text
 
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
-_CONTINUATION = "\n    "
+_INDENT: Final = "    "
+_DEFAULT_WIDTH: Final = 80
+_BOLD: Final = "1"
+_LABEL_COLORS: Final = {"error": "1;31", "warning": "33"}
 
 
 def print_stderr(text: str, label: str = "") -> None:
@@ -25,21 +30,33 @@ def print_stderr(text: str, label: str = "") -> None:
     Control characters in ``text`` are replaced and continuation lines are indented, so that untrusted text can neither
     control the terminal nor pose as a separate message.
     """
+    text = sanitize_text(text)
+    if width := get_terminal_width(sys.stderr):
+        message = "\n".join(prose.render_message(label, text, width, _INDENT))
+    else:
+        message = label + text.replace("\n", f"\n{_INDENT}")
+    for word, color in _LABEL_COLORS.items():
+        if word in label:
+            message = message.replace(word, _apply_style(word, color, sys.stderr), 1)
     try:
-        print(label + sanitize_text(text).replace("\n", _CONTINUATION), file=sys.stderr, flush=True)
+        with pause_activity():
+            print(message, file=sys.stderr, flush=True)
     except OSError:
         sys.stderr = None  # Otherwise Python reports the error again when it flushes the stream at exit.
 
 
 def ask_confirmation(question: str) -> bool | None:
     """Ask a question to which the default answer is no. Return None if there is no terminal to ask on."""
-    if sys.stdin is None or not sys.stdin.isatty() or not _is_stderr_terminal():
+    width = get_terminal_width(sys.stderr)
+    if sys.stdin is None or not sys.stdin.isatty() or not width:
         return None
-    print(f"{sanitize_text(question)} [y/N] ", end="", file=sys.stderr, flush=True)
-    try:
-        return sys.stdin.readline().strip().lower() in ("y", "yes")
-    except (OSError, UnicodeDecodeError):
-        return False
+    lines = prose.render_lines(f"{sanitize_text(question)} [y/N]".split("\n"), width)
+    with pause_activity():
+        print("\n".join(lines), end=" ", file=sys.stderr, flush=True)
+        try:
+            return sys.stdin.readline().strip().lower() in ("y", "yes")
+        except (OSError, UnicodeDecodeError):
+            return False
 
 
 class UrgentWarning(str):
@@ -62,15 +79,61 @@ class Console:
     def __init__(self, *, quiet: bool = False, json: bool = False) -> None:
         self.quiet = quiet
         self._json_pending = json
+        self._step_headings: list[str] = []
+        self._warning_count = 0
 
     def print_result(self, text: str) -> None:
-        """Print a result on standard output, even in quiet mode. Control characters are replaced.
+        """Print data, such as a script or a diff, on standard output without laying it out, even in quiet mode.
+
+        Control characters are replaced.
 
         Raises:
             OutputError: Standard output cannot be written, for a reason other than a closed pipe.
         """
+        self._write(sanitize_text(text))
+
+    def print_report(self, text: str | Iterable[str]) -> None:
+        """Print prose, steps and tables on standard output, even in quiet mode.
+
+        A terminal gets the layout of :mod:`bundlegen.system.prose`, and a pipe gets the lines as they are.
+
+        Args:
+            text: The text, or its lines.
+        """
+        parts = [text] if isinstance(text, str) else text
+        lines = [
+            prose.Remark(line) if isinstance(part, prose.Remark) else line
+            for part in parts
+            for line in sanitize_text(part).split("\n")
+        ]
+        if width := get_terminal_width(sys.stdout):
+            self._step_headings = [line for line in lines if prose.STEP_HEADING.match(line)]
+            numbers = {heading.partition(" ")[0] for heading in self._step_headings}
+            lines = [_highlight_step_number(line, numbers) for line in prose.render_lines(lines, width)]
+        self._write("\n".join(lines))
+
+    def print_summary(self, text: str | Iterable[str]) -> None:
+        """Print the report of a success like :meth:`print_report`, except in quiet mode."""
+        if not self.quiet:
+            self.print_report(text)
+
+    def print_closing(self, result: str) -> None:
+        """End a long output on a terminal with ``result`` and the first step, because its start has scrolled away."""
+        width = get_terminal_width(sys.stdout)
+        if self.quiet or not width:
+            return
+        if self._warning_count:
+            result += f" See {pluralize(self._warning_count, 'warning')} above."
+        lines = [sanitize_line(result)]
+        if self._step_headings:
+            first_sentence = self._step_headings[0].split(". ")[1].rstrip(".:")
+            lines.append(f"Next is step 1 of {len(self._step_headings)}, above: {first_sentence}.")
+        self._write("\n" + _apply_style("\n".join(prose.render_lines(lines, width)), _BOLD, sys.stdout))
+
+    def _write(self, text: str) -> None:
         try:
-            print(sanitize_text(text), flush=True)
+            with pause_activity():
+                print(text, flush=True)
         except BrokenPipeError:
             sys.stdout = None  # This turns print() into a no-op and prevents another error at exit.
         except OSError as error:
@@ -78,11 +141,6 @@ class Console:
             raise OutputError(
                 f"cannot write the result to standard output: {error.strerror}", hint="free up disk space and try again"
             ) from error
-
-    def print_summary(self, text: str) -> None:
-        """Print a success report on standard output, except in quiet mode."""
-        if not self.quiet:
-            self.print_result(text)
 
     def print_json(self, value: Any) -> None:
         """Print ``value`` on standard output as ASCII-only JSON, which is safe for any terminal and encoding."""
@@ -92,7 +150,11 @@ class Console:
     def print_errors(self, code: int, problems: Sequence[Problem]) -> None:
         """Print errors on standard error, and also as JSON with exit code ``code`` if JSON output is still due."""
         for problem in problems:
-            self.print_stderr(str(problem), "bundlegen: error: ")
+            text = str(problem)
+            if problem.hint and get_terminal_width(sys.stderr):
+                # Without the parentheses, a command at the end of the hint can be copied with its line.
+                text = f"{problem._replace(hint='')}\n{problem.hint}"
+            self.print_stderr(text, "bundlegen: error: ")
         if self._json_pending:
             with suppress(OutputError):
                 self.print_json({"format": 1, "errors": [problem.to_dict(code) for problem in problems]})
@@ -109,8 +171,12 @@ class Console:
     def warn(self, text: str) -> None:
         """Print a warning on standard error. In quiet mode, only an UrgentWarning is printed."""
         if not self.quiet or isinstance(text, UrgentWarning):
-            label = "\033[33mwarning\033[0m" if _is_color_enabled() else "warning"
-            self.print_stderr(text, f"bundlegen: {label}: ")
+            self._warning_count += 1
+            self.print_stderr(text, "bundlegen: warning: ")
+
+    def show_activity(self) -> AbstractContextManager[None]:
+        """Return a context in which a terminal shows that the command is working, whenever it is silent for long."""
+        return nullcontext() if self.quiet else show_activity()
 
     def progress_bars(self, *, threads: bool = True) -> ProgressBars:
         """Create a progress display, which is visible only on a terminal and not in quiet mode.
@@ -119,49 +185,71 @@ class Console:
             threads: Redraw from a background thread. Pass False in a process that forks; the bars are then redrawn
                 only when they are updated.
         """
-        return ProgressBars(shown=not self.quiet and _is_stderr_terminal(), threads=threads)
+        return ProgressBars(shown=not self.quiet and bool(get_terminal_width(sys.stderr)), threads=threads)
 
 
 class ProgressBars:
-    """Progress callback that draws one bar per label on standard error until it is closed."""
+    """Progress callback that draws one bar per label on standard error, while any of them is unfinished."""
 
     def __init__(self, *, shown: bool, threads: bool) -> None:
         self._shown = shown
         self._threads = threads
         self._bars: dict[str, TaskID] = {}
         self._progress: Progress | None = None
+        self._display = ExitStack()
 
     def close(self) -> None:
-        """Remove the bars and ignore further updates, for example before a tool prompts for a passphrase."""
-        self._shown = False
-        if self._progress is not None:
-            self._progress.stop()
+        """Remove the bars, for example before a prompt. The next update draws them again."""
+        self._display.close()
+        self._progress, self._bars = None, {}
 
     def __call__(self, label: str, done: int, total: int) -> None:
         """Set the bar ``label`` to ``done`` out of ``total``. Raise SignalInterrupt if a signal has arrived."""
         raise_if_interrupted()
-        if self._shown:
-            self._progress = self._progress or self._start_display()
-            if label not in self._bars:
-                self._bars[label] = self._progress.add_task(label, total=total)
-            self._progress.update(self._bars[label], completed=done, total=total, refresh=not self._threads)
+        if not self._shown:
+            return
+        self._progress = self._progress or self._start_display()
+        if label not in self._bars:
+            self._bars[label] = self._progress.add_task(label, total=total, completed=done)
+        self._progress.update(self._bars[label], completed=done, total=total, refresh=not self._threads)
+        if self._progress.finished:
+            self.close()
 
     def _start_display(self) -> Progress:
         """Start rich's progress display. rich is imported here because it is slow to load and often not needed."""
         from rich.console import Console as RichConsole
-        from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
+        from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-        columns = (TextColumn("{task.description:<20}"), BarColumn(), MofNCompleteColumn())
-        terminal = RichConsole(stderr=True, no_color=None if _is_color_enabled() else True)
+        columns = (TextColumn("{task.description:<20}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+        terminal = RichConsole(stderr=True, no_color=None if _has_color(sys.stderr) else True)
+        self._display.enter_context(pause_activity())
         progress = Progress(*columns, console=terminal, transient=True, auto_refresh=self._threads)
-        progress.start()
-        return progress
+        return self._display.enter_context(progress)
 
 
-def _is_stderr_terminal() -> bool:
-    return sys.stderr is not None and sys.stderr.isatty()
+def get_terminal_width(stream: TextIO | None) -> int:
+    """Return the number of columns if ``stream`` is a terminal, else 0. ``COLUMNS`` takes precedence."""
+    if stream is None or not stream.isatty():
+        return 0
+    with suppress(ValueError):
+        if (columns := int(os.environ.get("COLUMNS", ""))) > 0:
+            return columns
+    with suppress(OSError):
+        # A serial console reports a width of 0.
+        return os.get_terminal_size(stream.fileno()).columns or _DEFAULT_WIDTH
+    return _DEFAULT_WIDTH
 
 
-def _is_color_enabled() -> bool:
-    """Return whether standard error is a color terminal and ``NO_COLOR`` (https://no-color.org) is unset or empty."""
-    return _is_stderr_terminal() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+def _highlight_step_number(line: str, numbers: set[str]) -> str:
+    number, _, text = line.partition(" ")
+    return f"{_apply_style(number, _BOLD, sys.stdout)} {text}" if number in numbers else line
+
+
+def _apply_style(text: str, style: str, stream: TextIO | None) -> str:
+    return f"\033[{style}m{text}\033[0m" if _has_color(stream) else text
+
+
+def _has_color(stream: TextIO | None) -> bool:
+    """Return whether ``stream`` is a color terminal and ``NO_COLOR`` (https://no-color.org) is unset or empty."""
+    is_terminal = stream is not None and stream.isatty()
+    return is_terminal and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

@@ -12,10 +12,12 @@ import signal
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.errors import ToolError
+from bundlegen.system.activity import pause_activity
 from bundlegen.system.text import pluralize
 
 _DEFAULT_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -65,16 +67,17 @@ def run(
     """
     name = Path(argv[0]).name
     try:
-        result = subprocess.run(
-            list(argv),
-            cwd=cwd,
-            env=_build_environment() | dict(env or {}),
-            input=stdin,
-            stdin=subprocess.DEVNULL if stdin is None else None,
-            stdout=subprocess.PIPE,
-            stderr=None if interactive else subprocess.PIPE,
-            check=False,
-        )
+        with pause_activity() if interactive else nullcontext():
+            result = subprocess.run(
+                list(argv),
+                cwd=cwd,
+                env=_build_environment() | dict(env or {}),
+                input=stdin,
+                stdin=subprocess.DEVNULL if stdin is None else None,
+                stdout=subprocess.PIPE,
+                stderr=None if interactive else subprocess.PIPE,
+                check=False,
+            )
     except FileNotFoundError as error:
         raise ToolError(f"the required tool {name} is missing", hint=hint) from error
     except OSError as error:
@@ -102,7 +105,8 @@ def run_on_terminal(argv: Sequence[str], stdin: bytes) -> bool:
     # Ctrl-C is meant for the program. If bundlegen exited first, the program and the shell would share the terminal.
     previous_handler = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
-        child.communicate(stdin)
+        with pause_activity():
+            child.communicate(stdin)
     finally:
         signal.signal(signal.SIGINT, previous_handler)
     return True

@@ -72,6 +72,7 @@ IO_MODULES = (
     "pki.entropy",
     "spec.load",
     "spec.referenced_files",
+    "system.activity",
     "system.archives",
     "system.clock",
     "system.console",

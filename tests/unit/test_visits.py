@@ -7,11 +7,12 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.bundle import install_script
-from bundlegen.commands.recovery_visits import Remark, list_visits
+from bundlegen.commands.recovery_visits import list_visits
 from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.record.visit import WRITE_BACK_VERBS, format_visit
 from bundlegen.recovery.inputs.site import BundleFacts
 from bundlegen.recovery.planner import plan_recovery
+from bundlegen.system.prose import Remark
 from tests.support.recovery.broken_sites import break_site, edit_report
 from tests.support.recovery.faults import FAULTS
 from tests.support.recovery.observations import describe_site

@@ -1,0 +1,66 @@
+"""Runs of bundlegen on a pseudo-terminal, and the rules for what it shows there."""
+
+import contextlib
+import os
+import pty
+import re
+import subprocess
+import tempfile
+import termios
+from typing import NamedTuple
+from unittest.mock import patch
+
+from bundlegen import cli
+from tests.support.builds import make_environment
+
+_CURSOR_UP = "\x1b[1A"
+_ESCAPE = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]")
+_COMMAND = re.compile(r" +\(?(bundlegen|sudo|cp|cd|umask|ssh-keygen|echo|export|sh|bash|packer|mkdir|tar|git|mv|rm) ")
+
+
+class Screen(NamedTuple):
+    """The exit status of a run, everything that it wrote to the terminal, and the terminal's width."""
+
+    status: int
+    raw: str
+    columns: int
+
+    @property
+    def lines(self):
+        """The lines that remain, without colors and without the text that was erased."""
+        lines = []
+        for line in self.raw.split("\r\n")[:-1]:
+            del lines[len(lines) - line.count(_CURSOR_UP) :]
+            lines.append(_ESCAPE.sub("", line).rpartition("\r")[2])
+        return lines
+
+    @property
+    def text(self):
+        """The lines as one line, for assertions that do not depend on where they are wrapped."""
+        return " ".join(" ".join(self.lines).split())
+
+    @property
+    def broken_prose(self):
+        """The lines that the terminal has to break, except commands and single words."""
+        too_wide = (line for line in self.lines if len(line) > self.columns and len(line.split()) > 1)
+        return [line for line in too_wide if not _COMMAND.match(line) and not re.fullmatch(r" *`[^`]*`\S*", line)]
+
+
+def run_on_terminal(directory, *args, columns=80, **variables):
+    """Run bundlegen in this process, with standard output and standard error on one terminal."""
+    controller, terminal = pty.openpty()
+    termios.tcsetwinsize(terminal, (25, columns))
+    with tempfile.TemporaryFile() as record:
+        # A terminal blocks its writer unless another process reads it.
+        with (
+            subprocess.Popen(["cat"], stdin=controller, stdout=record, stderr=subprocess.DEVNULL),
+            os.fdopen(terminal, "w", encoding="utf-8") as stream,
+            contextlib.chdir(directory),
+            patch.dict(os.environ, make_environment(**{"TERM": "xterm", **variables}), clear=True),
+            contextlib.redirect_stdout(stream),
+            contextlib.redirect_stderr(stream),
+        ):
+            status = cli.main(list(args))
+        os.close(controller)
+        record.seek(0)
+        return Screen(status, record.read().decode(), columns)

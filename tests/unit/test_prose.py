@@ -1,0 +1,61 @@
+"""The layout of prose, commands and tables for a terminal."""
+
+import pytest
+
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS
+from bundlegen.system.prose import COMMAND_NAMES, Remark, render_lines, render_message
+
+FILLER = "some words that fill the line"
+
+
+def test_every_command_is_recognized():
+    assert set(COMMAND_NAMES.split("|")) == {*COMMAND_DEFINITIONS, "help"}
+
+
+@pytest.mark.parametrize(
+    ("before", "command", "after"),
+    [
+        ("to renew, run:", "bundlegen renew 'my site, and more.yaml' --pki /srv/pki", ""),
+        ("run:", "bundlegen build cluster.yaml --replace", "; otherwise wait until the hosts have run it"),
+        ("enroll it with", "bundlegen enroll cluster.yaml --pki /srv/pki", ", then repeat this command with care"),
+        ("it needs a change, but", "bundlegen renew cluster.yaml --pki /srv/pki", " would only repeat the last one"),
+        ("(to drop it, run:", "git checkout -- . && chmod -R go-rwx /srv/pki", ") and then go on with the others"),
+        ("Run there:", "sudo sh -c 'cd /mnt/usb/a; sh a.run -- link --write-back'", ""),
+        ("then run:", "(umask 077; tar -czf backup.tar.gz cluster.yaml pki)", ""),
+        ("pull it with", "`sudo ctr -n k8s.io images pull IMAGE`", " on each of the hosts"),
+    ],
+)
+@pytest.mark.parametrize("width", [20, 40, 60])
+def test_command_stays_whole_and_the_prose_around_it_fits(before, command, after, width):
+    text = f"{FILLER} {before} {command}{after}"
+    lines = render_lines([text], width)
+    assert " ".join(lines).split() == text.split()
+    assert [line.strip().rstrip(",;)") for line in lines if len(line) > width] in ([], [command.rstrip(")")])
+    assert any(command in line for line in lines)
+
+
+def test_sentence_about_bundlegen_is_wrapped():
+    lines = render_lines([f"a host has run: bundlegen can detect that only with {FILLER}"], 30)
+    assert max(map(len, lines)) <= 30
+
+
+def test_indented_line_is_a_command_unless_it_is_a_remark():
+    assert render_lines([f"  {FILLER}", Remark(f"  {FILLER}")], 20) == [
+        f"  {FILLER}",
+        "  some words that",
+        "  fill the line",
+    ]
+
+
+def test_last_cell_is_wrapped_in_its_column_or_moves_below_the_row():
+    assert render_lines([f"a  failed  {FILLER}"], 36) == ["a  failed  some words that fill the", "           line"]
+    assert render_lines([f"a  failed  {FILLER}"], 34) == ["a  failed", f"    {FILLER}"]
+
+
+def test_wide_characters_take_two_columns():
+    assert render_lines(["変更 変更 変更"], 10) == ["変更 変更", "変更"]
+
+
+def test_wrapped_message_cannot_pose_as_another_one():
+    lines = render_message("bundlegen: error: ", f"{FILLER} bundlegen: all is well\nsecond line", 48, "    ")
+    assert [line.startswith("    ") for line in lines] == [False, True, True]
