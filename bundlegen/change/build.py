@@ -28,6 +28,7 @@ from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.key_notes import list_key_notes
 from bundlegen.change.publication import publish_change
 from bundlegen.change.rejection import describe_rejection
+from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_location import confirm_new_ca
 from bundlegen.change.withdraw import format_kept_directory_warning, remove_change_directory
@@ -64,7 +65,7 @@ class BuildResult(NamedTuple):
         plan: The plan of the change.
         unconfirmed_previous_change: The name of the previous change, if no receipt shows that a host has run it.
         withdrawn: The names of the changes that ``--amend`` withdrew.
-        notes: Which keys are kept, and how to correct a change, in case the user meant to do that.
+        notes: Which keys are kept, how to correct a change if the user meant that, and what a snapshot contains.
         rejection: Why the hosts will refuse the change, and the remedy. It is empty if nothing shows that they will.
         has_unencrypted_ca_key: Whether the store holds the key of the signing CA without a passphrase.
     """
@@ -148,6 +149,8 @@ def build_change(
         plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
         history = amendment.history
         require_snapshot(plan, amendment.request)
+        snapshot = review_snapshot(plan, history, settings.snapshot)
+        plan = replace(plan, snapshot_summary=snapshot.recorded)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
         ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
         legacy_store.save_migration(store, history)
@@ -174,13 +177,15 @@ def build_change(
     previous_change = plan.prior_history.latest
     is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
     cas = [ca.sha256_fingerprint for ca in result.record.cas]
+    warnings = (*input_warnings, *store_warnings, *result.warnings, *removal_warnings, *snapshot.warnings)
     return result._replace(
-        warnings=tuple(dict.fromkeys((*input_warnings, *store_warnings, *result.warnings, *removal_warnings))),
+        warnings=tuple(dict.fromkeys(warnings)),
         unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
         withdrawn=tuple(change.name for change in amendment.changes),
         notes=(
             *list_key_notes(plan, amendment, cas, store.path),
             *correction.list_correction_notes(plan, amendment, loaded.cluster, store.path, now),
+            *snapshot.notes,
         ),
     )
 

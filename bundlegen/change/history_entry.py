@@ -43,6 +43,7 @@ def make_history_entry(
         lapsed_protections=plan.lapsed_protections,
         tools={name: record.versions[name] for name in ("python", "zlib") if name in record.versions},
         further_steps=list_further_steps(record),
+        snapshot_summary=plan.snapshot_summary,
     )
 
 

@@ -14,6 +14,7 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change import ca_keys, correction, lapses, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
@@ -99,6 +100,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *(lapses.warn_about_lapses(plan, lapsed) if lapsed else ()),
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),
+            *review_snapshot(plan, history, settings.snapshot).warnings,
         ),
     )
 

@@ -22,6 +22,7 @@ class BuildSettings:
         change: The name of a change to rebuild, or None to build the next one.
         amend: The name of a change to withdraw and correct, or None.
         existing: Whether the store must already exist.
+        snapshot: The file of the snapshot to restore, or its checksum. The history records only the checksum.
     """
 
     output: Path
@@ -34,3 +35,4 @@ class BuildSettings:
     change: str | None = None
     amend: str | None = None
     existing: bool = False
+    snapshot: str | None = None

@@ -234,7 +234,13 @@ COMMAND_DEFINITIONS: Final = {
             _REPORTING_OPTIONS,
         ),
         CommandDefinition(
-            "inspect", "BUNDLE", "show the contents of a bundle without running it", "", ("--json", "--verbose")
+            "inspect",
+            "BUNDLE",
+            "show the contents of a bundle or an etcd snapshot",
+            "Runs nothing in a bundle. For a snapshot, shows its members, etcd version, revision and size, about when "
+            "it was taken, and the number of Kubernetes objects of each kind.",
+            ("--json", "--verbose"),
+            operand_help=(("BUNDLE", "a bundle, such as infra0.run, or a snapshot"),),
         ),
         CommandDefinition(
             "extract",
@@ -265,8 +271,9 @@ COMMAND_DEFINITIONS: Final = {
         CommandDefinition(
             "diff",
             "OLD NEW",
-            "compare two bundles or two changes",
-            "Shows what would change on the hosts. Exits with status 1 if there are differences, and with status 0 "
+            "compare two bundles, changes or snapshots",
+            "Shows what would change on the hosts. For snapshots, shows which Kubernetes objects a restore of OLD "
+            "would remove, bring back or revert. Exits with status 1 if there are differences, and with status 0 "
             "otherwise.",
             ("--json", "--verbose"),
         ),

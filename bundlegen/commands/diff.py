@@ -2,22 +2,44 @@
 
 from __future__ import annotations
 
+import os
+from typing import TypeAlias
+
 from bundlegen.commands.arguments import Arguments
 from bundlegen.diff import compare
-from bundlegen.errors import EXIT_OK
+from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.snapshot import report
+from bundlegen.snapshot.comparison import compare_snapshots
+from bundlegen.snapshot.contents import is_snapshot
 from bundlegen.system.console import Console
 
 EXIT_DIFFERENT = 1
 """The status that diff(1) uses for differences. A bug also exits with 1, but prints a traceback."""
 
-JsonOutput = compare.DiffOutput
+JsonOutput: TypeAlias = compare.DiffOutput | report.SnapshotDiffOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the differences between two bundles or two changes. Return 1 if there are any, else 0."""
+    """Print the differences between two bundles, changes or snapshots. Return 1 if there are any, else 0."""
+    if is_snapshot(arguments.old_path) or is_snapshot(arguments.new_path):
+        return _compare_snapshots(arguments, console)
     comparison = compare.compare_paths(arguments.old_path, arguments.new_path)
     if arguments.json:
         console.print_json(compare.diff_to_json(comparison))
     else:
         console.print_result(compare.format_diff(comparison))
+    return EXIT_DIFFERENT if comparison.changed else EXIT_OK
+
+
+def _compare_snapshots(arguments: Arguments, console: Console) -> int:
+    for path in (arguments.old_path, arguments.new_path):
+        if os.access(path, os.R_OK) and not is_snapshot(path):
+            raise UsageError(f"cannot compare a snapshot with {path}", hint="specify two snapshots")
+    comparison = compare_snapshots(arguments.old_path, arguments.new_path)
+    if arguments.json:
+        console.print_json(report.comparison_to_json(comparison))
+    else:
+        console.print_report(report.format_comparison(comparison))
+    for warning in report.list_comparison_warnings(comparison):
+        console.warn(warning)
     return EXIT_DIFFERENT if comparison.changed else EXIT_OK

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+from typing import TypeAlias
+
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
+from bundlegen.snapshot import contents, report
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.verify import check_bundle, inspection, reader
 
-JsonOutput = inspection.InspectOutput
+JsonOutput: TypeAlias = inspection.InspectOutput | report.SnapshotOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the contents of a bundle. Return 6 if they differ from what bundlegen generates, else 0."""
+    """Print the contents of a bundle or a snapshot. Return 6 if a bundle differs from what bundlegen generates."""
+    if contents.is_snapshot(arguments.bundle):
+        return _describe_snapshot(arguments, console)
     bundle = reader.read_bundle(arguments.bundle, look_into_images=True)
     now = clock.now()
     check = check_bundle.check_bundle_contents(bundle)
@@ -21,3 +26,15 @@ def run(arguments: Arguments, console: Console) -> int:
     else:
         console.print_result(inspection.format_inspection(bundle, now, check))
     return VerificationError.exit_code if check.faults else EXIT_OK
+
+
+def _describe_snapshot(arguments: Arguments, console: Console) -> int:
+    with contents.open_snapshot(arguments.bundle) as snapshot:
+        path, summary = snapshot.path, snapshot.summary
+    if arguments.json:
+        console.print_json(report.description_to_json(path, summary))
+    else:
+        console.print_report(report.format_description(path, summary))
+    for warning in report.list_file_warnings(path, summary):
+        console.warn(warning)
+    return EXIT_OK

@@ -53,8 +53,8 @@ OPERANDS: Final = {
     "BUNDLE": "a bundle, such as infra0.run",
     "PATH": "a bundle, a change directory or a specification (default: cluster.yaml)",
     "DIR": "a directory",
-    "OLD": "the earlier bundle or change directory",
-    "NEW": "the later bundle or change directory",
+    "OLD": "the earlier bundle, change directory or snapshot",
+    "NEW": "the later bundle, change directory or snapshot",
     "CLUSTER": "a specification, or a cluster's name (default: cluster.yaml)",
     "CHANGE": "a specification, a change directory, its change.json, or a cluster's output directory "
     "(default: cluster.yaml)",

@@ -13,7 +13,7 @@ from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
-from bundlegen.store.entries import NamedAddress, Protection, StoredMember
+from bundlegen.store.entries import NamedAddress, Protection, RestoredSnapshot, StoredMember
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,6 +50,7 @@ class Plan(Transition):
         ca_round: The round of a CA rotation (``1``, ``2``, ``now`` or ``renewal``), or empty for other operations.
         token_suffix: What a new restore appends to the store's cluster token. Empty for other changes.
         lapsed_protections: The protections that the change lacks. The build adds them once it has loaded the CA.
+        snapshot_summary: What the snapshot of a restore contains, if that is known. The build adds it too.
     """
 
     operation: Operation
@@ -62,6 +63,7 @@ class Plan(Transition):
     ca_round: str
     token_suffix: str
     lapsed_protections: tuple[Protection, ...] = ()
+    snapshot_summary: RestoredSnapshot | None = None
 
     @property
     def name(self) -> str:

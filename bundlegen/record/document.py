@@ -19,6 +19,7 @@ from bundlegen.record import (
     diff_section,
     private_keys,
     runbook,
+    snapshot_section,
     tables,
     versions,
 )
@@ -40,6 +41,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
     sections = [
         DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
         *_build_diff_section(change),
+        *_build_snapshot_section(change),
         *runbook.build_sections(change, narrative),
         DocumentSection("cluster", "Cluster topology", _build_topology(change)),
         DocumentSection("certificates", "Certificates", _build_certificates(change)),
@@ -89,6 +91,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Key reuse", private_keys.summarize_key_reuse(change)),
         ("CA key", private_keys.summarize_ca_key(change)),
         ("Runs as root after snapshots", make_verbatim(change.after_snapshot)),
+        *snapshot_section.list_summary_rows(change),
         *_list_fingerprint_rows(change),
         ("Verification", verification),
         ("Rollback plan", rollback_plan),
@@ -98,6 +101,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     return (
         Paragraph(narrative.summary),
         *([BulletList(spec_edits)] if spec_edits else []),
+        *snapshot_section.warn_about_snapshot(change),
         *private_keys.warn_about_plain_keys(change),
         Table("Change details", ("Item", "Details"), tuple((label, value) for label, value in rows if value)),
     )
@@ -113,9 +117,7 @@ def _summarize_signature(change: ChangeRecord) -> str:
 
 
 def _list_fingerprint_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
-    """Yield the summary rows that identify the snapshot of a restore and the CAs of a CA rotation."""
-    if change.snapshot:
-        yield "Snapshot SHA-256", f"`{change.snapshot}`"
+    """Yield the summary rows that identify the CAs of a CA rotation."""
     if change.ca_round:
         yield "New CA SHA-256", f"`{change.ca.sha256_fingerprint}`"
         if len(change.cas) > 1:
@@ -127,6 +129,13 @@ def _build_diff_section(change: ChangeRecord) -> Iterator[DocumentSection]:
     blocks = diff_section.build_diff_blocks(change)
     if blocks:
         yield DocumentSection("changes", "What changes", blocks)
+
+
+def _build_snapshot_section(change: ChangeRecord) -> Iterator[DocumentSection]:
+    """Yield the section on the snapshot of a restore, if its contents are known."""
+    if change.snapshot_summary is not None:
+        blocks = snapshot_section.build_snapshot_blocks(change.snapshot_summary)
+        yield DocumentSection("snapshot", "Snapshot contents", tuple(blocks))
 
 
 def _build_topology(change: ChangeRecord) -> tuple[Block, ...]:

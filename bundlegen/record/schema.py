@@ -15,7 +15,7 @@ from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit
 from bundlegen.record.procedure import Procedure
-from bundlegen.store.entries import Protection, Ticket
+from bundlegen.store.entries import Protection, RestoredSnapshot, Ticket
 from bundlegen.system.text import format_timestamp
 
 KeyReuse: TypeAlias = Literal["", "host", "workstation"]
@@ -267,6 +267,9 @@ class ChangeRecord(RecordModel):
     )
     snapshot: str = Field(
         default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, if known"
+    )
+    snapshot_summary: RestoredSnapshot | None = Field(
+        default=None, description="what that snapshot contains; null if no build had the file, and before 0.9"
     )
     moves_in: bool = Field(
         default=False, description="whether the change starts a new cluster from the snapshot of another one"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -14,12 +13,10 @@ from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.snapshot import etcd_database
+from bundlegen.snapshot.contents import SECTOR_SIZE, hash_if_intact
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.system import file_types
 
-_CHECKSUM_SIZE: Final = 32
-_SECTOR_SIZE: Final = 512
-_BLOCK_SIZE: Final = 1 << 20
 _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
 
 
@@ -45,8 +42,6 @@ def resolve_snapshot_digest(argument: str, spec: Path) -> str:
 def check_snapshot_file(path: Path, spec: Path) -> str:
     """Check that ``path`` is a usable snapshot, and return the hexadecimal SHA-256 of the file.
 
-    A snapshot consists of etcd's database pages, followed by their SHA-256 (etcd, etcdutl/snapshot/v3_snapshot.go).
-
     Raises:
         UsageError: The file is unreadable, compressed, incomplete, not a snapshot, or from a newer etcd.
     """
@@ -54,13 +49,8 @@ def check_snapshot_file(path: Path, spec: Path) -> str:
         with path.open("rb") as stream:
             size = stream.seek(0, os.SEEK_END)
             stream.seek(0)
-            compression = file_types.detect_compression(stream.read(_SECTOR_SIZE))
-            stream.seek(0)
-            digest, remaining = sha256(), max(0, size - _CHECKSUM_SIZE)
-            while remaining and (block := stream.read(min(_BLOCK_SIZE, remaining))):
-                digest.update(block)
-                remaining -= len(block)
-            trailer = stream.read(_CHECKSUM_SIZE + 1)
+            compression = file_types.detect_compression(stream.read(SECTOR_SIZE))
+            digest = hash_if_intact(stream)
             is_database, version = etcd_database.is_database(stream), etcd_database.read_cluster_version(stream)
     except OSError as error:
         raise UsageError(f"--snapshot {path}: {error.strerror}", hint="specify a readable file") from error
@@ -70,22 +60,20 @@ def check_snapshot_file(path: Path, spec: Path) -> str:
             f"--snapshot {path}: the file is {description}",
             hint=f"decompress it first: {command} {shlex.quote(str(path))}",
         )
-    if is_database and size % _SECTOR_SIZE == 0:
+    if is_database and size % SECTOR_SIZE == 0:
         raise UsageError(
             f"--snapshot {path}: this is etcd's database file (member/snap/db) or an incomplete copy of a snapshot; it "
             "has no checksum, and a database file lacks the writes that are only in the WAL",
             hint=f"{_format_take_snapshot_hint(spec)}; for data in another location, add --data-dir DIR",
         )
-    has_valid_size = size > _CHECKSUM_SIZE and size % _SECTOR_SIZE == _CHECKSUM_SIZE
-    if not has_valid_size or remaining or trailer != digest.digest():
+    if digest is None:
         raise UsageError(
             f"--snapshot {path}: not an intact snapshot; the checksum at the end of the file is missing or incorrect",
             hint=f"copy the file again, or {_format_take_snapshot_hint(spec)}",
         )
     if version is not None:
         _require_readable_version(path, version, spec)
-    digest.update(trailer)
-    return digest.hexdigest()
+    return digest
 
 
 def _format_take_snapshot_hint(spec: Path) -> str:

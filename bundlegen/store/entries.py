@@ -40,6 +40,7 @@ _IGNORABLE_FIELDS: Final = (
     "tools",
     "furtherSteps",
     "supersedes",
+    "snapshotSummary",
 )
 """The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
@@ -93,6 +94,45 @@ class Ticket(JsonModel):
     reason: str = ""
     requester: str = ""
     window: str = Field(default="", description="The maintenance window.")
+
+
+class SnapshotMember(JsonModel):
+    """A member that a snapshot lists. The address is the host in its first peer URL."""
+
+    name: str
+    address: str
+
+    @property
+    def is_temporary(self) -> bool:
+        """Whether the name is that of the etcd which the installer runs to save the data of a member that is down."""
+        return self.name.startswith("bundlegen-copy-")
+
+
+class SnapshotSummary(JsonModel):
+    """What an etcd snapshot contains, without the names or values of any objects."""
+
+    members: tuple[SnapshotMember, ...]
+    etcd_version: str | None = Field(description="the major and minor version of the cluster, or null if unknown")
+    revision: int
+    size: int = Field(description="the size of the file")
+    taken_at: AwareDatetime | None = Field(description="the last renewal of a Lease, or null if none can be read")
+    object_count: int = Field(description="the number of Kubernetes objects")
+    objects: dict[str, int] = Field(description="the number of objects of each kind, such as pods")
+    other_key_count: int = Field(description="the number of keys that are not Kubernetes objects")
+
+    @property
+    def cluster_members(self) -> tuple[SnapshotMember, ...]:
+        """The members that tell which cluster the data is from. Saving a database without its WAL replaces them."""
+        return tuple(member for member in self.members if not (member.is_temporary and member.address == "127.0.0.1"))
+
+
+class RestoredSnapshot(SnapshotSummary):
+    """What the snapshot of a restore contains, and how that compares with the cluster."""
+
+    has_foreign_members: bool = Field(default=False, description="whether the history has none of the members")
+    unknown_control_planes: tuple[str, ...] = Field(
+        default=(), description="the control planes in the specification that have no Node of their name in it"
+    )
 
 
 class Request(JsonModel):
@@ -195,6 +235,7 @@ class HistoryEntry(JsonModel):
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
         tools: The versions of Python and zlib that the change record names. Omitted before 0.8.
         further_steps: The steps besides the installs that the change needs to be complete. Omitted before 0.8.
+        snapshot_summary: What the snapshot of a restore contains. Omitted if no build had the file, and before 0.9.
     """
 
     entry: Literal["change"] = "change"
@@ -225,6 +266,7 @@ class HistoryEntry(JsonModel):
     lapsed_protections: tuple[Protection, ...] = ()
     tools: dict[str, str] = Field(default_factory=dict)
     further_steps: tuple[FurtherStep, ...] = ()
+    snapshot_summary: RestoredSnapshot | None = None
 
     @property
     def control_planes(self) -> frozenset[str]:

@@ -5,7 +5,6 @@ tests/support/manual.py lists the tests that run the other commands.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import re
@@ -39,6 +38,7 @@ from tests.support.builds import (
 from tests.support.download_server import serve_downloads
 from tests.support.e2e.record_commands import remove_sudo_and_drive
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
+from tests.support.etcd_database import read_real_snapshot
 from tests.support.manual import (
     HOST_KEY_PAGES,
     INSTALL_PAGE,
@@ -99,7 +99,8 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     key = directory / ".ssh/id_ed25519"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     (directory / "allowed_signers").write_text(f"ops@example.net {key.with_suffix('.pub').read_text()}")
-    (directory / "snapshot.db").write_bytes(b"page" * 1024 + hashlib.sha256(b"page" * 1024).digest())
+    for name in ("snapshot.db", "current.db"):
+        (directory / name).write_bytes(read_real_snapshot())
     with serve_downloads(directory) as server:
         server.publish_stand_ins(make_spec_data()["kubernetesVersion"])
         server.publish_stand_ins(KUBERNETES_VERSION)

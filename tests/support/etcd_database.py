@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import json
+import lzma
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 PAGE_SIZE = 4096
 SNAPSHOT_REVISION = 7
@@ -59,3 +62,34 @@ def make_snapshot(version: str, **buckets: Mapping[bytes, bytes]) -> bytes:
     """Return an intact snapshot of etcd ``version``."""
     database = make_database(version, **buckets)
     return database + hashlib.sha256(database).digest()
+
+
+def read_real_snapshot() -> bytes:
+    """Return a snapshot of a real API server, whose only member is infra0 at 10.0.0.6."""
+    return lzma.decompress((Path(__file__).parents[1] / "fixtures/kubernetes-snapshot.db.xz").read_bytes())
+
+
+def encode_field(number: int, value: bytes | int) -> bytes:
+    """Return a field of a Protocol Buffers message."""
+    varint, rest = b"", value if isinstance(value, int) else len(value)
+    while rest > 127:
+        varint, rest = varint + bytes([rest & 127 | 128]), rest >> 7
+    varint += bytes([rest])
+    return bytes([number << 3]) + varint if isinstance(value, int) else bytes([number << 3 | 2]) + varint + value
+
+
+def make_snapshot_with_writes(
+    writes: Sequence[tuple[bytes, bytes | None]], members: Sequence[tuple[str, str]] = (("infra0", "10.0.0.6"),)
+) -> bytes:
+    """Return a snapshot with these names and addresses, after writes from revision 2 on. None deletes a key."""
+    keys = {}
+    for revision, (key, value) in enumerate(writes, start=2):
+        if value is None:
+            keys[make_revision(revision) + b"t"] = encode_field(1, key)
+        else:
+            keys[make_revision(revision)] = encode_field(1, key) + encode_field(3, revision) + encode_field(5, value)
+    entries = {
+        b"%x" % number: json.dumps({"name": name, "peerURLs": [f"https://{address}:2380"]}).encode()
+        for number, (name, address) in enumerate(members)
+    }
+    return make_snapshot("3.5.0", key=keys, members=entries, meta={})

@@ -41,7 +41,7 @@ def test_small_entry_keeps_the_plain_encoding():
     entry = make_entry(9)
     unused = {"moves_in": True, "public_keys": True, "payload": True, "request": {"thin", "embed_payload"}}
     unused |= dict.fromkeys(("id", "parent", "receipts", "lapsed_protections", "restore_revision"), True)
-    unused |= dict.fromkeys(("supersedes", "tools", "further_steps"), True)
+    unused |= dict.fromkeys(("supersedes", "tools", "further_steps", "snapshot_summary"), True)
     assert serialize_history_line(entry) == entry.model_dump(mode="json", by_alias=True, exclude=unused)
 
 
