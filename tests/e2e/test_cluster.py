@@ -17,8 +17,9 @@ from tests.e2e.rig import api_server, kubernetes
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.e2e.rig.writer import keys_of
+from tests.e2e.rig.writer import Writer, keys_of
 from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
+from tests.support.e2e.frozen_client import frozen_watch
 from tests.support.e2e.running_cluster import HEALTH
 from tests.support.e2e.shutdown import shut_down, stop_network_at_shutdown
 from tests.support.parametrization import mark_long_except_sample
@@ -150,14 +151,20 @@ def test_second_run_changes_nothing(installed: Installed) -> None:
         assert _processes(host) == processes
 
 
-def test_new_member_passes_the_reboot_check_and_comes_back(installed: Installed) -> None:
-    host = installed.hosts[2]
+def test_new_member_passes_the_reboot_check_and_comes_back(
+    installed: Installed, session: Session, tmp_path: Path
+) -> None:
+    """The member's watch moves on without waiting for its keepalive, although another client has frozen."""
+    host, endpoints = installed.hosts[2], installed.cluster.endpoints.split(",")
     assert _list_reboot_failures(host) == []
     host.exec(["bundlegen-etcdctl", "put", "before", "the reboot"])
     stop_network_at_shutdown(host)
-    shut_down(host)
-    host.boot()
-    host.exec([HEALTH, "--cluster", "--wait", "120"], timeout=180)
+    credentials = keys_of(installed.hosts[0], tmp_path)
+    with frozen_watch(session, endpoints[2], credentials), Writer(session, endpoints, credentials) as writer:
+        shut_down(host)
+        host.boot()
+        host.exec([HEALTH, "--cluster", "--wait", "120"], timeout=180)
+    assert not writer.report.has_stalled_watch, writer.report
     assert "the reboot" in host.exec(["bundlegen-etcdctl", "get", "before", "--consistency=s"]).stdout
 
 

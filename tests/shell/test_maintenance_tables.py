@@ -135,15 +135,10 @@ def test_restart_lock_is_requested_once_and_awaited_while_another_host_has_it():
 
 
 def test_shutdown_stops_etcd_only_while_the_system_is_stopping():
-    setup = "systemctl() { echo ${state}; }; given has_address wait_for_etcd_process; spy hand_over_leadership"
+    setup = "systemctl() { echo ${state}; }; spy end_etcd_processes"
     table = {
         "state=running": "ok",
-        "state=stopping": "hand_over_leadership terminate_etcd_process",
-        "state=stopping; without has_address": "terminate_etcd_process",
-        # Only an etcd that neither answers nor exits is killed.
-        "state=stopping; without hand_over_leadership wait_for_etcd_process; HTTP_STATUS=200": "terminate_etcd_process",
-        "state=stopping; without hand_over_leadership wait_for_etcd_process; spy_arguments terminate_etcd_process": (
-            "100 100 KILL"
-        ),
+        "state=stopping": "end_etcd_processes",
+        "state=stopping; without end_etcd_processes": "warning",
     }
     assert_decisions("do_shutdown", setup, table)

@@ -37,15 +37,15 @@ def test_etcd_is_not_stopped_unless_its_deleted_database_was_saved(function):
     assert_decisions(f"{function} first second third", setup, table)
 
 
-def test_shutdown_saves_a_deleted_database_but_cannot_refuse():
+def test_shutdown_first_saves_a_deleted_database_but_cannot_refuse():
     setup = """
-    isolate do_shutdown; systemctl() { echo stopping; }; prints list_etcd_pids 100
-    spy terminate_etcd_process extend_stop_timeout save_open_database
+    isolate do_shutdown end_etcd_processes; systemctl() { echo stopping; }; stub find_etcd_processes 'ETCD_PIDS=(100)'
+    spy extend_stop_timeout save_open_database hand_over_leadership; given has_etcd_exited
     """
     table = {
-        "": "terminate_etcd_process",
-        "given has_unsaved_open_database": "extend_stop_timeout save_open_database terminate_etcd_process",
-        "given has_unsaved_open_database; without save_open_database": "extend_stop_timeout terminate_etcd_process",
+        "": "hand_over_leadership",
+        "given has_unsaved_open_database": "extend_stop_timeout save_open_database hand_over_leadership",
+        "given has_unsaved_open_database; without save_open_database": "extend_stop_timeout hand_over_leadership",
     }
     assert_decisions("do_shutdown", setup, table)
 

@@ -43,7 +43,7 @@ def test_preparation_leaves_an_existing_member_alone():
 
 def test_data_is_moved_aside_only_after_etcd_has_stopped():
     setup = """
-    files etcd.yaml state/member; given control_unit terminate_etcd_process is_kubelet_active
+    files etcd.yaml state/member; given control_unit end_etcd_processes is_kubelet_active
     spy_arguments move_directory_aside
     """
     table = {
@@ -51,10 +51,9 @@ def test_data_is_moved_aside_only_after_etcd_has_stopped():
         "given list_etcd_pids; CONF[WAL_DIR]=wal": (
             "remove_files data/member noted wal noted back_up_files remove_member_record"
         ),
-        "without wait_for_etcd_process": "remove_files failed",
+        "without end_etcd_processes": "remove_files failed",
     }
     assert_decisions("move_data_aside", setup, table)
-    assert_decisions("ask wait_for_etcd_process stopped 1", "", {"": "no", "given list_etcd_pids": "yes"})
 
 
 def test_stop_fails_if_etcd_or_kubelet_keeps_running():
@@ -100,10 +99,11 @@ def test_data_counts_as_restored_only_with_a_database_and_the_new_cluster_id():
 
 def test_etcd_that_kubelet_is_about_to_start_does_not_count_as_stopped():
     setup = """
-    given list_etcd_pids is_kubelet_active; stub wait_for_etcd_process 'show $1'
+    given list_etcd_pids is_kubelet_active; spy wait_for_etcd_process end_etcd_processes
     stub get_epoch_seconds 'printf -v $1 100'
     """
-    assert_decisions("stop_etcd ${written}", setup, {"written=41": "running stopped", "written=40": "ok"})
+    table = {"written=41": "wait_for_etcd_process end_etcd_processes", "written=40": "ok"}
+    assert_decisions("stop_etcd ${written}", setup, table)
 
 
 def test_restore_tool_verifies_the_snapshot_and_cannot_modify_it():
@@ -142,12 +142,3 @@ def test_restore_fails_if_the_members_that_serve_have_different_revisions():
     assert_decisions("require_same_revisions", setup, table)
     setup = "isolate wait_for_task_health; refusing require_same_revisions"
     assert_decisions("wait_for_task_health waiting", setup, {"TASK=restore": "refused", "TASK=create": "ok"})
-
-
-def test_every_etcd_process_is_killed_if_it_ignores_the_request_to_stop():
-    setup = "given control_unit; prints list_etcd_pids '1 2'; spy_arguments terminate_etcd_process"
-    table = {
-        "given wait_for_etcd_process": "1 TERM 2 TERM yes",
-        "without wait_for_etcd_process": "1 TERM 2 TERM 1 KILL 2 KILL no",
-    }
-    assert_decisions("ask stop_kubelet_and_etcd", setup, table)

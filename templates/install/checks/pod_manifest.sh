@@ -82,7 +82,8 @@ print_relocated_data_hint() {
   fi
   printf -v abandoned_dir '%s/member.abandoned-%(%Y%m%dT%H%M%SZ)T' "${data_dir}" "${RUN_STARTED_AT}"
   printf 'To keep the current data, run these commands on one host at a time:\n'
-  printf '  systemctl stop kubelet; pkill -x etcd; while pkill -0 -x etcd; do sleep 1; done\n'
+  printf '  systemctl stop kubelet; pkill -x etcd\n'
+  printf '  timeout 20 sh -c "while pkill -0 -x etcd; do sleep 1; done" || pkill -KILL -x etcd\n'
   if [[ -e ${ROOT}${data_dir}/member ]]; then
     printf '  mv -T %s/member %s\n' "${data_dir}" "${abandoned_dir}"
   else

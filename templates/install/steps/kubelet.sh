@@ -141,29 +141,39 @@ restart_kubelet() {
   HAS_RESTARTED_KUBELET=yes
 }
 
-# Waits up to about 60 seconds for the processes of the replaced etcd Pod to exit.
+# Ends the etcd of the replaced Pod, and waits for the Pod's other processes to exit.
 # A restarted kubelet does not know about the old Pod and would start the new one next to it.
 wait_for_old_pod_exit() {
-  local container index cgroup_name polls_left=600
-  find_etcd_processes
+  local container index
   for container in ${ETCD_BEFORE}; do
     # Skip an etcd outside a Pod, and one that keeps running because a rollback finished before kubelet saw a change.
     if [[ ${container} == /* ]] || is_expected_etcd_container "${container}"; then
       continue
     fi
-    cgroup_name=${container%/*}
-    # If kubelet is not running, nothing else stops the Pod. Stop etcd directly, and wait only for its container.
-    if ! is_kubelet_active; then
-      cgroup_name=${container#*/}
-      for index in "${!ETCD_PIDS[@]}"; do
-        if [[ ${ETCD_CONTAINERS[index]-} == "${container}" ]]; then
-          terminate_etcd_process "${ETCD_PIDS[index]}"
-        fi
-      done
-    fi
-    while grep -qsF -- "${cgroup_name}" /proc/[0-9]*/cgroup && ((polls_left-- > 0)); do
-      sleep 0.1
+    find_etcd_processes
+    for index in "${!ETCD_PIDS[@]}"; do
+      if [[ ${ETCD_CONTAINERS[index]%/*} == "${container%/*}" ]]; then
+        end_etcd_processes "${ETCD_PIDS[index]}" || true
+        break
+      fi
     done
+    # If kubelet is not running, nothing stops the rest of the Pod.
+    if is_kubelet_active; then
+      wait_for_cgroup_exit "${container%/*}" || true
+    else
+      wait_for_cgroup_exit "${container#*/}" || true
+    fi
+  done
+}
+
+# Waits up to about 60 seconds until a Pod or a container has no process left.
+# Arguments: its part of a value in ETCD_CONTAINERS. An empty string stands for an etcd outside a Pod.
+# Returns: 1 on timeout.
+wait_for_cgroup_exit() {
+  local cgroup_name=$1 polls_left=600
+  while [[ -n ${cgroup_name} ]] && grep -qsF -- "${cgroup_name}" /proc/[0-9]*/cgroup; do
+    ((polls_left-- > 0)) || return 1
+    sleep 0.1
   done
 }
 
@@ -203,21 +213,11 @@ restore_kubelet_state() {
   control_unit kubelet.service start --no-block || log_error "cannot start kubelet" "Run: systemctl start kubelet"
 }
 
-# Waits until this member's etcd process is running, or until it has stopped.
-# Arguments: running or stopped; the timeout in seconds.
+# Waits up to about 10 seconds until this member's etcd process is running.
 # Returns: 1 on timeout.
 wait_for_etcd_process() {
-  local wanted_state=$1 seconds polls_left state
-  parse_number seconds "$2" || true
-  polls_left=$((seconds * 5))
-  while true; do
-    state=running
-    if [[ -z $(list_etcd_pids) ]]; then
-      state=stopped
-    fi
-    if [[ ${state} == "${wanted_state}" ]]; then
-      return 0
-    fi
+  local polls_left=50
+  while [[ -z $(list_etcd_pids) ]]; do
     ((polls_left-- > 0)) || return 1
     sleep 0.2
   done
@@ -232,21 +232,25 @@ is_etcd_still_starting() {
   get_epoch_seconds now
   parse_number written_at "${manifest_mtime}" || return 1
   ((now - written_at < POD_START_WINDOW_SECONDS)) || return 1
-  is_kubelet_active && wait_for_etcd_process running 10
+  is_kubelet_active && wait_for_etcd_process
 }
 
-# Waits for etcd to stop after its manifest was removed. If kubelet does not stop it, stops kubelet and etcd directly.
+# Stops etcd after its manifest was removed. If kubelet does not remove the Pod, stops kubelet too.
 # Arguments: optionally the modification time of the removed manifest, in seconds since 1970.
 # Globals: UNITS_TOUCHED
 # Returns: 1 if etcd is still running. The caller must not move its data in that case.
 stop_etcd() {
-  local manifest_mtime=${1-}
+  local manifest_mtime=${1-} container
   is_live_system || return 0
   if [[ -z $(list_etcd_pids) ]] && ! is_etcd_still_starting "${manifest_mtime}"; then
     return 0
   fi
   log_info "  waiting for etcd to stop"
-  if is_kubelet_active && wait_for_etcd_process stopped 90; then
+  find_etcd_processes
+  container=${ETCD_CONTAINERS[0]-}
+  # Only the end of the Pod shows that kubelet has noticed the removal, and will not start etcd again.
+  if is_kubelet_active && end_etcd_processes "${ETCD_PIDS[@]}" && wait_for_cgroup_exit "${container%/*}" \
+    && [[ -z $(list_etcd_pids) ]]; then
     return 0
   fi
   # Record that kubelet is being stopped, so that a rollback starts it again.
@@ -257,23 +261,15 @@ stop_etcd() {
   stop_kubelet_and_etcd
 }
 
-readonly ETCD_STOP_SECONDS=20 # How long etcd has to exit after each signal.
-
-# Stops kubelet and then etcd. Without a quorum, etcd may never exit on SIGTERM, so SIGKILL follows. That loses nothing,
-# because etcd flushes each write before it acknowledges it.
+# Stops kubelet and then etcd.
 # Returns: 1 if etcd is still running, as it is while it waits for a disk that hangs.
 stop_kubelet_and_etcd() {
-  local signal pid
   control_unit kubelet.service stop || true
-  for signal in TERM KILL; do
-    for pid in $(list_etcd_pids); do
-      terminate_etcd_process "${pid}" "${signal}"
-    done
-    if wait_for_etcd_process stopped "${ETCD_STOP_SECONDS}"; then
-      return 0
-    fi
-  done
-  return 1
+  find_etcd_processes
+  end_etcd_processes "${ETCD_PIDS[@]}" || return 1
+  # The runtime may have been starting a container for kubelet.
+  find_etcd_processes
+  end_etcd_processes "${ETCD_PIDS[@]}"
 }
 
 # Stops kubelet and etcd while the Pod manifest stays in place. Exits with EXIT_FAILED if either keeps running.
@@ -299,7 +295,7 @@ stop_member_processes() {
 # running. Call load_rollback_state first.
 # Globals: ETCD_BEFORE
 restart_etcd_if_needed() {
-  local index pid
+  local index
   local -a outdated_pids=()
   [[ ${MUST_STOP_ETCD} == yes ]] || return 0
   find_etcd_processes
@@ -312,24 +308,7 @@ restart_etcd_if_needed() {
   if ((${#outdated_pids[@]} == ${#ETCD_PIDS[@]})) && has_restart_effect runtime "${!ORIGINAL_FILES[@]}"; then
     stop_etcd_sandbox
   fi
-  for pid in "${outdated_pids[@]}"; do
-    end_etcd_process "${pid}"
-  done
-}
-
-# Sends SIGTERM to an etcd process, and SIGKILL if it is still running after ETCD_STOP_SECONDS. etcd can hang after it
-# has closed its client port, and kubelet does not start a new container until the old one has exited.
-# Arguments: the process ID.
-end_etcd_process() {
-  local pid=$1 polls_left=$((ETCD_STOP_SECONDS * 5))
-  terminate_etcd_process "${pid}"
-  while find_etcd_processes && [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]]; do
-    if ((polls_left-- == 0)); then
-      terminate_etcd_process "${pid}" KILL
-      return 0
-    fi
-    sleep 0.2
-  done
+  end_etcd_processes "${outdated_pids[@]}" || true
 }
 
 # Stops the local etcd, and exits with EXIT_FAILED if it keeps running.

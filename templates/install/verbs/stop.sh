@@ -95,6 +95,8 @@ stop_for_restore() {
       journal_append stopped
     fi
     if [[ -e ${POD_MANIFEST} ]]; then
+      # Without its manifest, etcd gets SIGTERM from kubelet at once, and then accepts no request to hand over.
+      hand_over_leadership || true
       remove_files "${POD_MANIFEST}"
     fi
     # Disable the automatic rollback on exit. From here on, only the `rollback` verb starts the old member again.
