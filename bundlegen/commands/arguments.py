@@ -63,6 +63,7 @@ class Arguments(NamedTuple):
     existing: bool = False
     exit_code: bool = False
     files: bool = False
+    lines: bool = False
     within: timedelta | None = None
     by: str = ""
     now: bool = False

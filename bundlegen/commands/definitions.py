@@ -272,10 +272,10 @@ COMMAND_DEFINITIONS: Final = {
             "diff",
             "OLD NEW",
             "compare two bundles, changes or snapshots",
-            "Shows what would change on the hosts. For snapshots, shows which Kubernetes objects a restore of OLD "
-            "would remove, bring back or revert. Exits with status 1 if there are differences, and with status 0 "
-            "otherwise.",
-            ("--json", "--verbose"),
+            "Shows what would change on the hosts, and which functions of the installer differ. OLD and NEW can also "
+            "be two copies of install.sh. For snapshots, shows which Kubernetes objects a restore of OLD would remove, "
+            "bring back or revert. Exits with status 1 if there are differences, and with status 0 otherwise.",
+            ("--lines", "--json", "--verbose"),
         ),
         CommandDefinition(
             "unlock-codes",

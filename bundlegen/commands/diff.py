@@ -25,13 +25,15 @@ def run(arguments: Arguments, console: Console) -> int:
         return _compare_snapshots(arguments, console)
     comparison = compare.compare_paths(arguments.old_path, arguments.new_path)
     if arguments.json:
-        console.print_json(compare.diff_to_json(comparison))
+        console.print_json(compare.diff_to_json(comparison, with_lines=arguments.lines))
     else:
-        console.print_result(compare.format_diff(comparison))
+        console.print_result(compare.format_diff(comparison, with_lines=arguments.lines))
     return EXIT_DIFFERENT if comparison.changed else EXIT_OK
 
 
 def _compare_snapshots(arguments: Arguments, console: Console) -> int:
+    if arguments.lines:
+        raise UsageError("--lines applies only to installers; no value of a snapshot is shown", hint="remove --lines")
     for path in (arguments.old_path, arguments.new_path):
         if os.access(path, os.R_OK) and not is_snapshot(path):
             raise UsageError(f"cannot compare a snapshot with {path}", hint="specify two snapshots")

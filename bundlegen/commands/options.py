@@ -96,6 +96,7 @@ OPTIONS: Final = {
         Option("--existing", "", "require an existing PKI store; never create a CA"),
         Option("--exit-code", "", "exit with status 8 if there are changes"),
         Option("--files", "", "also list every file and certificate"),
+        Option("--lines", "", "also show the changed lines of the installer"),
         Option("--by", "HOST", "let HOST remove members whose machines are down"),
         Option("--now", "", "rotate in one round, with downtime; use this if the CA is compromised or has expired"),
         Option("--stolen", "HOSTS", "never certify the known keys of these hosts again; separate names with commas"),

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, NotRequired
 
 from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.diff.bundles import diff_bundles, is_payload_only
+from bundlegen.diff.installer import InstallerPair, pair_extracted_installers, pair_installers
+from bundlegen.diff.installer_report import InstallerDiffOutput, format_installer_diff, installer_diff_to_json
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.record import files
 from bundlegen.record.comparison import ComparedHost, HostDifference, RecordComparison
@@ -28,16 +30,18 @@ class DiffResult(NamedTuple):
         gone: The hosts that have a bundle on the old side only.
         added: The hosts that have a bundle on the new side only.
         hosts: The differences for each host that has a bundle on both sides.
+        installers: The installers that differ.
     """
 
     gone: tuple[str, ...]
     added: tuple[str, ...]
     hosts: tuple[ComparedHost, ...]
+    installers: tuple[InstallerPair, ...] = ()
 
     @property
     def changed(self) -> bool:
         """Whether the two sides differ at all."""
-        return bool(self.gone or self.added or any(host.changes for host in self.hosts))
+        return bool(self.gone or self.added or self.installers or any(host.changes for host in self.hosts))
 
     @property
     def common_differences(self) -> tuple[HostDifference, ...]:
@@ -49,17 +53,18 @@ class DiffResult(NamedTuple):
 
 
 class DiffOutput(TypedDict):
-    """The differences between two bundles or two change directories, by host."""
+    """The differences between two bundles or two change directories, by host, and between their installers."""
 
     format: Literal[1]
     changed: bool
     hostsGone: list[str]
     hostsAdded: list[str]
     hosts: list[ComparedHost]
+    installers: NotRequired[list[InstallerDiffOutput]]
 
 
 def compare_paths(old: Path, new: Path) -> DiffResult:
-    """Compare two bundles, or compare two change directories host by host.
+    """Compare two bundles, two extracted installers, or two change directories host by host.
 
     Raises:
         UsageError: Only one of the paths is a directory.
@@ -70,12 +75,16 @@ def compare_paths(old: Path, new: Path) -> DiffResult:
             "cannot compare a bundle with a directory", hint="specify two bundles or two change directories"
         )
     if not old.is_dir():
-        return DiffResult((), (), (diff_bundles(read_bundle(old), read_bundle(new)),))
+        if pair := pair_extracted_installers(old, new):
+            return DiffResult((), (), (), (pair,) if pair.old_scripts != pair.new_scripts else ())
+        old_bundle, new_bundle = read_bundle(old), read_bundle(new)
+        return DiffResult((), (), (diff_bundles(old_bundle, new_bundle),), pair_installers([old_bundle], [new_bundle]))
     old_bundles, new_bundles = _read_bundles_by_host(old), _read_bundles_by_host(new)
     return DiffResult(
         gone=tuple(host for host in old_bundles if host not in new_bundles),
         added=tuple(host for host in new_bundles if host not in old_bundles),
         hosts=tuple(diff_bundles(old_bundles[host], new_bundles[host]) for host in new_bundles if host in old_bundles),
+        installers=pair_installers([*old_bundles.values()], new_bundles.values()),
     )
 
 
@@ -166,7 +175,7 @@ def build_record_comparison(
     return to_record_comparison(result, change=before, sha256=sha256)
 
 
-def diff_to_json(result: DiffResult) -> DiffOutput:
+def diff_to_json(result: DiffResult, *, with_lines: bool = False) -> DiffOutput:
     """Return the output of ``bundlegen diff --json``."""
     return {
         "format": 1,
@@ -174,10 +183,11 @@ def diff_to_json(result: DiffResult) -> DiffOutput:
         "hostsGone": list(result.gone),
         "hostsAdded": list(result.added),
         "hosts": [host.to_json_data() for host in result.hosts],
+        "installers": [installer_diff_to_json(pair, with_lines=with_lines) for pair in result.installers],
     }
 
 
-def format_diff(result: DiffResult) -> str:
+def format_diff(result: DiffResult, *, with_lines: bool = False) -> str:
     """Return the text output of ``bundlegen diff``. Whatever is identical on all hosts appears once."""
     if not result.changed:
         return "Nothing changes."
@@ -195,7 +205,8 @@ def format_diff(result: DiffResult) -> str:
     else:
         for host in result.hosts:
             lines += _format_restarts(host.name, host)
-    return "\n".join(lines)
+    installers = (format_installer_diff(pair, with_lines=with_lines) for pair in result.installers)
+    return "\n\n".join(filter(None, ("\n".join(lines), *installers)))
 
 
 def _format_differences(title: str, differences: Sequence[HostDifference]) -> Iterator[str]:
