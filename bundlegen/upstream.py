@@ -79,6 +79,11 @@ def load_end_of_life_dates(component: str) -> dict[str, date]:
     return {minor: date.fromisoformat(last_day) for minor, last_day in _select_rows("end-of-life", component)}
 
 
+def list_tested_versions(component: str) -> list[str]:
+    """Return the minor versions that bundlegen's test suite runs."""
+    return [minor for row in _select_rows("tested", component) for minor in row]
+
+
 def list_advisories(component: str, version: str) -> list[Advisory]:
     """Return the advisories that affect a version. A version without all three numbers has none."""
     numbers = parse_version(version)

@@ -29,7 +29,7 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.plan.procedure import has_enrolled_verifier
 from bundlegen.procedure.registry import add_procedure
-from bundlegen.record import builder, render
+from bundlegen.record import builder, render, root_code
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import (
     ChangeRecord,
@@ -178,6 +178,7 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
     return host.model_copy(
         update={
             "key_reuse": classify_key_reuse(bundle.host, keys, history),
+            "earlier_installers": root_code.list_earlier_installers(history, bundle.host),
             "has_verifier": history.has_installed_verifier(bundle.host),
             "has_enrolled_verifier": has_enrolled_verifier(plan, bundle.host),
         }

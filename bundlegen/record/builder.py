@@ -20,7 +20,7 @@ from bundlegen.images.contents import normalize_image_name
 from bundlegen.images.required import needed_images
 from bundlegen.pki import host_keys
 from bundlegen.pki.certinfo import CertInfo
-from bundlegen.record import schema
+from bundlegen.record import root_code, schema
 from bundlegen.spec.sections import ControlPlaneHost
 
 if TYPE_CHECKING:
@@ -207,6 +207,7 @@ def derive_record_fields(
         ),
         "signer": "" if cluster.trust is None else cluster.trust.signer,
         "after_snapshot": (cluster.backup and cluster.backup.after_snapshot) or "",
+        "units": root_code.list_units(cluster, {host.role for host in hosts}),
         "installer": schema.RecordInstaller(file=layout.INSTALLER, sha256=installer_sha256),
         "hosts": tuple(hosts),
         "base": base,

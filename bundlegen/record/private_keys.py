@@ -16,7 +16,10 @@ def warn_about_plain_keys(change: ChangeRecord) -> list[Paragraph]:
     """Return the warning of the approval summary if anyone who has a bundle can read its keys."""
     if change.sealed or change.has_host_keys:
         return []
-    text = "WARNING: The bundles contain unencrypted private keys. Do not attach them to a ticket."
+    text = (
+        "WARNING: The bundles contain unencrypted private keys. Do not attach them to a ticket. For bundles that may "
+        "be attached, build with `--seal`, or set `pki.keys: host`."
+    )
     return [Paragraph(text, is_warning=True)]
 
 

@@ -20,6 +20,7 @@ from bundlegen.system.text import format_timestamp
 
 KeyReuse: TypeAlias = Literal["", "host", "workstation"]
 CaRound: TypeAlias = Literal["", "1", "2", "now", "renewal"]
+UnitState: TypeAlias = Literal["enabled", "disabled", "manual"]
 Timestamp: TypeAlias = Annotated[
     AwareDatetime,
     PlainSerializer(format_timestamp, return_type=str, when_used="json"),
@@ -206,6 +207,9 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     has_enrolled_verifier: bool = Field(
         default=False, description="whether the enrollment that this change uses shows that the host can verify it"
     )
+    earlier_installers: tuple[Annotated[str, Field(pattern=r"^[0-9A-Za-z.+-]+$")], ...] = Field(
+        default=(), description="the versions of bundlegen whose installer the host may have; empty before 0.9"
+    )
     host_images: tuple[str, ...] = Field(
         default=(), description="the images that the host must already have, because its bundle does not name them"
     )
@@ -225,6 +229,15 @@ class RecordInstaller(RecordModel):
 
     file: str
     sha256: Sha256Hex
+
+
+class RecordUnit(RecordModel):
+    """A systemd service or timer that runs as root after the change."""
+
+    name: str
+    roles: tuple[layout.Role, ...] = Field(description="the kinds of host that get it")
+    state: UnitState = Field(description="manual: it is installed disabled, and then stays as an operator sets it")
+    schedule: str = Field(description="the OnCalendar value of a timer; empty for a service")
 
 
 class ChangeRecord(RecordModel):
@@ -307,6 +320,7 @@ class ChangeRecord(RecordModel):
     after_snapshot: str = Field(
         default="", description="the program that the members run as root after each scheduled snapshot, or empty"
     )
+    units: tuple[RecordUnit, ...] = Field(default=(), description="the services and timers; empty before 0.9")
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
     procedure: Procedure = Field(default_factory=Procedure, description="the steps; versions before 0.6 recorded none")

@@ -82,15 +82,16 @@ def list_summary_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
 
 
 def build_snapshot_blocks(summary: SnapshotSummary) -> Iterator[Block]:
-    """Yield the tables of the section "Snapshot contents"."""
+    """Yield the blocks of the section "Snapshot contents"."""
     facts = tuple((label, make_verbatim(value)) for label, value in list_facts(summary))
+    # A row for each kind would fill several printed pages.
+    if kinds := ", ".join(f"{kind}: {count}" for kind, count in summary.objects.items()):
+        facts += (("Objects by kind", make_verbatim(kinds)),)
     yield Table("The snapshot to restore", ("Item", "Details"), facts)
     yield Paragraph(
         "The time is that of the last renewal of a Kubernetes Lease. To see which objects the restore would remove, "
         "bring back or revert, compare the snapshot with a current one: `bundlegen diff SNAPSHOT CURRENT`."
     )
-    if rows := tuple((make_verbatim(kind), str(count)) for kind, count in summary.objects.items()):
-        yield Table("Kubernetes objects in the snapshot", ("Kind", "Objects"), rows, bulky=True)
 
 
 def format_members(summary: SnapshotSummary) -> str:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from bundlegen import upstream
 from bundlegen.record.blocks import Block, BulletList, Paragraph
+from bundlegen.record.formatting import join_with_and
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.advisories import COMPONENT_FIELDS, VersionWarning, check_versions, format_component
 
@@ -17,6 +18,20 @@ def summarize_version_warnings(change: ChangeRecord) -> str:
     """Return the warnings in a few words each for the approval summary, or an empty string if there are none."""
     summaries = [warning.summary for warning in _list_warnings(change)]
     return f"{'; '.join(summaries)}." if summaries else ""
+
+
+def summarize_untested_versions(change: ChangeRecord) -> str:
+    """Name the minor versions that the test suite does not run. Return an empty string if it runs them all."""
+    versions = _list_versions(change)
+    minors = {component: upstream.format_minor_version(versions.get(component, "")) for component in COMPONENT_FIELDS}
+    untested = [
+        format_component(component, minor)
+        for component, minor in minors.items()
+        if minor and minor not in upstream.list_tested_versions(component)
+    ]
+    if not untested:
+        return ""
+    return f"bundlegen's test suite has not run {join_with_and(untested)}. `make test-versions` tests your versions."
 
 
 def build_support_blocks(change: ChangeRecord) -> Iterator[Block]:

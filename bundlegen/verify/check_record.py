@@ -328,7 +328,7 @@ def _rebuild_host(
     fields = (
         "earlier_payload_digests",
         "has_enrolled_verifier",
-        *(() if creates_cluster else ("key_reuse", "has_verifier")),
+        *(() if creates_cluster else ("key_reuse", "has_verifier", "earlier_installers")),
     )
     return host.model_copy(update={name: getattr(recorded_host, name) for name in fields})
 

@@ -152,6 +152,8 @@ def test_workstation_commands_of_page_succeed(
             output = diagnose_lost_host(directory, text)
         elif kind == "sh":
             output = run_commands(directory, text)
+            if name == "change-record.md" and text.startswith("bundlegen renew"):
+                write_receipts(directory / "out/prod-etcd/2-renew", directory / "drive/renewal/receipts")
         elif kind == "sh printed":
             # The block must be one of the steps that the preceding workstation command printed.
             assert textwrap.indent(text, "  ") in output
@@ -165,7 +167,7 @@ def test_workstation_commands_of_page_succeed(
 
 def write_receipts(change: Path, directory: Path) -> None:
     record = json.loads((change / "change.json").read_text())
-    directory.mkdir(exist_ok=True)
+    directory.mkdir(parents=True, exist_ok=True)
     for host in range(3):
         (directory / f"{host}.json").write_bytes(records.make_receipt_json(record, host, **RECEIPT_TIMES))
 

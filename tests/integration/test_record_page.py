@@ -5,7 +5,6 @@ Set BUNDLEGEN_SCREENSHOTS to a directory to save a screenshot of every page.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import shutil
@@ -14,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests.older import OldRelease
 from tests.support import records
 from tests.support.browser import (
     BROKEN_TABLE_WORDS_JS,
@@ -27,6 +27,7 @@ from tests.support.browser import (
     set_viewport,
 )
 from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.etcd_database import make_snapshot_with_writes, read_real_snapshot
 from tests.support.spec_changes import HEARTBEAT_200
 
 PAPER = {"A4": ((8.27, 11.69), 688), "Letter": ((8.5, 11.0), 710)}
@@ -105,8 +106,7 @@ CHANGES = ("create", "2-configure", "3-renew", "4-add", "5-remove", "6-replace",
 def all_changes(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Build a change for every operation, and return the directory that contains them."""
     directory = tmp_path_factory.mktemp("life")
-    database = b"page" * 1024
-    (directory / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
+    (directory / "snap.db").write_bytes(read_real_snapshot())
     hosts = make_spec_data(4)["hosts"]
     for fields in ({}, HEARTBEAT_200):
         write_spec(directory, {**make_spec_data(), **fields})
@@ -153,3 +153,25 @@ def test_page_of_every_operation_prints_summary_on_first_sheet(
     emulate_print_media(browser, PAPER["A4"][1])
     assert browser.execute_script(BROKEN_TABLE_WORDS_JS) == []
     assert_readable(browser, 360)
+
+
+def test_summary_with_every_optional_row_fits_the_first_sheet(browser: Any, tmp_path: Path) -> None:
+    control_planes = [{"name": f"cp{number}", "address": f"10.0.0.2{number}"} for number in range(3)]
+    fields = {
+        "controlPlane": {"hosts": control_planes},
+        "backup": {"afterSnapshot": "/usr/local/sbin/copy-etcd-snapshot"},
+        "health": {"timer": True},
+        "maintenance": {"timer": True},
+        "kubernetesVersion": "v1.32.4",
+    }
+    write_spec(tmp_path, make_spec_data(5, **fields))
+    OldRelease(tmp_path / "old", "0.8.0").run(["build", "cluster.yaml"], tmp_path)
+    members = [(f"staging-etcd{number}", f"10.9.0.{number}") for number in range(5)]
+    (tmp_path / "snap.db").write_bytes(make_snapshot_with_writes([], members))
+    _run(tmp_path, "restore", "--snapshot", "snap.db")
+    _run(tmp_path, "rotate-ca", "--now")
+    for change in ("2-restore", "3-rotate-ca"):
+        browser.get((tmp_path / "out/prod" / change / "change.html").as_uri())
+        for paper, (size, _) in PAPER.items():
+            second = print_to_pdf(browser, size, tmp_path / f"{change}-{paper}.pdf").split("\f")[1]
+            assert second.startswith("What changes"), (change, paper)

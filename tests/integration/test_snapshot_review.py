@@ -54,7 +54,7 @@ def test_restore_describes_the_snapshot_and_records_only_counts(tmp_path):
         assert "nodes: 2" in text
         assert FOREIGN not in text
         assert EMPTY not in text
-    assert "| widgets.example.com | 1 |" in read_record(site, "CHANGE.md")
+    assert "widgets.example.com: 1" in read_record(site, "CHANGE.md")
     assert json.loads(read_record(site, "change.json"))["snapshotSummary"]["unknownControlPlanes"] == ["cp9"]
     for name in ("CHANGE.md", "change.json", "change.html"):
         assert "recreated" not in read_record(site, name)

@@ -1,0 +1,151 @@
+"""What a change runs as root: its installer, and the services and timers that it leaves on the hosts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+from bundlegen import layout
+from bundlegen.bundle import conf, file_table
+from bundlegen.bundle.render import Renderer
+from bundlegen.record.formatting import join_with_and
+from bundlegen.record.schema import ChangeRecord, RecordUnit, UnitState
+from bundlegen.system.text import truncate_list
+
+if TYPE_CHECKING:
+    from bundlegen.spec.model import Cluster
+    from bundlegen.store.history import History
+
+_SERVICES: Final = {
+    layout.CONTAINERD_SERVICE: "containerd.service",
+    layout.KUBELET_SERVICE: "kubelet.service",
+    layout.KUBELET_DROPIN: "kubelet.service",
+    layout.SHUTDOWN_SERVICE: "bundlegen-shutdown.service",
+}
+"""The service that each file defines or configures. The other services run only when their timers start them."""
+_TIMER_PURPOSES: Final = {
+    "bundlegen-health.timer": "health check",
+    "bundlegen-maintain.timer": "defragmentation",
+    "bundlegen-snapshot.timer": "snapshots",
+}
+
+
+def list_units(cluster: Cluster, roles: Collection[layout.Role]) -> tuple[RecordUnit, ...]:
+    """Return the services and timers that the bundles for hosts with these roles install."""
+    roles_by_name: dict[str, dict[layout.Role, None]] = {}
+    for role in sorted(roles, key=lambda role: role != layout.ROLE_MEMBER):
+        for file in file_table.select_files(cluster, role):
+            path = file.resolve_destination(cluster)
+            if path in _SERVICES or path.endswith(".timer"):
+                roles_by_name.setdefault(_SERVICES.get(path) or path.rpartition("/")[2], {})[role] = None
+    renderer = Renderer(cluster, token="")
+    return tuple(_describe_unit(name, tuple(unit_roles), renderer) for name, unit_roles in roles_by_name.items())
+
+
+def _describe_unit(name: str, roles: tuple[layout.Role, ...], renderer: Renderer) -> RecordUnit:
+    if not name.endswith(".timer"):
+        return RecordUnit(name=name, roles=roles, state="enabled", schedule="")
+    # The installer decides by the first line of the file too.
+    text = renderer.render_template(f"{name}.j2")
+    state: UnitState = "enabled"
+    if text.startswith("# Disabled"):
+        state = "manual" if text.startswith("# Disabled by default") else "disabled"
+    [schedule] = re.findall(r"^OnCalendar=(.*)$", text, re.MULTILINE)
+    return RecordUnit(name=name, roles=roles, state=state, schedule=schedule)
+
+
+def list_earlier_installers(history: History, host: str) -> tuple[str, ...]:
+    """Return the versions of bundlegen whose installer ``host`` may have, after the changes in ``history``.
+
+    These are the versions that built its latest change and, unless a receipt confirms that one, the version in its last
+    receipt. A host can skip a change, or have run a build of it that was regenerated since.
+    """
+    if history.latest_change_for(host) is None:
+        return ()
+    unconfirmed: list[str] = []
+    for change in reversed(history.changes):
+        if host not in change.hosts:
+            continue
+        builds = [(build.bundlegen, build.hosts.get(host)) for build in change.earlier_builds]
+        builds.append((change.bundlegen, change.hosts[host]))
+        receipt = history.find_last_receipts(change).get(host)
+        if receipt is None:
+            unconfirmed = unconfirmed or [version for version, _ in builds]
+        elif host in history.hosts_that_ran(change):
+            digest = receipt.payload_digest
+            confirmed = [version for version, bundle in builds if bundle and bundle.payload_digest == digest]
+            return tuple(dict.fromkeys((*(confirmed or [change.bundlegen]), *unconfirmed)))
+    return tuple(dict.fromkeys(unconfirmed))
+
+
+def extend_risk(change: ChangeRecord, risk: str) -> str:
+    """Add to the risk of an operation that the change also replaces the installer, if it does."""
+    return f"{risk} The scripts that run as root are replaced." if _find_replaced_installers(change) else risk
+
+
+def list_summary_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
+    """Yield the rows of the approval summary. A row that does not apply is empty."""
+    yield "New installer", _summarize_installer(change)
+    if len(change.leaving_hosts) < len(change.hosts):
+        yield "Runs as root afterward", _summarize_units(change)
+
+
+def _find_replaced_installers(change: ChangeRecord) -> dict[str, list[str]]:
+    """Return the other versions of the installer that each host may have, omitting the hosts that have none."""
+    # A first change has no history, but may be compared with the change of another store.
+    compared = {
+        host.name: (difference.old,)
+        for host in (change.compared_with.hosts if change.compared_with else ())
+        for difference in host.changes
+        if difference.what == conf.DIFF_LABELS["BUNDLEGEN_VERSION"]
+    }
+    replaced = {}
+    for host in change.hosts:
+        versions = host.earlier_installers or compared.get(host.name, ())
+        if others := [version for version in versions if version != change.versions["bundlegen"]]:
+            replaced[host.name] = others
+    return replaced
+
+
+def _summarize_installer(change: ChangeRecord) -> str:
+    version = change.versions["bundlegen"]
+    replaced = _find_replaced_installers(change)
+    if not replaced:
+        new_hosts = [host.name for host in change.hosts if host.after is None]
+        return f"The scripts of bundlegen {version}, on {_name_hosts(new_hosts, change)}." if new_hosts else ""
+    old_versions = " or ".join(dict.fromkeys(old for versions in replaced.values() for old in versions))
+    is_uncertain = any(version in host.earlier_installers for host in change.hosts if host.name in replaced)
+    doubt = ", unless a run without a receipt has done that" if is_uncertain else ""
+    return (
+        f"The scripts change from bundlegen {old_versions} to {version} on {_name_hosts([*replaced], change)}{doubt}. "
+        "Review them with `bundlegen diff OLD NEW`, on a bundle of each version."
+    )
+
+
+def _name_hosts(names: Sequence[str], change: ChangeRecord) -> str:
+    return "every host" if len(names) == len(change.hosts) > 1 else ", ".join(truncate_list(names))
+
+
+def _summarize_units(change: ChangeRecord) -> str:
+    timers: dict[UnitState, list[str]] = {"enabled": [], "disabled": [], "manual": []}
+    for unit in change.units:
+        if unit.schedule:
+            timers[unit.state].append(_name_unit(unit) + (f" (`{unit.schedule}`)" if unit.state == "enabled" else ""))
+    services = [_name_unit(unit) for unit in change.units if not unit.schedule]
+    services += ["bundlegen-firstboot (in golden images)"] if change.base else []
+    lists = {
+        "Timers": timers["enabled"] or ["none enabled"],
+        "Disabled": timers["disabled"],
+        "Installed, but off unless you enable them": timers["manual"],
+        "Services": services,
+    }
+    sentences = [f"{label}: {', '.join(names)}." for label, names in lists.items() if names]
+    if change.member_hosts and change.control_plane_hosts:
+        shared = [_name_unit(unit) for unit in change.units if layout.ROLE_CONTROL_PLANE in unit.roles]
+        sentences.append(f"Control planes get only: {join_with_and(shared)}.")
+    return " ".join(sentences) if change.units else ""
+
+
+def _name_unit(unit: RecordUnit) -> str:
+    return _TIMER_PURPOSES.get(unit.name) or unit.name.removesuffix(".service")

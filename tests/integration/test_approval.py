@@ -1,0 +1,133 @@
+"""What an approver learns about the code that runs as root, and the approval steps of the manual."""
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+
+import pytest
+
+from bundlegen import __version__
+from tests.older import OldRelease
+from tests.support import records
+from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
+from tests.support.manual import read_code_blocks
+
+OLD = "0.8.0"
+
+
+def succeed(directory, *args):
+    result = run(directory, *args)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def read_rows(site, change):
+    lines = (site / "out/prod" / change / "change.txt").read_text().splitlines()
+    return dict(line.partition(": ")[::2] for line in lines)
+
+
+def import_receipt(site, change):
+    record = json.loads((site / "out/prod" / change / "change.json").read_text())
+    times = dict.fromkeys(("startedAt", "endedAt"), f"209{record['number']}-01-01T00:00:00Z")
+    (site / "receipt.json").write_bytes(records.make_receipt_json(record, **times))
+    succeed(site, "reconcile", f"out/prod/{change}", "receipt.json", "--pki", "pki")
+
+
+@pytest.fixture(scope="module")
+def released_site(tmp_path_factory):
+    root = tmp_path_factory.mktemp("released")
+    (directory := root / "site").mkdir()
+    write_spec(directory, make_spec_data(1))
+    OldRelease(root / "old", OLD).run(["build", "cluster.yaml"], directory)
+    return directory
+
+
+@pytest.fixture
+def site(released_site, tmp_path):
+    return shutil.copytree(released_site, tmp_path / "site")
+
+
+def test_summary_names_a_new_installer_until_the_host_is_known_to_have_it(site):
+    import_receipt(site, "create")
+    succeed(site, "renew")
+    rows = read_rows(site, "2-renew")
+    assert f"from bundlegen {OLD} to {__version__}" in rows["New installer"]
+    assert "scripts that run as root" in rows["Risk"]
+    succeed(site, "verify", "out/prod/2-renew")
+
+    # The host may skip a renewal.
+    succeed(site, "renew", "--new")
+    assert f"{OLD} to {__version__}" in read_rows(site, "3-renew")["New installer"]
+    before = read_tree(site / "out/prod/3-renew")
+    import_receipt(site, "3-renew")
+    shutil.rmtree(site / "out/prod/3-renew")
+    succeed(site, "build", "--change", "3-renew")
+    assert read_tree(site / "out/prod/3-renew") == before
+
+    succeed(site, "renew")
+    rows = read_rows(site, "4-renew")
+    assert ("New installer" in rows, rows["Risk"]) == (False, "Low: nothing restarts.")
+
+
+def test_regenerated_change_does_not_hide_the_new_installer(site):
+    shutil.rmtree(site / "out")
+    succeed(site, "build")
+    succeed(site, "renew")
+    assert f"{OLD} to {__version__}" in read_rows(site, "2-renew")["New installer"]
+
+
+def test_first_change_names_the_installer_of_the_change_that_it_is_compared_with(site, tmp_path):
+    write_spec(tmp_path, make_spec_data(1))
+    succeed(tmp_path, "build", "--previous", str(site / "out/prod/create"))
+    assert f"{OLD} to {__version__}" in read_rows(tmp_path, "create")["New installer"]
+
+
+def test_diff_lists_the_functions_of_a_new_release_for_changes_bundles_and_scripts(site):
+    succeed(site, "renew")
+    for change in ("create", "2-renew"):
+        succeed(site, "extract", f"out/prod/{change}/infra0.run", change)
+    for pattern in ("out/prod/{}", "out/prod/{}/infra0.run", "{}/install.sh"):
+        paths = [pattern.format(change) for change in ("create", "2-renew")]
+        brief, complete, as_json = (run(site, "diff", *paths, *options) for options in ([], ["--lines"], ["--json"]))
+        assert (brief.returncode, complete.returncode) == (1, 1), brief.stderr
+        [installer] = json.loads(as_json.stdout)["installers"]
+        assert (installer["oldVersion"], installer["newVersion"]) == (OLD, __version__)
+        can_change_host = [change["canChangeHost"] for change in installer["changes"]]
+        assert can_change_host == sorted(can_change_host, reverse=True) != []
+        assert [change for change in installer["changes"] if change["name"] not in complete.stdout] == []
+        assert ("\n@@" in brief.stdout, "\n@@" in complete.stdout) == (False, True)
+    [block] = read_code_blocks("change-record.md", "Review a new release")
+    for line in block.text.replace("prod-etcd", "prod").splitlines():
+        assert f"from bundlegen {OLD} to" in run(site, *shlex.split(line, comments=True)[1:]).stdout
+    assert run(site, "diff", "create/install.sh", "create/install.sh").returncode == 0
+
+
+@pytest.mark.parametrize("options", [(), ("--seal",)], ids=["plain keys", "sealed"])
+def test_approval_steps_work_on_the_attachments_and_check_the_signer(tmp_path, options):
+    for name in ("key", "other"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / name], check=True)
+    write_spec(tmp_path, make_spec_data(1))
+    output = succeed(tmp_path, "build", "--ticket", "CHG1", "--sign-key", "key", *options)
+    (attachments := tmp_path / "out/prod-etcd/2-renew").mkdir(parents=True)
+    names = re.search(r"^Attach these files.*: (.*)$", output, re.MULTILINE)[1].split()
+    for name in names:
+        shutil.copy(tmp_path / "out/prod/create" / name, attachments)
+    steps = [block.text for block in read_code_blocks("change-record.md", "Approve a change")]
+    assert any("bundlegen verify" in step for step in steps)
+
+    def list_failures(key):
+        (tmp_path / "allowed_signers").write_text(f"ops@example.net {(tmp_path / f'{key}.pub').read_text()}")
+        define = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n'
+        env = make_environment(HOME=str(tmp_path))
+        return [
+            step
+            for step in steps
+            if ("infra0.run" in names or ".run" not in step)
+            and subprocess.run(["bash", "-ec", define + step], cwd=tmp_path, env=env, check=False).returncode
+        ]
+
+    assert list_failures("key") == []
+    assert len(list_failures("other")) == 1 + len(options)

@@ -1,0 +1,65 @@
+"""The order of the approval summary, and its rows on root services and untested versions."""
+
+import re
+
+import pytest
+
+from bundlegen import upstream
+from tests.e2e.rig import kubernetes
+from tests.support import records
+from tests.support.builds import ROOT
+
+
+def read_rows(**fields):
+    record = records.make_record_data(records.make_record_cluster(**fields))
+    lines = records.render_record_documents(record)["change.txt"].decode().splitlines()
+    return dict(line.partition(": ")[::2] for line in lines[2:])
+
+
+def test_risk_and_downtime_follow_the_warning_that_names_both_ways_to_attach_bundles():
+    rows = read_rows()
+    assert [*rows][:3] == ["WARNING", "Risk", "Downtime"]
+    assert "--seal" in rows["WARNING"]
+    assert "pki.keys: host" in rows["WARNING"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({}, "Timers: none enabled. Installed, but off unless you enable them: health check, defragmentation."),
+        (
+            {"maintenance": {"timer": True}, "health": {"timer": False}},
+            "Timers: defragmentation (*-*-* 03:30:00). Disabled: health check.",
+        ),
+        (
+            {"backup": {"schedule": "Mon 01:15"}, "health": {"timer": True}},
+            "Timers: health check (daily), snapshots (Mon 01:15).",
+        ),
+        ({"health": {"timer": True, "metricsDirectory": "/var/lib/metrics"}}, "Timers: health check (hourly)."),
+    ],
+)
+def test_summary_names_the_timers_with_their_schedules(fields, expected):
+    row = read_rows(**fields)["Runs as root afterward"]
+    assert row.startswith(expected)
+    assert row.endswith("Services: kubelet, bundlegen-shutdown.")
+
+
+@pytest.mark.parametrize(
+    ("version", "tag", "expected"),
+    [
+        ("v1.34.3", "3.5.33-0", None),
+        ("v1.34.3", "3.6.17-0", "etcd 3.6"),
+        ("v1.33.1", "3.5.33-0", "Kubernetes 1.33"),
+        ("v1.36.7", "3.6.17-0", "Kubernetes 1.36 and etcd 3.6"),
+    ],
+)
+def test_one_row_names_the_versions_that_the_tests_do_not_run(version, tag, expected):
+    row = read_rows(kubernetesVersion=version, etcd={"imageTag": tag}).get("Untested versions")
+    assert row is None if expected is None else f"not run {expected}. " in row and "make test-versions" in row
+
+
+def test_tested_kubernetes_versions_are_those_that_the_suite_runs():
+    older = re.findall(r"BUNDLEGEN_E2E_KUBERNETES_VERSION=(\S+)", (ROOT / "Makefile").read_text())
+    assert set(upstream.list_tested_versions("kubernetes")) == set(
+        map(upstream.format_minor_version, (kubernetes.NEWEST, *older))
+    )
