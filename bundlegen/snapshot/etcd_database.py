@@ -108,17 +108,24 @@ class Database:
     def _list_entries(self, leaves: Iterator[tuple[int, int, int]], head_size: int) -> Iterator[Entry]:
         previous_key, read_at = b"", self._read_at
         for start, end, count in leaves:
-            element = used_until = start + _PAGE_HEADER.size
+            # One read covers all entries of most pages. The offsets below are relative to the page.
+            page_size = end - start
+            page = self.read(start, min(page_size, self._page_size))
+            element = used_until = _PAGE_HEADER.size
             for distance, key_size, value_size in _LEAF_ELEMENT.iter_unpack(self._read_elements(start, end, count)):
                 key_offset = element + distance
                 value_offset = key_offset + key_size
-                if key_offset < used_until or value_offset + value_size > end or key_size > _MAX_KEY_SIZE:
+                if key_offset < used_until or value_offset + value_size > page_size or key_size > _MAX_KEY_SIZE:
                     raise DatabaseError("an entry does not fit into its page")
-                content = read_at(key_size + (value_size if value_size < head_size else head_size), key_offset)
-                key = content[:key_size]
+                head_end = value_offset + (value_size if value_size < head_size else head_size)
+                if head_end <= len(page):
+                    key, head = page[key_offset:value_offset], page[value_offset:head_end]
+                else:
+                    content = read_at(head_end - key_offset, start + key_offset)
+                    key, head = content[:key_size], content[key_size:]
                 if key <= previous_key:
                     raise DatabaseError("the keys are out of order")
-                yield key, content[key_size:], value_offset, value_size
+                yield key, head, start + value_offset, value_size
                 previous_key, used_until = key, value_offset + value_size
                 element += _LEAF_ELEMENT.size
 

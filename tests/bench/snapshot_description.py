@@ -19,9 +19,11 @@ from tests.support.builds import BUNDLEGEN_ARGV
 from tests.support.e2e.local_kubernetes import ETCD_URL, open_local_kubernetes
 
 RUNS = 5
-VALUE_SIZES = {
-    "objects of 0.5 to 12 KiB": (512, 1024, 2048, 4096, 6144, 12288),
-    "objects of 512 KiB": (512 << 10,),
+# The sizes of the values, and the share of the snapshot's size. Small objects take long to write.
+CASES = {
+    "objects of 0.5 to 12 KiB": ((512, 1024, 2048, 4096, 6144, 12288), 1),
+    "objects of 512 KiB": ((512 << 10,), 1),
+    "objects of 0.5 KiB": ((512,), 1 / 8),
 }
 # Writes keys until the database has the given size. Every tenth batch replaces the keys of the previous one.
 FILL_DATABASE = """
@@ -46,14 +48,14 @@ for batch in itertools.count():
 
 
 def main(work: Path) -> None:
-    """Print the median times, their ratio, and the peak memory, for many small objects and for few large ones."""
+    """Print the median times, their ratio, and the peak memory, for objects of several sizes."""
     if reason := machine.reason_against():
         print(f"describing a snapshot: not measured: {reason}")
         return
     size_mib = int(os.environ.get("BUNDLEGEN_BENCH_DESCRIPTION_MIB", "2048"))
-    for label, value_sizes in VALUE_SIZES.items():
+    for label, (value_sizes, share) in CASES.items():
         with tempfile.TemporaryDirectory(dir=work) as name:
-            measure(make_snapshot(Path(name), size_mib, value_sizes), label)
+            measure(make_snapshot(Path(name), int(size_mib * share), value_sizes), label)
 
 
 def make_snapshot(directory: Path, size_mib: int, value_sizes: tuple[int, ...]) -> Path:
@@ -78,7 +80,7 @@ def measure(snapshot: Path, label: str) -> None:
     our_median, their_median = statistics.median(ours), statistics.median(theirs)
     print(
         f"describing {snapshot.stat().st_size >> 20} MiB, {count} {label}: {our_median:.2f} s ({spread(ours)}); "
-        f"etcdutl {their_median:.2f} s ({spread(theirs)}); ratio {our_median / their_median:.2f} (goal 2); "
+        f"etcdutl {their_median:.2f} s ({spread(theirs)}); ratio {our_median / their_median:.2f} (goal 2 at 2048 MiB); "
         f"peak memory {peak_memory(inspect, snapshot.parent):.0f} MiB",
         flush=True,
     )
