@@ -1,4 +1,7 @@
-"""The printed steps that turn the clones of a golden image into members. Every indented line is a command."""
+"""The printed steps that bake a golden image and turn its clones into members. Every indented line is a command.
+
+Each step can be repeated, and none has to follow another within a certain time.
+"""
 
 from __future__ import annotations
 
@@ -6,60 +9,104 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from bundlegen import layout
+from bundlegen import layout, packer
 from bundlegen.plan.hints import list_output_options
 from bundlegen.plan.model import Plan
 from bundlegen.procedure.rolling import format_stop_command
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
-from bundlegen.system.invocation import SPEC, Command, get_invocation
+from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
-MANUAL_POINTER: Final = "bundlegen help golden-images"
-_DELIVERY: Final = (
-    "Put the bundle on a drive labeled BUNDLEGEN, or in /var/lib/bundlegen-firstboot.",
-    f"For cloud-init, and for signed or sealed bundles, see: {MANUAL_POINTER}",
-    "If it arrives over five minutes after the boot, run on the clone: sudo systemctl start bundlegen-firstboot",
-)
-
-
-def make_clone_request(request: Request, cluster: Cluster) -> Request:
-    """Return ``request`` with thin bundles, if they would otherwise repeat the binaries and images of base.run."""
-    if not list_thin_words(cluster) or request.shared_images or request.embed_payload:
-        return request
-    return request.model_copy(update={"thin": True})
+_MANUAL_POINTER: Final = "bundlegen help golden-images"
+_VARIABLES_FILE: Final = "mine.pkrvars.hcl"
+_START_FIRSTBOOT: Final = "sudo systemctl start bundlegen-firstboot"
+_DESTINATIONS: Final = "on a drive labeled BUNDLEGEN, or in /var/lib/bundlegen-firstboot"
 
 
-def list_thin_words(cluster: Cluster) -> tuple[str, ...]:
-    """Return ``--thin``, unless the cluster has no binaries or images, in which case a build refuses that option."""
-    return ("--thin",) if cluster.binaries is not None or cluster.images else ()
+def format_image_steps(cluster: Cluster, history: History, directory: Path, *, has_base: bool) -> list[str]:
+    """Return the introduction and the numbered steps.
+
+    Args:
+        cluster: The specification.
+        history: The history, which shows whether the clones form a new cluster or take the place of members.
+        directory: The directory of the templates.
+        has_base: Whether this run has written the base bundle.
+    """
+    is_signed = cluster.trust is not None or (history.latest is not None and history.latest.request.signed)
+    key = _list_key_words(is_signed=is_signed)
+    base_step = ["Write the base bundle:", f"  {Command('packer', SPEC, '--base', *key)}"]
+    if has_base:
+        base_step = [f"The base bundle is in {directory / layout.BASE_BUNDLE_NAME}."]
+    if _is_running(history):
+        clone_steps = _list_next_image_steps(cluster, is_signed=is_signed)
+    else:
+        clone_steps = _list_new_cluster_steps(cluster, history, directory.parent, is_signed=is_signed)
+    builders = ", ".join(builder.name for builder in packer.BUILDERS)
+    lines = [
+        f"The templates are in {directory}, with one subdirectory per builder: {builders}.",
+        "These steps are for qemu. For another builder, use its subdirectory and skip seed.sh.",
+        "The null builder has no plugin, so it also skips step 3.",
+        f"For a template of your own, replace steps 2 to 4 with the provisioners in: {_MANUAL_POINTER}",
+    ]
+    steps = [base_step, *_list_baking_steps(directory), *clone_steps, _format_receipt_step(cluster)]
+    for number, (first_line, *other_lines) in enumerate(steps, start=1):
+        lines += ["", f"{number}. {first_line}", *other_lines]
+    return lines
 
 
-def list_key_words(*, is_signed: bool) -> tuple[str, ...]:
-    """Return the option that signs a suggested build, unless the user's command line already supplies it."""
-    return ("--sign-key", "KEY") if is_signed and "--sign-key" not in get_invocation().options else ()
+def _is_running(history: History) -> bool:
+    """Return whether the history shows that the cluster's hosts are past their first install."""
+    return len(history.changes) > 1 or any(
+        change.operation == "adopt" or history.hosts_that_ran(change) for change in history.changes
+    )
 
 
-def list_new_cluster_steps(cluster: Cluster, change_dir: Path) -> list[Sequence[str]]:
-    """Return the steps in which clones install the bundles in ``change_dir``."""
+def _list_baking_steps(directory: Path) -> list[Sequence[str]]:
+    """Return the steps that build an image with the qemu builder."""
+    # These options override the variable file, in which the steps of release 0.8 named the directory of a change.
+    variables = f"-var change_folder=../{layout.BASE_BUNDLE_NAME} -var name_suffix=-$(date +%Y%m%d-%H%M%S)"
     return [
-        [f"Boot a clone with each host's address and its bundle from {change_dir}.", *_DELIVERY],
-        _format_receipt_step(cluster),
+        [
+            "Create an SSH key for the build and a file for your variables, unless they exist:",
+            f"  cd {quote_path(directory / 'qemu')}",
+            "  bash scripts/seed.sh seed",
+            f"  test -e {_VARIABLES_FILE} || cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}",
+        ],
+        ["With Packer 1.7 or later, install the builder's plugin:", "  packer init plugins"],
+        [
+            f"Edit {_VARIABLES_FILE}, then build the image. The suffix keeps it apart from earlier images:",
+            f"  packer build -var-file={_VARIABLES_FILE} {variables} .",
+            "  cd -",
+        ],
     ]
 
 
-def list_enrolled_cluster_steps(cluster: Cluster) -> list[Sequence[str]]:
-    """Return the steps in which clones generate their keys, and then form a new cluster."""
-    build = Command("build", SPEC, *list_thin_words(cluster), *list_key_words(is_signed=cluster.trust is not None))
-    return [
-        ["Boot a clone with each host's address, and enroll the clones:", f"  {Command('enroll', SPEC)}"],
-        ["Build the bundles, and run them as this command prints:", f"  {build}"],
-        _format_receipt_step(cluster),
-    ]
+def _list_new_cluster_steps(
+    cluster: Cluster, history: History, cluster_output: Path, *, is_signed: bool
+) -> list[Sequence[str]]:
+    """Return the steps in which clones form a new cluster."""
+    key, first = _list_key_words(is_signed=is_signed), history.latest
+    boot = ["Boot a clone with each host's address."]
+    if first is None:
+        if cluster.pki.has_host_keys:
+            boot = ["Boot a clone with each host's address, and enroll the clones:", f"  {Command('enroll', SPEC)}"]
+        withdrawn = history.last_withdrawn
+        command = "restore" if withdrawn and withdrawn.request.operation == "restore" else "build"
+        build = ["Build the bundles:", f"  {Command(command, SPEC, *_list_thin_words(cluster), *key)}"]
+    else:
+        build = [
+            f"The bundles are in {cluster_output / first.name}.",
+            "If hosts have run them, import their receipts and start again, for the steps that move a running cluster.",
+        ]
+        if rebuild := _make_thin_rebuild_command(first.request, cluster):
+            build += ["Otherwise, leave out the binaries and images, which the clones have:", f"  {rebuild}"]
+    return [boot, build, _format_delivery_step("each clone", is_signed=is_signed)]
 
 
-def list_next_image_steps(cluster: Cluster, *, is_signed: bool) -> list[Sequence[str]]:
+def _list_next_image_steps(cluster: Cluster, *, is_signed: bool) -> list[Sequence[str]]:
     """Return the steps that move one member of a running cluster to a clone."""
-    key = list_key_words(is_signed=is_signed)
+    key = _list_key_words(is_signed=is_signed)
     boot = ["Boot a clone with the member's address."]
     if cluster.pki.has_host_keys:
         boot = ["Boot a clone with the member's address, and enroll it:", f"  {Command('enroll', SPEC)}"]
@@ -68,7 +115,7 @@ def list_next_image_steps(cluster: Cluster, *, is_signed: bool) -> list[Sequence
         f"  {Command('renew', SPEC, 'HOST', *key)}",
     ]
     if len(cluster.hosts) > 2:
-        build += ["Otherwise:", f"  {Command('replace', SPEC, 'HOST', *list_thin_words(cluster), *key)}"]
+        build += ["Otherwise:", f"  {Command('replace', SPEC, 'HOST', *_list_thin_words(cluster), *key)}"]
     else:
         build.append("With fewer than three members, there is no way to do without that disk. Expect downtime.")
     return [
@@ -78,9 +125,18 @@ def list_next_image_steps(cluster: Cluster, *, is_signed: bool) -> list[Sequence
         ],
         boot,
         build,
-        ["Give the clone its bundle.", *_DELIVERY],
+        _format_delivery_step("the clone", is_signed=is_signed),
         ["On the clone, wait until the cluster is healthy:", f"  sudo {layout.HEALTH_COMMAND} --cluster --wait 300"],
-        _format_receipt_step(cluster),
+    ]
+
+
+def _format_delivery_step(clones: str, *, is_signed: bool) -> list[str]:
+    signature = f", along with {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if is_signed else ""
+    return [
+        f"Give {clones} its bundle{signature}, {_DESTINATIONS}.",
+        f"For cloud-init and for sealed bundles, see: {_MANUAL_POINTER}",
+        "A clone looks for its bundle for five minutes. Run this on it, which works at any time:",
+        f"  {_START_FIRSTBOOT}",
     ]
 
 
@@ -96,22 +152,43 @@ def _get_receipts_dir(cluster: Cluster) -> str:
     return f"{layout.state_dir(cluster.name)}/receipts"
 
 
+def _make_thin_rebuild_command(request: Request, cluster: Cluster) -> Command | None:
+    """Return the command that rebuilds a change without the payload of base.run, or None if it has none to drop."""
+    if not _list_thin_words(cluster) or request.thin or request.shared_images or request.embed_payload:
+        return None
+    options = list_output_options(request.model_copy(update={"thin": True}))
+    return Command("build", SPEC, *options, *_list_key_words(is_signed=request.signed), "--replace")
+
+
+def _list_thin_words(cluster: Cluster) -> tuple[str, ...]:
+    """Return ``--thin``, unless the cluster has no binaries or images, in which case a build refuses that option."""
+    return ("--thin",) if cluster.binaries is not None or cluster.images else ()
+
+
+def _list_key_words(*, is_signed: bool) -> tuple[str, ...]:
+    """Return the option that signs a suggested build, unless the user's command line already supplies it."""
+    return ("--sign-key", "KEY") if is_signed and "--sign-key" not in get_invocation().options else ()
+
+
 def list_image_notes(plan: Plan) -> list[str]:
     """Return the lines that precede the steps of a change if it has a base bundle."""
     if not plan.request.base:
         return []
-    lines = ["", "To bake base.run into a golden image, follow the steps of:", f"  {Command('packer', SPEC)}"]
+    lines = [
+        "",
+        f"To bake base.run into a golden image, follow these steps from step 2, with change_folder=../../{plan.name}:",
+        f"  {Command('packer', SPEC)}",
+    ]
     if plan.prior_history.latest is not None:
         return lines
-    if (request := make_clone_request(plan.request, plan.cluster)) != plan.request:
-        words = (*list_output_options(request), *list_key_words(is_signed=request.signed), "--replace")
+    if rebuild := _make_thin_rebuild_command(plan.request, plan.cluster):
         lines += [
             "Clones have the binaries and images. If no host has run a bundle yet, leave them out of the bundles:",
-            f"  {Command('build', SPEC, *words)}",
+            f"  {rebuild}",
         ]
     return [
         *lines,
-        "A clone runs its bundle by itself, so skip that step below.",
-        *_DELIVERY,
+        f"A clone runs its bundle by itself, so skip that step below. Put the bundle {_DESTINATIONS}.",
+        f"If it arrives over five minutes after the boot, run on the clone: {_START_FIRSTBOOT}",
         f"Afterward, fetch its receipts from {_get_receipts_dir(plan.cluster)}.",
     ]

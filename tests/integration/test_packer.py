@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen.verify.reader import read_bundle
 from tests.support import builds, image_archives
 from tests.support.cli import run_bundlegen
 from tests.support.packer_templates import (
@@ -32,45 +33,50 @@ def templates_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return generate_packer_templates(tmp_path_factory.mktemp("packer"))
 
 
-def test_printed_commands_work_with_custom_output_directory(tmp_path: Path) -> None:
+def list_printed_commands(output: str) -> list[list[str]]:
+    """Return the arguments of each bundlegen command in the printed steps."""
+    return [shlex.split(line) for line in re.findall(r"^ +bundlegen (.*)", output, re.MULTILINE)]
+
+
+def test_repeated_steps_keep_the_variables_and_the_key_of_the_user(tmp_path: Path) -> None:
     builds.write_spec(tmp_path, builds.make_spec_data(1))
-    result = builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml", "--output", "my media")
-    (build,) = (line for line in result.stdout.splitlines() if "bundlegen build" in line)
-    (directory,) = (line for line in result.stdout.splitlines() if re.match("  cd [^-]", line))
-    built = builds.run_cli_in_process(tmp_path, *shlex.split(build)[1:])
-    assert built.returncode == 0, built.stderr
-    assert list((tmp_path / shlex.split(directory)[1] / "../..").glob("*/base.run"))
+    steps = run_bundlegen(tmp_path, "packer", "--output", "my media").stdout.partition("cd -\n")[0]
+    run_bundlegen(tmp_path, *list_printed_commands(steps)[0])
+    commands = re.findall(r"^  +(?!bundlegen)(\S.*)", steps, re.MULTILINE)
+    script = "\n".join(['packer() { printf "%s\\n" "$@"; }', *commands])
+    subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True)
+    templates = tmp_path / "my media/prod/packer/qemu"
+    (templates / "mine.pkrvars.hcl").write_text('change_folder = "../../2-replace"\n')
+    before = builds.read_tree(templates)
+    arguments = subprocess.run(["bash", "-ec", script], cwd=tmp_path, check=True, capture_output=True, text=True).stdout
+    assert builds.read_tree(templates) == before
+    [folder] = re.findall("change_folder=(.*)", arguments)
+    assert (templates / folder / "base.run").is_file()
 
 
-@pytest.mark.parametrize("state", ["built", "amended", "run"])
-def test_printed_steps_find_the_base_bundle_after_a_build(tmp_path: Path, state: str) -> None:
-    builds.write_spec(tmp_path, builds.make_spec_data(1))
-    run_bundlegen(tmp_path, "build", "--seal", "--ticket", "CHG-1")
-    if state == "amended":
-        run_bundlegen(tmp_path, "build", "--amend", "create")
-    elif state == "run":
-        import_fake_receipts(tmp_path, "create", 0)
-    [bundle] = tmp_path.glob("out/prod/*/infra0.run")
-    content = bundle.read_bytes()
-    steps = run_bundlegen(tmp_path, "packer").stdout
-    build, *_, last_command = re.findall(r"^  bundlegen (.*)", steps, re.MULTILINE)
-    run_bundlegen(tmp_path, *shlex.split(build))
-    assert last_command == "reconcile cluster.yaml receipts"
-    assert ("stop --local" in steps) == (state == "run")
-    [folder] = re.findall(r'change_folder = "(.*)"', steps) or ["../../create"]
-    assert (tmp_path / "out/prod/packer/qemu" / folder / "base.run").is_file()
-    assert bundle.read_bytes() == content
-
-
-@pytest.mark.parametrize("is_built", [False, True])
-def test_printed_steps_lead_to_bundles_without_the_images(tmp_path: Path, is_built: bool) -> None:
+@pytest.mark.parametrize("state", ["new", "built", "amended"])
+def test_printed_steps_lead_to_bundles_without_the_images(tmp_path: Path, state: str) -> None:
     image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
     builds.write_spec(tmp_path, builds.make_spec_data(1, images=["*.tar"]))
-    if is_built:
+    if state != "new":
+        run_bundlegen(tmp_path, "build", "--seal")
+    if state == "amended":
+        run_bundlegen(tmp_path, "build", "--amend", "create")
+    _, build, reconcile = list_printed_commands(run_bundlegen(tmp_path, "packer").stdout)
+    record = json.loads(run_bundlegen(tmp_path, *build, "--json").stdout)["change"]
+    assert (record["payload"]["file"], record["sealed"]) == ("payload.tar.gz", state != "new")
+    assert reconcile == ["reconcile", "cluster.yaml", "receipts"]
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_steps_start_the_first_boot_however_late_the_bundle_arrives(tmp_path: Path, is_running: bool) -> None:
+    builds.write_spec(tmp_path, builds.make_spec_data(1))
+    if is_running:
         run_bundlegen(tmp_path, "build")
-    [build] = re.findall(r"^  bundlegen (build .*)", run_bundlegen(tmp_path, "packer").stdout, re.MULTILINE)
-    record = json.loads(run_bundlegen(tmp_path, *shlex.split(build), "--json").stdout)["change"]
-    assert (record["base"]["bundle"], record["payload"]["file"]) == ("base.run", "payload.tar.gz")
+        import_fake_receipts(tmp_path, "create", 0)
+    commands = re.findall(r"^ +sudo (.*)", run_bundlegen(tmp_path, "packer").stdout, re.MULTILINE)
+    assert "systemctl start bundlegen-firstboot" in commands
+    assert ("stop --local" in commands[0]) == is_running
 
 
 def test_build_with_a_base_bundle_starts_its_steps_with_the_image_and_thin_bundles(tmp_path: Path) -> None:
@@ -83,7 +89,6 @@ def test_build_with_a_base_bundle_starts_its_steps_with_the_image_and_thin_bundl
     assert (tmp_path / "out/prod/create/payload.tar.gz").is_file()
 
 
-@pytest.mark.long("test_printed_steps_find_the_base_bundle_after_a_build covers a site without signatures")
 def test_next_image_requires_the_signer_of_the_previous_one(tmp_path: Path) -> None:
     builds.write_spec(tmp_path, builds.make_spec_data(1))
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "KEY"], check=True)
@@ -93,9 +98,20 @@ def test_next_image_requires_the_signer_of_the_previous_one(tmp_path: Path) -> N
     )
     run_bundlegen(tmp_path, "renew", "--sign-key", "KEY")
     import_fake_receipts(tmp_path, "2-renew", 0)
-    [build] = re.findall(r"^  bundlegen (build .*)", run_bundlegen(tmp_path, "packer").stdout, re.MULTILINE)
-    record = json.loads(run_bundlegen(tmp_path, *shlex.split(build), "--json").stdout)["change"]
-    assert "/etc/bundlegen/allowed_signers" in [file["path"] for file in record["base"]["files"]]
+    command, *_ = list_printed_commands(run_bundlegen(tmp_path, "packer").stdout)
+    assert "signed by ops" in run_bundlegen(tmp_path, *command).stderr
+    bundle = read_bundle(tmp_path / "out/prod/packer/base/base.run")
+    assert (tmp_path / "KEY.pub").read_bytes().strip() in bundle.content("/etc/bundlegen/allowed_signers")
+    assert (tmp_path / "out/prod/packer/base/SHA256SUMS.sig").is_file()
+
+
+def test_base_bundle_is_rewritten_only_if_it_differs_and_other_files_stay(tmp_path: Path) -> None:
+    base = generate_packer_templates(tmp_path, "--base") / "base"
+    for name in ("notes", "SHA256SUMS.sig"):
+        (base / name).touch()
+    assert json.loads(run_bundlegen(tmp_path, "packer", "--base", "--json").stdout)["written"] is False
+    generate_packer_templates(tmp_path, "--base", kubernetesVersion="v1.33.1")
+    assert sorted(path.name for path in base.iterdir()) == ["SHA256SUMS", "base.run", "notes"]
 
 
 def test_unedited_templates_follow_a_kubernetes_upgrade(tmp_path: Path) -> None:
@@ -235,5 +251,6 @@ def test_seed_script_authorizes_new_private_key(templates_dir: Path, tmp_path: P
     assert (seed_dir / "user-data").read_text().startswith("#cloud-config\nssh_authorized_keys:\n  - ecdsa-sha2-")
     assert (seed_dir / "builder.pub").read_text().strip() in (seed_dir / "user-data").read_text()
     assert (seed_dir / "builder").stat().st_mode & 0o077 == 0
+    (seed_dir / "builder").unlink()
     assert subprocess.run([*seed, "seed"], cwd=tmp_path, check=False, capture_output=True).returncode == 1
     assert subprocess.run([*seed], cwd=tmp_path, check=False, capture_output=True).returncode == 2

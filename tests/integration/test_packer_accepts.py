@@ -101,6 +101,22 @@ def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path
     )
 
 
+@pytest.mark.parametrize("needs_plugin", [False, True], ids=["current Packer", "Debian's Packer"])
+def test_templates_prefer_the_base_bundle_of_the_packer_command(tmp_path: Path, needs_plugin: bool) -> None:
+    null = generate_packer_templates(tmp_path, "--base") / "null"
+    result = run_packer(
+        null, "console", "-var=ssh_host=builder", ".", stdin="local.change\n", needs_plugin=needs_plugin
+    )
+    assert result.stdout.strip() == str(null.with_name("base"))
+
+
+def test_name_suffix_lets_qemu_build_next_to_an_earlier_image(tmp_path: Path) -> None:
+    qemu = generate_packer_templates(tmp_path) / "qemu"
+    (qemu / "image").mkdir()
+    assert validate(qemu).returncode != 0
+    assert validate(qemu, "-var", "name_suffix=-2").returncode == 0
+
+
 @pytest.mark.parametrize("name", NAMES)
 def test_current_packer_accepts_the_syntax_and_the_format(templates_dir: Path, name: str) -> None:
     for target in (".", *(path.name for path in (templates_dir / name).glob("plugins"))):

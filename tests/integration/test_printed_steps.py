@@ -221,11 +221,12 @@ def test_packer_steps_include_the_seed_script(tmp_path: Path, shell: str) -> Non
     templates = tmp_path / "site:1 [out]/prod/packer/qemu"
     assert calls[1] == ["bash", "scripts/seed.sh", "seed"]
     assert (templates / "scripts/seed.sh").is_file()
-    assert calls[-2] == ["packer", "build", "-var-file=mine.pkrvars.hcl", "."]
+    assert calls[3][:3] == ["packer", "build", "-var-file=mine.pkrvars.hcl"]
     assert calls[-1][:4] == ["bundlegen", "reconcile", "cluster.yaml", "receipts"]
     assert (templates / "mine.pkrvars.hcl").is_file()
     run_bundlegen(tmp_path, *calls[0][1:])
-    assert (tmp_path / "site:1 [out]/prod/create/base.run").is_file()
+    assert (tmp_path / "site:1 [out]/prod/packer/base/base.run").is_file()
+    run_bundlegen(tmp_path, *calls[4][1:])
     assert (tmp_path / "my pki/prod").is_dir()
 
 

@@ -1,6 +1,6 @@
-"""The base bundle of a cluster that has no change yet.
+"""The base bundle that belongs to no change.
 
-Hosts that generate their own keys must exist before the first change can be built, so their image must come first.
+It has the position of the first change, so that it is the same at every point of a cluster's history.
 """
 
 from __future__ import annotations
@@ -20,16 +20,36 @@ from bundlegen.output.directory import staging_directory
 from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.plan.payload import index_images, list_items
 from bundlegen.record.builder import render_checksums
+from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.system.console import ProgressBars
+from bundlegen.system.files import translate_write_errors
 from bundlegen.verify.signature import sign_content
 
 
-def write_first_base_bundle(
-    downloads: Downloads, directory: Path, stub: MakeselfStub, sign_key: Path | None, progress: ProgressBars
-) -> None:
-    """Write ``base.run``, its checksum and optionally a signature, in place of any earlier ones."""
-    cluster, archives = downloads.spec.cluster, downloads.archives or ()
+def write_base_bundle(
+    downloads: Downloads,
+    directory: Path,
+    stub: MakeselfStub,
+    progress: ProgressBars,
+    *,
+    trust: Trust | None,
+    sign_key: Path | None,
+) -> bool:
+    """Write ``base.run``, its checksum and optionally a signature. Other files in ``directory`` are kept.
+
+    Args:
+        downloads: The specification and its payload.
+        directory: The destination.
+        stub: The self-extracting header.
+        progress: The progress bars for the compression.
+        trust: The signer that clones require.
+        sign_key: The key that signs the checksum.
+
+    Returns:
+        False if the files were up to date.
+    """
+    cluster, archives = downloads.spec.cluster.model_copy(update={"trust": trust}), downloads.archives or ()
     if cluster.binaries is not None and archives:
         require_member_images(downloads, cluster)
     items = tuple(item._replace(place="bundle") for item in list_items(cluster, archives, layout.ROLE_MEMBER))
@@ -53,4 +73,8 @@ def write_first_base_bundle(
         if sign_key is not None:
             progress.close()  # ssh-keygen may ask for a passphrase.
             staging.write(layout.SIGNATURE_FILE, [sign_content(checksums, sign_key)])
-        staging.publish()
+        written = staging.publish_files(replace=True)
+    if written and sign_key is None:
+        with translate_write_errors(directory):
+            (directory / layout.SIGNATURE_FILE).unlink(missing_ok=True)
+    return written
