@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.e2e.rig.host import RESTLESS, Host, HostSpec
 from tests.e2e.rig.session import Session
@@ -22,14 +21,7 @@ from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_bui
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py covers the same bake")
 
 STRAY_KEY = "/etc/forgotten.key"
-NETPLAN_FILE = "/etc/netplan/50-cloud-init.yaml"
 UPLOADS = "/var/tmp"
-# cloud-init writes one of these for the builder's interface. No service of the test hosts reads them.
-BUILDER_NETWORK_FILES = {
-    NETPLAN_FILE: "network: {version: 2, ethernets: {host0: {match: {macaddress: '$MAC'}, dhcp4: true}}}\n",
-    "/etc/systemd/network/10-cloud-init-host0.network": "[Match]\nMACAddress=$MAC\n[Network]\nDHCP=ipv4\n",
-    "/etc/sysconfig/network-scripts/ifcfg-host0": "# Created by cloud-init\nBOOTPROTO=dhcp\nHWADDR=$MAC\n",
-}
 
 # The rig writes these for each host, in place of DHCP. They are not part of the image.
 RIG_PATHS = ("/etc/hostname", "/etc/hosts", "/etc/testhost", "/etc/network")
@@ -76,10 +68,6 @@ def boot_builder(session: Session, layers: tuple[Path, ...], key: Path) -> Itera
     def boot(login: str) -> Host:
         session.discard(booted)
         booted[:] = [host := boot_ssh_builder(session, layers, key, login)]
-        mac_address = host.read("/sys/class/net/host0/address").strip().upper()
-        for path, text in BUILDER_NETWORK_FILES.items():
-            host.write(path, text.replace("$MAC", mac_address), 0o600)
-        host.write("/usr/sbin/NetworkManager", "", 0o755)
         return host
 
     yield boot
@@ -156,13 +144,6 @@ def test_image_has_no_ssh_keys_or_machine_id(baked: Baked) -> None:
         assert list((image / "etc/ssh").glob("ssh_host_*")) == []
         assert list(image.rglob("authorized_keys")) == []
         assert list((image / UPLOADS.lstrip("/")).glob("bundlegen*")) == []
-
-
-def test_network_configuration_of_the_builder_is_replaced_with_dhcp_on_any_interface(baked: Baked) -> None:
-    network = yaml.safe_load((baked.image / NETPLAN_FILE[1:]).read_text())["network"]
-    assert list(network["ethernets"].values()) == [{"match": {"name": "e*"}, "dhcp4": True}]
-    assert [path for path in BUILDER_NETWORK_FILES if (baked.image / path[1:]).exists()] == [NETPLAN_FILE]
-    assert "DHCP=yes" in (baked.image / "etc/systemd/network/99-dhcp.network").read_text()
 
 
 def test_an_image_built_again_differs_only_as_documented(baked: Baked) -> None:

@@ -16,9 +16,12 @@ SSH_UNIT = "/etc/systemd/system/bundlegen-ssh-host-keys.service"
 SSH_CONFIG = "/etc/ssh/sshd_config"
 SYSTEMD = {"/usr/lib/systemd/systemd": ""}
 NETPLAN = {"/usr/sbin/netplan": ""}
+NETWORK_MANAGER = {"/usr/sbin/NetworkManager": ""}
+SERVER_SETTINGS = "/usr/lib/NetworkManager/conf.d/00-server.conf"
+PROFILE = "/etc/NetworkManager/system-connections/dhcp.nmconnection"
 CLOUD_INIT = {"/usr/bin/cloud-init": ""}
 NETPLAN_FILE = "/etc/netplan/50-cloud-init.yaml"
-DHCP = "network: {ethernets: {any: {match: {name: 'e*'}, dhcp4: true}}}\n"
+DHCP = "network: {ethernets: {zz-any: {match: {name: 'e*'}, dhcp4: true}}}\n"
 MAC_ADDRESS = "52:54:00:12:34:ab"
 
 # The files to write (None deletes one), and the checks that are not ok then.
@@ -33,7 +36,12 @@ CASES = [
     (SSH | {SSH_CONFIG: "#HostKey /etc/ssh/ssh_host_site_key\nHostKeyAlgorithms ssh-ed25519\n"}, {}),
     ({"/usr/sbin/ifup": "", "/etc/network/interfaces": "auto lo\niface lo inet loopback\n"}, {"network": "failed"}),
     ({"/usr/sbin/ifup": "", "/etc/network/interfaces": "iface ens192 inet dhcp\n"}, {}),
-    (NETPLAN | {"/usr/sbin/NetworkManager": ""}, {}),
+    (NETPLAN | NETWORK_MANAGER, {}),
+    (NETPLAN | NETWORK_MANAGER | {SERVER_SETTINGS: "[main]\nno-auto-default=*\n"}, {"network": "failed"}),
+    (NETWORK_MANAGER | {SERVER_SETTINGS: "[main]\nno-auto-default = *\n"}, {"network": "failed"}),
+    (NETWORK_MANAGER | {SERVER_SETTINGS: "[main]\nno-auto-default=*\n", PROFILE: "[connection]\nid=dhcp\n"}, {}),
+    (NETWORK_MANAGER | {SERVER_SETTINGS: "[main]\n#no-auto-default=*\nno-auto-default=\n"}, {}),
+    (NETPLAN | {NETPLAN_FILE: DHCP.replace("zz-any", "any")}, {"network": "warning"}),
     ({"/etc/systemd/network/a.network": f"[Match]\nMACAddress={MAC_ADDRESS}\n[Network]\n"}, {"network": "warning"}),
 ]
 

@@ -5,6 +5,8 @@ readonly NETWORK_CONFIG_PATTERNS=('/etc/netplan/*.yaml' /etc/network/interfaces 
   '/etc/systemd/network/*.network' '/etc/NetworkManager/system-connections/*' '/etc/sysconfig/network*/ifcfg-*')
 # Text that shows that such a file configures an interface other than loopback.
 readonly INTERFACE_SETTING_PATTERN='ethernets|iface[[:space:]]+[^l[:space:]]|\[Network\]|\[connection\]|BOOTPROTO'
+readonly NETWORK_MANAGER_CONFIG_PATTERNS=(/etc/NetworkManager/NetworkManager.conf '/etc/NetworkManager/conf.d/*.conf'
+  '/usr/lib/NetworkManager/conf.d/*.conf')
 readonly MAC_ADDRESS_PATTERN='([0-9a-f]{2}:){5}[0-9a-f]{2}'
 
 # Checks that the image has a network configuration, and that it names neither the builder's MAC address nor its IP
@@ -20,6 +22,10 @@ hygiene_network() {
     has_configuration=yes
     if names_builder_address "${settings,,}"; then
       builder_files+=("${file}")
+    elif [[ ${file} == *.yaml && ${settings} =~ [^-]name:[^,}$'\n']*\* && ${settings} != *zz* ]]; then
+      # systemd-networkd applies only the first file that matches, and netplan names each file after its definition.
+      record_verdict network warning "${file#"${ROOT}"} matches any interface, and can hide a clone's own definition" \
+        "Give that definition an ID that sorts last, such as zz-dhcp."
     fi
   done
   if has_any_program cloud-init vmtoolsd; then
@@ -41,17 +47,26 @@ hygiene_network() {
 # Records the verdict of the network check for an image without any configured interface.
 report_missing_network_config() {
   local hint="Configure DHCP for any interface, or keep that configuration out of your cleanup."
-  if has_any_program NetworkManager || has_any_path '/etc/systemd/system/*.wants/dhcpcd.service'; then
+  if has_automatic_network_manager || has_any_path '/etc/systemd/system/*.wants/dhcpcd.service'; then
     record_verdict network ok "no interface is configured, so a clone uses DHCP"
   elif has_any_program cloud-init vmtoolsd; then
     record_verdict network warning \
       "no interface is configured, so a clone needs cloud-init data or guest customization for an address" "${hint}"
-  elif has_any_program netplan ifup || has_any_path '/etc/systemd/system/*.wants/systemd-networkd.service'; then
+  elif has_any_program netplan ifup NetworkManager \
+    || has_any_path '/etc/systemd/system/*.wants/systemd-networkd.service'; then
     record_verdict network failed "no interface is configured, so a clone would have no address" "${hint}"
   else
     record_not_checked network "the image has no network configuration of a kind that this check knows" \
       "Boot a clone, and check that it gets its address."
   fi
+}
+
+# Returns 0 if the image has a NetworkManager that uses DHCP on an interface without a profile. The server editions of
+# the RHEL family turn that off.
+has_automatic_network_manager() {
+  has_any_program NetworkManager || return 1
+  find_existing_paths "${NETWORK_MANAGER_CONFIG_PATTERNS[@]}"
+  ! grep -qsE '^[[:space:]]*no-auto-default[[:space:]+]*=[[:space:]]*[^[:space:]]' -- "${EXISTING_PATHS[@]}" /dev/null
 }
 
 # Returns 0 if the image is the running system, which is then the builder.
