@@ -16,7 +16,15 @@ from tests.support.shell.first_boot import (
     BakedHost,
     assert_firstboot_refused,
 )
-from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI, POD_MANIFEST, BasePayload, Payload
+from tests.support.shell.payload import (
+    CLUSTER_STATE_DIR,
+    HEALTH,
+    KUBEADM_CONFIG,
+    PKI,
+    POD_MANIFEST,
+    BasePayload,
+    Payload,
+)
 from tests.support.shell.signature_enforcement import DAMAGED, EXECUTION_MARKER, add_execution_marker, numbered_payload
 from tests.support.shell.signing import sign_directory, with_required_signer
 
@@ -33,6 +41,9 @@ def assert_firstboot_succeeds(image):
     assert result.returncode == 0, result.stdout + result.stderr
     assert image.is_member()
     assert not image.enabled
+    # The first boot deletes the bundle, and cannot tell whether it had private keys.
+    assert "private keys" not in result.stdout
+    assert "--write-back" not in result.stdout
 
 
 @pytest.mark.long("only affects machines without a battery-backed clock")
@@ -76,6 +87,42 @@ def test_refused_install_is_repeated_until_the_data_disk_arrives(host, stub, is_
     result = image.boot()
     assert (result.returncode, result.stdout.count("Trying again")) == (0, 1), result.stdout + result.stderr
     assert image.is_member()
+
+
+@pytest.mark.long("a variation of test_refused_install_is_repeated_until_the_data_disk_arrives")
+@pytest.mark.parametrize("path", ["/var/lib/containerd", "/var/lib/kubelet"])
+def test_install_is_refused_while_a_mount_unit_of_the_runtime_or_kubelet_is_pending(image, path):
+    image.write_bundle("infra0.run", Payload())
+    image.host.write("/etc/systemd/system/local-fs.target.wants/store.mount", f"[Mount]\nWhere={path}\n")
+    assert_firstboot_refused(image, 11)
+
+
+# The job of the first boot ends when systemctl is asked for the third time.
+FIRSTBOOT_JOB = """#!/bin/bash
+echo >> /var/asked
+if (($(wc -l < /var/asked) < 3)); then
+  echo '7 bundlegen-firstboot.service start waiting'
+else
+  mkdir -p STATE/bundle && echo 'echo "$@"' > STATE/bundle/install.sh
+fi
+""".replace("STATE", CLUSTER_STATE_DIR)
+
+
+@pytest.mark.parametrize(
+    ("options", "status", "output"),
+    [
+        ("--cluster --wait 0300", 0, "health --cluster --wait 298"),
+        ("--wait 1", 14, "has not finished"),
+        ("--wait soon", 14, "has not finished"),
+        ("", 14, "has not finished"),
+    ],
+)
+def test_health_command_waits_for_the_first_boot_within_its_waiting_time(host, options, status, output):
+    host.write(HEALTH, Payload().files[HEALTH][1].decode())
+    host.write("/var/jobs/systemctl", FIRSTBOOT_JOB).chmod(0o755)
+    host.write("/var/jobs/sleep", "#!/bin/sh\n").chmod(0o755)
+    result = host.execute("/bin/bash", "-c", f"PATH=/var/jobs:/usr/bin bash -p {HEALTH} {options}")
+    assert (result.returncode, output in result.stdout + result.stderr) == (status, True), result
 
 
 @pytest.mark.long("a variation of test_refused_install_is_repeated_until_the_data_disk_arrives")

@@ -90,14 +90,19 @@ run_bundle() {
   local bundle=$1
   shift
   if demands_signature; then
-    /bin/bash -p "${APPLY_COMMAND_PATH}" "${bundle}" "$@" < /dev/null
+    BUNDLEGEN_FIRSTBOOT_ATTEMPT=yes /bin/bash -p "${APPLY_COMMAND_PATH}" "${bundle}" "$@" < /dev/null
   else
     # The stub reads the bundle with `tail | head`, and tail reports an error if it inherits an ignored SIGPIPE.
     (
       trap - PIPE
-      exec sh "${bundle}" -- "$@"
+      BUNDLEGEN_FIRSTBOOT_ATTEMPT=yes exec sh "${bundle}" -- "$@"
     ) < /dev/null
   fi
+}
+
+# Restarts containerd, even if it is the image's own. No member runs yet, and containers survive the restart.
+restart_containerd_at_firstboot() {
+  systemctl restart containerd.service
 }
 
 # Makes one attempt at the install of an image that was baked from a host's bundle.
@@ -116,7 +121,7 @@ identify_bundle() {
   fi
 }
 
-# Deletes the given bundle file from the first-boot directory, because it contains private keys.
+# Deletes the given bundle file from the first-boot directory.
 # Returns: 1 if the file is outside that directory or cannot be deleted.
 remove_firstboot_bundle() {
   local bundle=$1
@@ -124,5 +129,5 @@ remove_firstboot_bundle() {
     log_refused_effect "remove ${bundle}, which is not in the first-boot directory"
     return 1
   fi
-  rm -f -- "${bundle}" && log_info "Removed ${bundle} because it contains this host's private keys."
+  rm -f -- "${bundle}" && log_info "Removed ${bundle}, which is no longer needed."
 }

@@ -32,7 +32,7 @@ install_baked_host() {
   local status
   while true; do
     status=0
-    { verify_data_mount_units && run_baked_install; } || status=$?
+    { prepare_install_attempt && run_baked_install; } || status=$?
     if ((status == 0)); then
       return 0
     elif ! pause_after_refusal "${status}"; then
@@ -96,7 +96,7 @@ find_and_install_host_bundle() {
     require_intact_signature_verifier
     while wait_for_host_bundle; do
       status=0
-      { verify_data_mount_units && install_host_bundle "${SELECTED_BUNDLE}"; } || status=$?
+      { prepare_install_attempt && install_host_bundle "${SELECTED_BUNDLE}"; } || status=$?
       if ((status == 0)); then
         remove_host_bundles ''
         return 0
@@ -187,7 +187,7 @@ die_bundle_failed() {
     "${hints[@]}" "$(print_firstboot_retry_hint)"
 }
 
-# Deletes this machine's bundles and the unlock file from the drop directory, because they contain secrets.
+# Deletes this machine's bundles and the unlock file from the drop directory, because they may contain secrets.
 # Warns about other candidates in that directory. Never deletes anything from the labeled drive.
 # Arguments:
 #   The payload digest of the bundles to delete, or an empty string for all of this machine's bundles.

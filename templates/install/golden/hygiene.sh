@@ -137,7 +137,7 @@ hygiene_bundles() {
     fi
   done < <(list_possible_bundles)
   report_file_findings bundles "the image contains host bundles" \
-    "Remove them, because they contain private keys. Only base.run belongs in an image." "${bundles[@]}"
+    "Remove them, because they may contain private keys. Only base.run belongs in an image." "${bundles[@]}"
 }
 
 # Prints the paths in the image that could be a bundle, a part of a split bundle, or an unpacked bundle.

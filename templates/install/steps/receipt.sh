@@ -136,7 +136,8 @@ write_receipt() {
     && digest=$(printf '%s' "${body}" | sha256sum) \
     && write_state_file "${file}" "${body}  \"receiptDigest\": \"${digest%% *}\""$'\n}\n'; then
     log_info "Receipt: ${file}"
-    if [[ ${VERB} == install && ${WRITES_BACK} == no && -n ${BUNDLE_FILE} ]]; then
+    # The first boot deletes the bundle, or reads it from a read-only drive.
+    if [[ ${VERB} == install && ${WRITES_BACK} == no && -n ${BUNDLE_FILE} && -z ${BUNDLEGEN_FIRSTBOOT_ATTEMPT-} ]]; then
       log_info "To get it next to the bundle, for the workstation, run the bundle again with: -- --write-back"
     fi
   else
