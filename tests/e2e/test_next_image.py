@@ -1,7 +1,8 @@
-"""The manual's steps that move a running cluster to the next golden image, while a client writes.
+"""The printed steps through three golden images, while a client writes and watches.
 
-Each site starts on clones of one image. Its members move to a second image with their data disks, and then to a third
-without them. The disks are bind mounts, and each is attached only after the first boot has been refused for lack of it.
+Each site starts on clones of one image that the real Packer has baked. Its members move to a second image without their
+data disks, are renewed, and move to a third image with their disks. The disks are bind mounts. In each cycle, one clone
+has given up before its bundle arrives, and another gets its disks only after its install has been refused.
 """
 
 from __future__ import annotations
@@ -15,67 +16,97 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
+import yaml
 
-from tests.e2e.rig.commands import run
+from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.commands import SYSTEM_PATH, run
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Writer, keys_of
+from tests.support.builds import make_environment, run_cli
+from tests.support.e2e.bare_hosts import bare_layers, release_spec_fields
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle, run_bundlegen
 from tests.support.e2e.host_keys import HOST_KEYS, only_write_spec
 from tests.support.e2e.image_baking import (
-    FIRSTBOOT_DIR,
+    FIRSTBOOT_CONF_PATH,
     FIRSTBOOT_UNIT,
     assert_is_member,
     read_firstboot_journal,
-    wait_for_firstboot,
 )
-from tests.support.e2e.packer_builds import BUILDER, generate_ssh_key
+from tests.support.e2e.packer_builds import BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key
 from tests.support.e2e.running_cluster import wait_until
 from tests.support.manual import inline_commands_for, read_code_blocks
+from tests.support.packer_templates import require_current_packer
 
 pytestmark = pytest.mark.long("takes minutes; test_replace.py and tests/shell/test_firstboot.py cover its parts")
 
 PAGE = "golden-images.md"
-STOP, CHECK_HEALTH = (block.text for block in read_code_blocks(PAGE, "Move to the next image"))
+_, BAKING_COMMANDS = (block.text for block in read_code_blocks(PAGE, "Bake the image"))
+FIRST_BUILD, DELIVERY_COMMANDS = (block.text for block in read_code_blocks(PAGE, "Start the cluster"))
 [RECEIPT_COMMANDS] = (block.text for block in read_code_blocks(PAGE, "Import the receipts"))
-WITH_DISK, WITHOUT_DISK = (command for command in inline_commands_for("workstation", PAGE) if "infra0" in command)
+MOVE_COMMANDS = [
+    *(block.text.strip() for block in read_code_blocks(PAGE, "Move to the next image")),
+    *(command.replace("infra0", "HOST") for command in inline_commands_for("workstation", PAGE) if "infra0" in command),
+]
 DISK = "/srv/disk"
-PREPARE_IMAGE = f"""
-mkdir -m 700 /var/lib/etcd
+PREPARE_IMAGE = f"""#!/bin/sh -e
+mkdir -p -m 700 /var/lib/etcd
 echo '{DISK} /var/lib/etcd none bind,nofail 0 0' >> /etc/fstab
-rm -rf {USB_DIR} /var/lib/dbus/machine-id
-truncate -s 0 /etc/machine-id
-bash /usr/local/lib/bundlegen/bundle/install.sh hygiene
 """
+SLOW_OPERATOR_HOST, LATE_DISK_HOST = "infra0", "infra1"
 
 
 @dataclass
 class Site:
-    """A cluster whose members are clones. A site with a signing key also has host keys."""
+    """A cluster whose members are clones.
+
+    Attributes:
+        env: The operator's environment, which names the signing key.
+        steps: The commands that ``packer`` has printed for the current image.
+    """
 
     cluster: BuiltCluster
     session: Session
     layers: Sequence[Path]
-    signing_key: Path | None
+    env: dict[str, str]
+    has_host_keys: bool
     hosts: dict[str, Host] = field(default_factory=dict)
+    steps: list[str] = field(default_factory=list)
+
+    def find_step(self, text: str) -> str:
+        [command] = (command for command in self.steps if text in command)
+        return command
 
     def run_bundlegen(self, command: str) -> str:
-        """Run a command of the manual or of the printed steps, and return its standard output."""
-        words = shlex.split(command.replace(" --sign-key KEY", ""))[1:]
-        if self.signing_key and words[0] != "reconcile" and "--sign-key" not in words:
-            words += ["--sign-key", str(self.signing_key)]
-        return run_bundlegen(words, self.cluster.directory).stdout
+        result = run_cli(self.cluster.directory, *shlex.split(command)[1:], env=self.env)
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    def run_on_host(self, name: str, command: str) -> None:
+        result = self.hosts[name].exec(["bash", "-ec", command], timeout=600, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr + read_firstboot_journal(self.hosts[name])
 
     def bake_image(self, name: str) -> Path:
-        """Get the base bundle as ``packer`` prints, and return the layer of a new image."""
-        steps = self.run_bundlegen("bundlegen packer cluster.yaml")
-        if command := re.search(r"^1\. Build the base bundle:\n  (.*)", steps, re.MULTILINE):
-            self.run_bundlegen(command[1])
-        [directory] = re.findall(r'change_folder = "(.*)"', steps) or ["../../create"]
-        [builder] = self.session.boot([BUILDER], self.layers)
-        run_bundle(builder, self.cluster.directory / "out/prod-etcd/packer/qemu" / directory / "base.run", "bake")
+        """Follow the printed steps with the null builder, and return the layer of the new image."""
+        self.steps = re.findall(r"^  +(\S.*)", self.run_bundlegen("bundlegen packer cluster.yaml"), re.MULTILINE)
+        assert set(BAKING_COMMANDS.splitlines()) < set(self.steps)
+        self.run_bundlegen(self.steps[0])
+        key = self.cluster.directory / "builder-key"
+        templates = self.cluster.directory / "out/prod-etcd/packer/null"
+        preparation = [self.find_step("cd out").replace("qemu", "null"), self.find_step("example.pkrvars")]
+        run(["bash", "-ec", "\n".join(preparation)], cwd=self.cluster.directory)
+        if not key.exists():
+            (templates / "prepare.sh").write_text(PREPARE_IMAGE)
+            variables = f'ssh_host = "{BUILDER_ADDRESS}"\nssh_private_key_file = "{generate_ssh_key(key)}"\n'
+            (templates / "mine.pkrvars.hcl").write_text(f'{variables}prepare_scripts = ["prepare.sh"]\n')
+        builder = boot_ssh_builder(self.session, self.layers, key, "root")
         builder.write("/etc/image", name)
-        builder.exec(["sh", "-ec", PREPARE_IMAGE])
+        path = f"{require_current_packer().parent}:{SYSTEM_PATH}"
+        self.session.run(
+            ["env", f"--chdir={templates}", "bash", "-ec", self.find_step("packer build")],
+            env={"PATH": path, "HOME": str(templates), "CHECKPOINT_DISABLE": "1"},
+            timeout=600,
+        )
         builder.power_off()
         image = builder.image(self.session.folder / f"{self.cluster.directory.name}-{name}")
         self.session.discard([builder])
@@ -84,30 +115,44 @@ class Site:
     def boot_clone(self, name: str, image: Path) -> None:
         [address] = (host.address for host in self.cluster.hosts if host.name == name)
         spec = HostSpec(name, (f"{address}/24",), machine=image.name)
-        [self.hosts[name]] = self.session.boot([spec], (image, *self.layers))
-        if self.signing_key:
-            self._enroll(self.hosts[name])
-
-    def _enroll(self, clone: Host) -> None:
+        [clone] = self.session.boot([spec], (image, *self.layers))
+        self.hosts[name] = clone
         wait_until(lambda: "Looking for this machine's bundle" in read_firstboot_journal(clone))
-        self.run_bundlegen("bundlegen enroll cluster.yaml")
-        run_bundle(clone, self.cluster.directory / "out/prod-etcd/enroll/enroll.run", "--output", USB_DIR)
-        assert clone.exec(["systemctl", "is-active", FIRSTBOOT_UNIT], check=False).stdout == "activating\n"
-        enrollment = self.cluster.directory / f"{clone.name}.enroll.json"
-        enrollment.write_text(clone.read(f"{USB_DIR}/{enrollment.name}"))
-        run_bundlegen(["enroll", "cluster.yaml", enrollment.name], self.cluster.directory)
+        if name == SLOW_OPERATOR_HOST:
+            settings = clone.read(FIRSTBOOT_CONF_PATH)
+            clone.write(FIRSTBOOT_CONF_PATH, "WAIT='0'\n")
+            clone.exec(["systemctl", "restart", FIRSTBOOT_UNIT], check=False)
+            assert clone.exec(["systemctl", "is-failed", FIRSTBOOT_UNIT]).stdout == "failed\n"
+            clone.write(FIRSTBOOT_CONF_PATH, settings)
+        if self.has_host_keys:
+            self.run_bundlegen(self.find_step("bundlegen enroll"))
+            run_bundle(clone, self.cluster.directory / "out/prod-etcd/enroll/enroll.run", "--output", USB_DIR)
+            enrollment = self.cluster.directory / f"{name}.enroll.json"
+            enrollment.write_text(clone.read(f"{USB_DIR}/{enrollment.name}"))
+            self.run_bundlegen(f"bundlegen enroll cluster.yaml {enrollment.name}")
 
-    def deliver_bundle(self, name: str, change: str) -> None:
-        change_dir, clone = self.cluster.with_change(change).change_dir, self.hosts[name]
-        assert (change_dir / f"{name}.run").stat().st_size < 1 << 20
-        for file in change_dir.glob("SHA256SUMS*"):
-            clone.put(file, f"{FIRSTBOOT_DIR}/")
-        clone.put(change_dir / f"{name}.run", f"{FIRSTBOOT_DIR}/{name}.part")
-        clone.exec(["mv", f"{name}.part", f"{name}.run"], cwd=FIRSTBOOT_DIR)
+    def build_change(self, command: str) -> Path:
+        """Run a command that builds a change twice, as after an interruption, and return the change's directory."""
+        [directory] = {json.loads(self.run_bundlegen(f"{command} --json"))["folder"] for _ in range(2)}
+        return self.cluster.directory / directory
 
-    def attach_disk(self, name: str, disk: Path | None) -> None:
+    def install_bundle(self, name: str, change_dir: Path, disk: Path | None) -> None:
         clone = self.hosts[name]
-        wait_until(lambda: "Trying again" in read_firstboot_journal(clone))
+        assert (change_dir / f"{name}.run").stat().st_size < 1 << 20
+        pack, unpack, start = (line.strip(" |").removeprefix("ssh infra0 ") for line in DELIVERY_COMMANDS.splitlines())
+        pack = pack.replace("out/prod-etcd/create", str(change_dir)).replace("infra0", name)
+        if name != LATE_DISK_HOST:
+            self._attach_data_disk(clone, disk)
+        with subprocess.Popen(shlex.split(pack), stdout=subprocess.PIPE) as sender:
+            assert clone.start(shlex.split(unpack), stdin=sender.stdout).wait() == 0
+        if name == LATE_DISK_HOST:
+            clone.exec(["systemctl", "start", "--no-block", FIRSTBOOT_UNIT])
+            wait_until(lambda: "Trying again" in read_firstboot_journal(clone))
+            clone.exec(["mount", "-t", "tmpfs", "volume", "/var/lib/containerd"])
+            self._attach_data_disk(clone, disk)
+        self.run_on_host(name, self.find_step(start))
+
+    def _attach_data_disk(self, clone: Host, disk: Path | None) -> None:
         clone.path(DISK).mkdir(mode=0o700)
         if disk is not None:
             run(["cp", "--archive", f"{disk}/.", clone.path(DISK)])
@@ -119,23 +164,44 @@ class Site:
         for name in names:
             with self.hosts[name].start(shlex.split(on_host), stdout=subprocess.PIPE) as sender:
                 subprocess.run(shlex.split(on_workstation), stdin=sender.stdout, cwd=self.cluster.directory, check=True)
-        self.run_bundlegen(reconcile)
+        self.run_bundlegen(self.find_step(reconcile))
 
-    def move_member(self, name: str, image: Path, *, keeps_disk: bool) -> None:
-        old_host = self.hosts[name]
-        old_host.exec(["bash", "-ec", STOP])
-        old_host.power_off()
-        old_files = old_host.image(image.with_name(f"{image.name}-before-{name}"))
-        self.session.discard([old_host])
-        self.boot_clone(name, image)
-        output = self.run_bundlegen((WITH_DISK if keeps_disk else f"{WITHOUT_DISK} --thin").replace("infra0", name))
-        assert STOP.strip() in output
-        self.deliver_bundle(name, re.findall(r"^Change (\S+) of ", output, re.MULTILINE)[0])
-        self.attach_disk(name, old_files / DISK[1:] if keeps_disk else None)
-        wait_for_firstboot(self.hosts[name])
-        assert_is_member(self.hosts[name])
-        self.hosts[name].exec(["bash", "-ec", CHECK_HEALTH], timeout=400)
-        self.import_receipts(name)
+    def create_cluster(self) -> None:
+        image, names = self.bake_image("first"), [host.name for host in self.cluster.hosts]
+        for name in names:
+            self.boot_clone(name, image)
+        change_dir = self.build_change(self.find_step(FIRST_BUILD.strip()))
+        for name in names:
+            self.install_bundle(name, change_dir, None)
+        assert_is_member(self.hosts["infra0"])
+        self.import_receipts(*names)
+
+    def move_members(self, image_name: str, *, keeps_disk: bool) -> None:
+        image, old_ids = self.bake_image(image_name), self.list_member_ids()
+        stop, check_health, renew, replace = map(self.find_step, MOVE_COMMANDS)
+        for name, old_host in list(self.hosts.items()):
+            self.run_on_host(name, stop)
+            old_host.power_off()
+            old_files = old_host.image(image.with_name(f"{image.name}-before-{name}")) if keeps_disk else None
+            self.session.discard([old_host])
+            self.boot_clone(name, image)
+            change_dir = self.build_change((renew if keeps_disk else replace).replace("HOST", name))
+            self.install_bundle(name, change_dir, old_files and old_files / DISK[1:])
+            self.run_on_host(name, self.find_step("systemctl start"))
+            self.run_on_host(name, check_health)
+            assert_is_member(self.hosts[name])
+            self.import_receipts(name)
+        new_ids = self.list_member_ids()
+        assert [host.read("/etc/image") for host in self.hosts.values()] == [image_name] * 3
+        assert (len(new_ids), len(new_ids & old_ids)) == (3, 3 if keeps_disk else 0)
+
+    def renew(self) -> None:
+        change_dir = self.build_change("bundlegen renew cluster.yaml")
+        for name, host in self.hosts.items():
+            for file in (*change_dir.glob("SHA256SUMS*"), change_dir / f"{name}.run"):
+                bundle = host.put(file, f"{USB_DIR}/")
+            self.run_on_host(name, f"bundlegen-apply {bundle}" if self.has_host_keys else f"sh {bundle}")
+        self.import_receipts(*self.hosts)
 
     def list_member_ids(self) -> set[int]:
         options = (f"--endpoints={self.cluster.endpoints}", "--write-out=json")
@@ -143,53 +209,43 @@ class Site:
         return {member["ID"] for member in json.loads(listing)["members"] if not member.get("isLearner")}
 
 
-@pytest.fixture(scope="module", params=["default", "production"])
+@pytest.fixture(params=["recommended", "packages"])
 def site(
     request: pytest.FixtureRequest,
     make_cluster: Callable[..., BuiltCluster],
     session: Session,
-    archives: tuple[Path, ...],
+    binaries: Binaries,
     layers: tuple[Path, ...],
-    tmp_path_factory: pytest.TempPathFactory,
+    tmp_path: Path,
 ) -> Iterator[Site]:
-    """Start a cluster on clones. The production site has host keys, signatures and the CIS profile."""
-    downloads = tmp_path_factory.mktemp("downloads")
-    for archive in archives:
-        (downloads / f"{archive.parent.name}.tar").symlink_to(archive)
-    fields, key = {"images": [f"{downloads}/*.tar"], "pki": {"encryptionAlgorithm": "ECDSA-P256"}}, None
-    if request.param == "production":
-        key = generate_ssh_key(downloads / "signing-key")
+    """Describe a cluster. The recommended one is that of ``init --production``, with binaries and the CIS profile."""
+    fields, key = release_spec_fields(binaries, tmp_path), generate_ssh_key(tmp_path / "signing-key")
+    env = make_environment(BUNDLEGEN_SIGN_KEY=str(key))
+    if is_recommended := request.param == "recommended":
+        starter = yaml.safe_load(run_bundlegen(["init", "infra0=10.0.0.6", "--production"], tmp_path).stdout)
+        fields |= {name: starter[name] for name in ("health", "maintenance", "backup")}
         trust = {"signer": "ops", "signers": [f"ops {key.with_suffix('.pub').read_text().strip()}"]}
-        fields |= {"pki": HOST_KEYS, "trust": trust, "profile": "cis"}
-    site = Site(make_cluster("prod-etcd", built_by=only_write_spec, **fields), session, layers, key)
-    image, names = site.bake_image("first"), [host.name for host in site.cluster.hosts]
-    for name in names:
-        site.boot_clone(name, image)
-    if key:
-        site.run_bundlegen("bundlegen build cluster.yaml --thin")
-    for name in names:
-        site.deliver_bundle(name, "create")
-    for name in names:
-        site.attach_disk(name, None)
-    for host in site.hosts.values():
-        wait_for_firstboot(host)
-    site.hosts["infra0"].exec(["bash", "-ec", CHECK_HEALTH], timeout=400)
-    site.import_receipts(*names)
-    yield site
+        fields |= {"pki": starter["pki"] | HOST_KEYS, "trust": trust, "profile": "cis"}
+        (tmp_path / "passphrase").touch(0o600)
+        (tmp_path / "passphrase").write_text("correct horse battery staple\n")
+        env["BUNDLEGEN_CA_PASSPHRASE_FILE"] = str(tmp_path / "passphrase")
+    else:
+        fields = {"images": fields["images"], "pki": {"encryptionAlgorithm": "ECDSA-P256"}}
+    cluster = make_cluster("prod-etcd", built_by=only_write_spec, **fields)
+    yield Site(cluster, session, bare_layers() if is_recommended else layers, env, has_host_keys=is_recommended)
     session.discard(session.hosts)
 
 
-@pytest.mark.parametrize("keeps_disk", [True, False], ids=["with the data disk", "without the data disk"])
-def test_all_members_move_to_the_next_image_without_losing_a_write_or_the_quorum(
-    site: Site, keeps_disk: bool, tmp_path: Path
-) -> None:
-    name = "second" if keeps_disk else "third"
-    image, old_ids = site.bake_image(name), site.list_member_ids()
+def test_cluster_moves_through_three_images_without_losing_a_write_or_an_event(site: Site, tmp_path: Path) -> None:
+    site.create_cluster()
     with Writer(site.session, site.cluster.endpoints.split(","), keys_of(site.hosts["infra0"], tmp_path)) as writer:
-        for member in list(site.hosts):
-            site.move_member(member, image, keeps_disk=keeps_disk)
-    report, new_ids = writer.report, site.list_member_ids()
+        site.move_members("second", keeps_disk=False)
+        steps = site.steps
+        site.renew()
+        site.move_members("third", keeps_disk=True)
+    report = writer.report
     print(f"{report.acknowledged} acknowledged, {len(report.lost)} lost, longest gap {report.longest_gap} s")
+    print(f"longest delay of a watch event: {report.longest_event_delay} s")
     assert report.harm() == "", report
-    assert [host.read("/etc/image") for host in site.hosts.values()] == [name] * 3
-    assert (len(new_ids), len(new_ids & old_ids)) == (3, 3 if keeps_disk else 0)
+    assert not report.has_stalled_watch, report
+    assert site.steps == steps

@@ -10,13 +10,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.e2e.rig import cloud_init
+from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
 from tests.support.e2e.image_baking import FIRSTBOOT_DIR, assert_is_member, read_firstboot_journal
 from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key, run_packer_build
+from tests.support.e2e.running_cluster import wait_until
 from tests.support.manual import read_code_blocks
 
 pytestmark = pytest.mark.long("tests/shell/test_bake.py, test_hygiene.py and test_firstboot.py cover the same verbs")
@@ -24,6 +27,19 @@ pytestmark = pytest.mark.long("tests/shell/test_bake.py, test_hygiene.py and tes
 PAGE = "golden-images.md"
 SERVER = ("10.0.0.1", "8080")
 EC2_USER_DATA_LIMIT = 16_000
+# The order is that of cloud-init's config/cloud.cfg.tmpl.
+MODULES = "cloud_init_modules: [write_files, ca_certs]\ncloud_final_modules: [write_files_deferred, scripts_user]\n"
+SERVER_SCRIPT = """
+import functools, http.server, ssl, sys
+address, port, directory, certificate, key = sys.argv[1:]
+handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=directory)
+server = http.server.HTTPServer((address, int(port)), handler)
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(certificate, key)
+server.socket = context.wrap_socket(server.socket, server_side=True)
+print("ready")
+server.serve_forever()
+"""
 
 SITE_TEMPLATE = """\
 source "null" "debian" {{
@@ -89,7 +105,8 @@ def builds(cluster: BuiltCluster, session: Session, layers: tuple[Path, ...]) ->
         (cluster.directory / "site.pkr.hcl").write_text(template)
         return run_packer_build(session, cluster.directory, "site.pkr.hcl")
 
-    base = cluster.change_dir / "base.run"
+    run_bundlegen(["packer", "cluster.yaml", "--base"], cluster.directory)
+    base = cluster.change_dir.with_name("packer") / "base/base.run"
     content = base.read_bytes()
     base.write_bytes(b"echo the damaged bundle ran\n")
     with_damaged_bundle = build(SITE_CLEANUP)
@@ -113,35 +130,53 @@ def test_missing_cleanup_fails_the_build(builds: Builds) -> None:
     assert (result.returncode, "failed   ssh-host-keys" in result.stdout) == (1, True), result.stdout
 
 
+@pytest.fixture(scope="module")
+def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return the web server's certificate, which is its own private CA. The key is next to it."""
+    path = tmp_path_factory.mktemp("server") / "server.crt"
+    names = ("-subj", "/CN=files", "-addext", f"subjectAltName=IP:{SERVER[0]}")
+    key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", path.with_suffix(".key"))
+    run(["openssl", "req", "-x509", *names, *key, "-out", path])
+    return path
+
+
 @contextmanager
-def serve_directory(session: Session, directory: Path) -> Iterator[None]:
-    """Serve a directory over HTTP, only in the hosts' isolated network."""
-    argv = [sys.executable, "-u", "-m", "http.server", "--bind", SERVER[0], "--directory", directory, SERVER[1]]
+def serve_directory(session: Session, directory: Path, certificate: Path) -> Iterator[None]:
+    """Serve a directory over HTTPS, only in the hosts' isolated network."""
+    argv = [sys.executable, "-u", "-c", SERVER_SCRIPT, *SERVER, directory, certificate, certificate.with_suffix(".key")]
     with subprocess.Popen(session.entering(argv), stdout=subprocess.PIPE, text=True) as server:
         try:
             assert server.stdout is not None
-            assert "Serving HTTP" in server.stdout.readline()
+            assert server.stdout.readline() == "ready\n"
             yield
         finally:
             server.kill()
 
 
 @pytest.fixture(scope="module")
-def seed(cluster: BuiltCluster, session: Session) -> Path:
+def seed(cluster: BuiltCluster, session: Session, certificate: Path) -> Path:
     """Return a layer with the manual's user data."""
     [text] = [block.text for block in read_code_blocks(PAGE) if block.text.startswith("#cloud-config")]
     run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.directory)
     code = (cluster.directory / "codes").read_text().split()[-1]
-    user_data = text.replace("https://files.example.net", f"http://{':'.join(SERVER)}").replace("CODE\n", f"{code}\n")
-    return cloud_init.write_seed_layer(session.folder / "seed", "infra0", user_data)
+    user_data = text.replace("https://files.example.net", f"https://{':'.join(SERVER)}").replace("CODE\n", f"{code}\n")
+    user_data += yaml.safe_dump({"ca_certs": {"trusted": [certificate.read_text()]}})
+    layer = cloud_init.write_seed_layer(session.folder / "seed", "infra0", user_data)
+    (layer / "etc/cloud/cloud.cfg.d").mkdir(parents=True)
+    (layer / "etc/cloud/cloud.cfg.d/modules.cfg").write_text(MODULES)
+    (layer / "etc/ca-certificates.conf").touch()
+    return layer
 
 
 @pytest.fixture(scope="module")
-def clone(builds: Builds, cluster: BuiltCluster, seed: Path, session: Session, layers: tuple[Path, ...]) -> Host:
-    with serve_directory(session, cluster.change_dir.parent):
+def clone(
+    builds: Builds, cluster: BuiltCluster, seed: Path, certificate: Path, session: Session, layers: tuple[Path, ...]
+) -> Host:
+    with serve_directory(session, cluster.change_dir.parent, certificate):
         spec = HostSpec("infra0", ("10.0.0.6/24",))
         [host] = session.boot([spec], (seed, cloud_init.cloud_init_layer(), builds.image, *layers))
-        assert host.path(f"{FIRSTBOOT_DIR}/SHA256SUMS").exists(), host.console()
+        wait_until(host.path("/var/lib/cloud/instances/infra0/boot-finished").exists)
+        assert host.path(f"{FIRSTBOOT_DIR}/SHA256SUMS").read_text(), host.console()
     return host
 
 

@@ -105,7 +105,7 @@ def test_command_for_sealed_bundles_succeeds(host, tmp_path):
 def test_golden_image_commands_succeed(host, tmp_path):
     build_onto_usb_drive(host, tmp_path / "here", "--base")
     # tests/e2e/test_next_image.py runs the other blocks.
-    bake, *_ = read_host_blocks("golden-images.md")
+    *_, bake = read_host_blocks("golden-images.md")
     host.write("/etc/machine-id")
     host.unmount_interpreter()
     for command in (bake, *inline_commands_for("host", "golden-images.md")):

@@ -24,8 +24,9 @@ def generate_ssh_key(path: Path) -> Path:
 def boot_ssh_builder(session: Session, layers: Sequence[Path], key: Path, login: str) -> Host:
     """Boot a builder with an SSH server that accepts ``key`` for ``login``, which is root or ADMIN."""
     [host] = session.boot([BUILDER], layers)
-    # An unconfigured kubelet restarts every ten seconds, which would look like an effect of the build.
-    host.exec(["systemctl", "stop", "kubelet"])
+    # An unconfigured kubelet restarts every ten seconds, which would look like an effect of the build. A bare
+    # host has none.
+    host.exec(["systemctl", "stop", "kubelet"], check=False)
     host.exec(["ssh-keygen", "-A"])
     host.exec(["useradd", "--create-home", "--shell", "/bin/bash", ADMIN])
     host.write(f"/etc/sudoers.d/{ADMIN}", f"{ADMIN} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
