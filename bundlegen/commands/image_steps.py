@@ -35,21 +35,23 @@ def format_image_steps(cluster: Cluster, history: History, directory: Path, *, h
     """
     is_signed = cluster.trust is not None or (history.latest is not None and history.latest.request.signed)
     key = _list_key_words(is_signed=is_signed)
-    base_step = ["Write the base bundle:", f"  {Command('packer', SPEC, '--base', *key)}"]
-    if has_base:
-        base_step = [f"The base bundle is in {directory / layout.BASE_BUNDLE_NAME}."]
+    steps: list[Sequence[str]] = []
+    if not has_base:
+        steps.append(["Write the base bundle:", f"  {Command('packer', SPEC, '--base', *key)}"])
+    first = len(steps) + 1
     if _is_running(history):
         clone_steps = _list_next_image_steps(cluster, is_signed=is_signed)
     else:
         clone_steps = _list_new_cluster_steps(cluster, history, directory.parent, is_signed=is_signed)
     builders = ", ".join(builder.name for builder in packer.BUILDERS)
     lines = [
+        *([f"The base bundle is in {directory / layout.BASE_BUNDLE_NAME}."] if has_base else []),
         f"The templates are in {directory}, with one subdirectory per builder: {builders}.",
         "These steps are for qemu. For another builder, use its subdirectory and skip seed.sh.",
-        "The null builder has no plugin, so it also skips step 3.",
-        f"For a template of your own, replace steps 2 to 4 with the provisioners in: {_MANUAL_POINTER}",
+        f"The null builder has no plugin, so it also skips step {first + 1}.",
+        f"For your own template, replace steps {first} to {first + 2} with the provisioners in: {_MANUAL_POINTER}",
     ]
-    steps = [base_step, *_list_baking_steps(directory), *clone_steps, _format_receipt_step(cluster)]
+    steps += [*_list_baking_steps(directory), *clone_steps, _format_receipt_step(cluster)]
     for number, (first_line, *other_lines) in enumerate(steps, start=1):
         lines += ["", f"{number}. {first_line}", *other_lines]
     return lines

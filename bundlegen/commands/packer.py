@@ -64,9 +64,8 @@ def run(arguments: Arguments, console: Console) -> int:
         return EXIT_OK
     if not written:
         console.info(f"{directory} is up to date; nothing was written")
-    console.print_summary(
-        "\n".join(image_steps.format_image_steps(cluster, history, directory, has_base=arguments.base))
-    )
+    console.print_summary(image_steps.format_image_steps(cluster, history, directory, has_base=arguments.base))
+    console.print_closing(f"The templates{' and base.run' if arguments.base else ''} are in {directory}.")
     return EXIT_OK
 
 

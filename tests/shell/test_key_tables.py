@@ -156,7 +156,7 @@ def test_first_boot_installs_only_an_unmodified_image_on_its_own_machine():
     setup = """
     isolate do_firstboot finish_baked_host_install require_intact_{baked_files,signature_verifier} \\
       find_and_install_host_bundle install_host_bundle die_bundle_failed
-    given is_installed_copy has_file_attributes verify_data_mount_units; spy do_install remove_host_bundles
+    given is_installed_copy has_file_attributes prepare_install_attempt; spy do_install remove_host_bundles
     without get_installed_member pause_after_refusal; BUNDLEGEN_FIRSTBOOT_ATTEMPT=yes
     ENTRY_PATH=(/key) ENTRY_MODE=(0600) ENTRY_OWNER=(root) ENTRY_SHA=(good) FIRSTBOOT_CONFIG[UNLOCK_FILE]=
     ENTRY_INDEX=([${APPLY_COMMAND_PATH}]=0 [${ALLOWED_SIGNERS}]=0)

@@ -125,7 +125,8 @@ DESCRIPTION
   A warning reports a problem that does not stop etcd yet, and does not affect the exit status.
 
 OPTIONS
-  --wait SECONDS          Wait up to this long for etcd to become healthy (default: 0).
+  --wait SECONDS          Wait up to this long for etcd to become healthy (default: 0). On a clone,
+                          bundlegen-health also waits for the first boot.
   --before-reboot         Succeed only if this host would come back from a reboot, and the other
                           members keep the quorum meanwhile. Implies --cluster, and turns the
                           warnings about the next start into failures.
