@@ -28,7 +28,10 @@ PAGE = "golden-images.md"
 SERVER = ("10.0.0.1", "8080")
 EC2_USER_DATA_LIMIT = 16_000
 # The order is that of cloud-init's config/cloud.cfg.tmpl.
-MODULES = "cloud_init_modules: [write_files, ca_certs]\ncloud_final_modules: [write_files_deferred, scripts_user]\n"
+MODULES = """\
+cloud_init_modules: [write_files, ca_certs]
+cloud_final_modules: [write_files_deferred, scripts_user, final_message]
+"""
 SERVER_SCRIPT = """
 import functools, http.server, ssl, sys
 address, port, directory, certificate, key = sys.argv[1:]
