@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple, TypeAlias
 
@@ -126,7 +127,7 @@ def decide_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> Dec
         no_effect_differences=list_no_effect_differences(cluster, spec),
         renews_ca=operation.rotates_ca and _is_ca_renewal(change, prior_history),
     )
-    return Decision(operation, transition)
+    return Decision(operation, replace(transition, new_members=operation.recall_recreated_members(transition)))
 
 
 def _is_ca_renewal(rotation: HistoryEntry, prior_history: History) -> bool:

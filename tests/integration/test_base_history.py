@@ -12,6 +12,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from bundlegen.verify.reader import read_bundle
 from tests.support import builds, enrollment, image_archives
 from tests.support.cli import run_bundlegen
 
@@ -101,3 +102,21 @@ def test_steps_are_the_same_in_every_cycle(tmp_path: Path) -> None:
     [steps] = later_steps
     assert "stop --local" in steps
     assert steps.partition("cd -\n")[0] == first_steps.partition("cd -\n")[0]
+
+
+@pytest.mark.parametrize(
+    "rebuild",
+    [
+        "replace cluster.yaml infra1",
+        "build --change 2-replace",
+        "build --replace",
+        "replace cluster.yaml infra1 --amend 2-replace",
+    ],
+)
+def test_rebuilt_replacement_still_has_the_images_for_its_empty_host(tmp_path: Path, rebuild: str) -> None:
+    create_site(tmp_path)
+    perform(tmp_path, "build")
+    perform(tmp_path, "run")
+    run_bundlegen(tmp_path, "replace", "cluster.yaml", "infra1")
+    folder = json.loads(run_bundlegen(tmp_path, *rebuild.split(), "--json").stdout)["folder"]
+    assert len(read_bundle(tmp_path / folder / "infra1.run").images) == 1

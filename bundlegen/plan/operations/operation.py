@@ -117,6 +117,10 @@ class Operation:
         """Return the members that are re-created from scratch."""
         return frozenset()
 
+    def recall_recreated_members(self, rebuild: Transition) -> frozenset[str]:
+        """Return the members that a recorded change re-creates. Its request may be that of a later build."""
+        return frozenset()
+
     def list_eligible_hosts(self, transition: Transition) -> tuple[str, ...]:
         """Return the hosts that an explicit request can apply to."""
         return transition.all_host_names

@@ -64,6 +64,10 @@ class Replace(Operation):
         """Return the requested host."""
         return frozenset(request.hosts)
 
+    def recall_recreated_members(self, rebuild: Transition) -> frozenset[str]:
+        """Return the replaced host."""
+        return _find_replaced_members(rebuild)
+
     def list_eligible_hosts(self, transition: Transition) -> tuple[str, ...]:
         """Return the members."""
         return transition.member_names
