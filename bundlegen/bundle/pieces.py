@@ -10,7 +10,6 @@ build machine.
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 import io
 import os
@@ -93,7 +92,7 @@ def build_configuration_piece(files: Sequence[BundleEntry], *, has_manifest: boo
     for entry in sorted(per_host, key=lambda entry: layout.payload_path(entry.destination)):
         body.write(_build_tar_member(layout.payload_path(entry.destination), entry.content or b""))
     body.write(_TAR_END_MARKER)
-    content += gzip.compress(body.getvalue(), _COMPRESSION_LEVEL, mtime=0)
+    content += _compress_gzip_member(body.getvalue())
     unpacked_size = sum(entry.size for entry in entries)
     return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked_size, content=content)
 
@@ -200,7 +199,7 @@ def _parallel_map(function: Callable[[bytes], bytes], items: Iterable[bytes]) ->
 @lru_cache(maxsize=4)
 def _compress_shared_script(name: str, content: bytes) -> bytes:
     """Return a script's tar member as a gzip member. The result is cached because every bundle contains it."""
-    return gzip.compress(_build_tar_member(name, content), _SHARED_COMPRESSION_LEVEL, mtime=0)
+    return _compress_gzip_member(_build_tar_member(name, content), _SHARED_COMPRESSION_LEVEL)
 
 
 def _build_tar_member(name: str, content: bytes) -> bytes:
