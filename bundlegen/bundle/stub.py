@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.bundle.stub_edits import READ_AHEAD_EDIT, STUB_EDITS
+from bundlegen.bundle.stub_edits import FINAL_EDITS, STUB_EDITS
 from bundlegen.errors import ToolError
 from bundlegen.system import process, resources
 
@@ -38,15 +38,20 @@ _FORMER_STUBS: Final = {
     "002bac0469a4cfe5633a43700f41f6b96afd1113a5b32fa9a4955dd28353d994": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "bb183ead61f20fd601d32b22370e55954dcd007d6a8e75b4973e215d7a60cbb0": "2.7.0",
     "c8f79909b902dea5c91b3a63936ef2591bc0426d35998de1388e5f996df6b391": "2.7.1",
-}
-"""The templates of earlier releases. Their bundles still verify, but the current installer needs a current stub."""
-
-_CURRENT_STUBS: Final = {
     "3dfd1d23b2594545f5b0edad2c78f3ad847289da9835cd40925c499e6d486f9f": "2.4.5",
     "486f10524548a6a5d7cd612591d795a11799bfb6e61e269b0cb64030c9d81802": "2.5.0",
     "1983ab57c7bba68f166ad2b2503ecaf164c03fb360fa192c1825550d9bc57944": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "d1f232fc87667dfe1d106bbe2c4bbf17f80c8294da7fc05ef6c6f485d32c7f4c": "2.7.0",
     "40a083e851cd2c6fa1dac5f249d37970a89c8ca8a1d66c0181959880cc2137b3": "2.7.1",
+}
+"""The templates of earlier releases. Their bundles still verify, but the current installer needs a current stub."""
+
+_CURRENT_STUBS: Final = {
+    "0b622cb6800e14fcdac3eaf28b744be5879a31f6ef672830f9a162842ee15095": "2.4.5",
+    "e2c04e5f9f374cbfeeca731d209901bbbae5fb1e703130141f9359fc19ec5bd2": "2.5.0",
+    "711d6d4729d44cc95ea19e2cd74c840aaccd018914baeed45163b28facada11f": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
+    "edbd8eceb90944d730122f957d3345831a2e64830298e511cdb61a9c09962f88": "2.7.0",
+    "087e40c1baf4d8e763ea24b8f16f03301cbcb34e665888070bf5e7b114d7bdc5": "2.7.1",
 }
 """The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces.
 
@@ -286,7 +291,8 @@ def _complete_template(text: str) -> str:
     """Add the current prologue and ending to an edited stub, or to the template of an earlier release."""
     if text.count(_FIRST_MAKESELF_COMMAND) != 1:
         raise _unsupported_makeself("its stub does not start with the expected command")
-    text = _substitute_once(text, READ_AHEAD_EDIT.pattern, READ_AHEAD_EDIT.replacement, READ_AHEAD_EDIT.purpose)
+    for edit in FINAL_EDITS:
+        text = _substitute_once(text, edit.pattern, edit.replacement, edit.purpose)
     prologue = resources.read_template(_PROLOGUE_TEMPLATE).removeprefix(_SHELLCHECK_DIRECTIVE)
     header, first_command, body = text.partition(_FIRST_MAKESELF_COMMAND)
     text = header.partition(_PROLOGUE_START)[0] + prologue + first_command + body

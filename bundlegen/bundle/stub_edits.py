@@ -22,13 +22,22 @@ class StubEdit(NamedTuple):
     replacement: str
 
 
-# A shell reads a script as it goes, and the drive may be gone when the installer returns. The shell would then neither
-# delete the unpacked keys nor exit with the installer's status.
-READ_AHEAD_EDIT: Final = StubEdit(
-    "read the rest of the stub before starting the installer",
-    r'^(cd "\$tmpdir"\nres=0;(?:.*\n)+eval \$finish; exit \$res)$',
-    r"{\n\1\n}",
+FINAL_EDITS: Final = (
+    # A shell reads a script as it goes, and the drive may be gone when the installer returns. The shell would then
+    # neither delete the unpacked keys nor exit with the installer's status.
+    StubEdit(
+        "read the rest of the stub before starting the installer",
+        r'^(?:\{\n)?(cd "\$tmpdir"\nres=0;(?:.*\n)+eval \$finish; exit \$res)(?:\n\})?$',
+        r"{\n\1\n}",
+    ),
+    # Hints say to add an option, such as --write-back, to a command that may not have the two dashes.
+    StubEdit(
+        "pass an unknown option on to the installer",
+        r'^(\s*)(?:echo Unrecognized flag : "\$1" >&2\n\s*MS_Help\n\s*exit 1|MS_usage_error "unknown option .*)$',
+        r"\1break",
+    ),
 )
+"""The edits that follow ``STUB_EDITS``. They also bring the template of an earlier release up to date."""
 
 STUB_EDITS: Final = (
     # bundlegen computes the checksums itself. Given --sha256, makeself would start Perl to hash an empty payload.
@@ -81,12 +90,6 @@ STUB_EDITS: Final = (
         "remove makeself's help text, which stub/first.sh replaces",
         r"^MS_Help\(\)\n\{\n(?:.*\n)*?EOH\n\}\n",
         "",
-    ),
-    StubEdit(
-        "report an unknown option as a usage error",
-        r'^(\s*)echo Unrecognized flag : "\$1" >&2\n\s*MS_Help\n\s*exit 1$',
-        r'\1MS_usage_error "unknown option $1" '
-        '"Put verbs and their options after two dashes. To list them, run: sh $0 -- --help"',
     ),
     # The stub must not add to the installer's output, which may be JSON.
     StubEdit("be quiet by default", r'^quiet="n"$', 'quiet="y"'),

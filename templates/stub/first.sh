@@ -17,16 +17,16 @@ case ${MS_cr} in '') ;; *) echo "error: this bundle is damaged: ${MS_text}" >&2 
   fi
   case "${BASH_VERSION:+bash}$-" in bash*p*) ;; bash*) exec /bin/bash -p "$0" "$@" ;; *) ;; esac
   unset BASH_ENV BASH_XTRACEFD CDPATH ENV GUESS_MD5_PATH GZIP POSIXLY_CORRECT SETUP_NOCHECK SHA_ARG TAR_OPTIONS
-  finish=:
+  finish=: MS_error=error:
+  test ! -t 2 || test -n "${NO_COLOR-}" || test "${TERM:-dumb}" = dumb || MS_error=$(printf '\033[1;31merror:\033[0m')
 
   # Reports that the bundle is damaged for the reason $1, removes any unpacked files, and exits with status 12.
   MS_damaged() {
-    echo "error: this bundle is damaged: $1" >&2
+    echo "${MS_error} this bundle is damaged: $1" >&2
     echo "       Nothing was changed. Copy the bundle again and compare its SHA-256 with SHA256SUMS." >&2
     eval "${finish}"
     exit 12
   }
-
   MS_whole="@WHOLE@"
   MS_size=$(($(wc -c < "$0")))
   test "${MS_size}" -eq "${MS_whole}" || MS_damaged "it is ${MS_size} bytes long and should be ${MS_whole}"
@@ -50,7 +50,7 @@ MS_require_new_directory() {
 
 # Prints the error message $1 and the optional hint $2, and exits with status 2.
 MS_usage_error() {
-  echo "error: $1" >&2
+  echo "${MS_error} $1" >&2
   if test -n "${2-}"; then echo "       $2" >&2; fi
   exit 2
 }

@@ -73,12 +73,10 @@ def test_help_lists_verbs_in_80_columns_without_makeself_text(shell: list[str], 
     assert max(map(len, result.stdout.splitlines())) <= 80
 
 
-@pytest.mark.parametrize("option", ["--preflight", "-x", "--chekc"])
-def test_unknown_option_exits_2_with_hint(shell: list[str], bundle_path: Path, option: str) -> None:
-    result = run_bundle_file(shell, bundle_path, option)
-    assert (result.returncode, result.stdout) == (2, "")
-    assert result.stderr.startswith(f"error: unknown option {option}\n")
-    assert f"sh {bundle_path} -- --help" in result.stderr
+@pytest.mark.parametrize("words", [["--write-back"], ["--ignore", "swap", "--write-back"], ["stop", "--write-back"]])
+def test_installer_gets_its_options_without_two_dashes(shell: list[str], bundle_path: Path, words: list[str]) -> None:
+    assert run_bundle_file(shell, bundle_path, *words).returncode == 0
+    assert read_probe_output(bundle_path, "arguments") == "".join(f"<{word}>" for word in words)
 
 
 def test_noexec_unpacks_without_running_installer(shell: list[str], bundle_path: Path) -> None:
