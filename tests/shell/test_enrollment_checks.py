@@ -47,6 +47,19 @@ def test_host_for_binaries_must_be_bare_and_able_to_run_them(host):
     assert list_problems(host, with_binaries(Payload(), carried=False)) == {"binaries": "failed"}
 
 
+def test_bare_host_has_its_cgroup_version_checked_and_nothing_unknown(host):
+    make_bare(host)
+    payload = with_binaries(Payload(), carried=False)
+    with_host_keys(payload)
+    payload.files = {path: file for path, file in payload.files.items() if not path.startswith(PKI)}
+    output = host.install(payload, "enroll", env={"USER_PWD": "/media"}).stdout
+    assert re.search(r"^  ok +cgroup-version +kubelet 1\.\d+ supports", output, re.MULTILINE), output
+    assert not re.search("unknown|[Nn]ot checked|Install or repair", output), output
+    [(count, names)] = re.findall(r"^The bundle will run (\d+) more checks .*: (.*)", output, re.MULTILINE)
+    assert int(count) == len(names.split())
+    assert {"kubelet", "images", "host-keys"} <= set(names.split())
+
+
 @pytest.mark.long("a rare problem, which the preflight also reports")
 def test_key_algorithm_that_the_crypto_policy_rejects_is_reported(host):
     host.write(

@@ -37,13 +37,18 @@ has_source() {
     dd) dd if=/dev/null count=0 ;;
     findmnt) findmnt --target / ;;
     ip) ip -oneline address show to 127.0.0.1 ;;
-    kubelet) get_kubelet_minor_version _ ;;
+    kubelet) get_kubelet_minor_version _ || will_bundle_bring_kubelet ;;
     openssl) openssl version ;;
     ss) ss -H -l -t -n ;;
     systemctl) systemctl show -p LoadState kubelet.service ;;
     tr) tr a b < /dev/null ;;
     *) return 1 ;;
   esac
+}
+
+# Tests whether this is an enrollment for a bundle with binaries, whose kubelet has the specification's version.
+will_bundle_bring_kubelet() {
+  [[ ${VERB} == @(enroll|report) && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]] && has_managed_binaries
 }
 
 # Turns one pass into "not checked".

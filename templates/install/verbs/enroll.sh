@@ -21,8 +21,7 @@ do_enroll() {
   prepare_key_offer enroll || has_keys=no
   # On an installed host, a report has the health check instead.
   if [[ ${VERB} == enroll || ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
-    run_enrollment_checks
-    print_verdicts
+    report_enrollment_checks
   fi
   if [[ ${has_keys} == no ]]; then
     fail "${KEY_ERROR}" "Make sure that openssl is installed and the disk has free space, then run this command again."
@@ -66,9 +65,10 @@ establish_signer() {
   log_info "Installed ${APPLY_COMMAND_PATH}, which runs only bundles signed with a key in ${ALLOWED_SIGNERS}."
 }
 
-# Runs the checks of a first install, except those that an enrollment cannot decide.
-run_enrollment_checks() {
+# Runs the checks of a first install and prints their verdicts. Those that only the bundle can decide are counted.
+report_enrollment_checks() {
   local name skipped_checks=${CHECKS_NEEDING_BUNDLE}
+  local -a waiting_checks=()
   clear_verdicts
   if has_managed_binaries; then
     skipped_checks+=" ${CHECKS_NEEDING_BINARIES}"
@@ -88,11 +88,16 @@ run_enrollment_checks() {
     if [[ " ${skipped_checks} " != *" ${name} "* ]]; then
       run_checks "${name}"
     else
-      record_not_checked "${name}" "only the bundle can decide it" \
-        "The bundle runs these checks before it changes anything."
+      waiting_checks+=("${name}")
     fi
   done
   withdraw_unfounded_passes
+  print_verdicts
+  if [[ -t 1 ]]; then
+    log_info "The bundle will run ${#waiting_checks[@]} more checks before it changes anything."
+  else
+    log_info "The bundle will run ${#waiting_checks[@]} more checks before it changes anything: ${waiting_checks[*]}"
+  fi
 }
 
 # Prints the enrollment file. Call prepare_key_offer first.
