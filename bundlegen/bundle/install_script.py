@@ -52,6 +52,7 @@ SHARED_PARTS: Final = (
     "checks/sources.sh",
     "core/addresses.sh",
     "core/files.sh",
+    "core/hints.sh",
     "core/log.sh",
     "core/numbers.sh",
     "core/patterns.sh",

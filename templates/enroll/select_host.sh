@@ -78,15 +78,27 @@ COMMAND=()    # a verb for the installer other than VERB, with its options
 # Prints an error and a hint, and exits.
 # Arguments: exit status, message, hint.
 die() {
-  local status=$1 message=$2 hint=$3
-  printf 'error: %s\n       %s\n' "${message//[[:cntrl:]]/?}" "${hint}" >&2
+  local status=$1 message=$2 hint=$3 label=error:
+  if [[ -t 2 && -z ${NO_COLOR-} && ${TERM:-dumb} != dumb ]]; then
+    label=$'\e[1;31merror:\e[0m'
+  fi
+  printf '%s %s\n       %s\n' "${label}" "${message//[[:cntrl:]]/?}" "${hint}" >&2
   exit "${status}"
+}
+
+# Prints the command with which the user has started this script.
+print_own_command() {
+  local runner=sh
+  if [[ -n ${BUNDLEGEN_IS_APPLIED-} ]]; then
+    runner=/usr/local/sbin/bundlegen-apply
+  fi
+  printf '%s%s %q' "${SUDO_USER:+sudo }" "${runner}" "${BUNDLEGEN_FILE:-${VERB}.run}"
 }
 
 # Prints a usage error and exits.
 # Arguments: message.
 die_usage() {
-  die "${EXIT_USAGE}" "$1" "To list the options, run: sh ${VERB}.run -- --help"
+  die "${EXIT_USAGE}" "$1" "To list the options, run: $(print_own_command) -- --help"
 }
 
 # Parses the command line. Exits after printing the help or a usage error.
@@ -164,7 +176,7 @@ find_local_host() {
       "Configure its address, or add it to the specification and run: bundlegen enroll cluster.yaml"
   elif ((${#matches[@]} > 1)); then
     die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${matches[*]}" \
-      "Choose one, for example: sh ${VERB}.run -- --host ${matches[0]}"
+      "Choose one, for example: $(print_own_command) -- --host ${matches[0]}"
   fi
   HOST=${matches[0]}
 }

@@ -43,7 +43,8 @@ is_switch_unfinished() {
 
 # Prints how to finish the switch.
 print_finish_switch_hint() {
-  printf 'To finish it, run the bundle of the first change again: %s %s.run' "${RUN}" "${CONF[HOST]}"
+  printf 'To finish it, run the bundle of the first change again: '
+  print_other_bundle_command "$(installed_conf_value CHANGE)"
 }
 
 # Returns 0 if the API servers announce themselves in their etcd, as they do by default.

@@ -4,6 +4,7 @@
 readonly APPLY_COMMAND_PATH=/usr/local/sbin/bundlegen-apply
 readonly ALLOWED_SIGNERS=/etc/bundlegen/allowed_signers
 readonly REPORT_HINT='on the workstation, run bundlegen report cluster.yaml'
+readonly DRIVE_MOUNT_POINT=/mnt/usb # as in the steps that the workstation prints
 
 RUN='sh' # The command that runs a bundle on this host, for use in hints: sh or bundlegen-apply.
 
@@ -33,6 +34,31 @@ print_tool_command() {
     command="${RUN} ${CONF[HOST]}.run -- ${tool}"
   fi
   printf '%s' "${command}${*:+ $*}"
+}
+
+# Decides which paths the hints give to bundles. Their names suffice for a user who is in their directory.
+# Globals: sets HINTED_BUNDLE_DIR and HINTED_OWN_NAME.
+locate_hinted_bundles() {
+  if [[ -n ${BUNDLEGEN_SCRIPT-} && -n ${BUNDLE_FILE} ]]; then
+    HINTED_OWN_NAME=${BUNDLEGEN_SCRIPT}.run
+  elif [[ ${VERB} == firstboot || ${BUNDLE_FILE} == /run/bundlegen-firstboot.* ]]; then
+    # The first boot unmounts the drive before anyone reads its hints.
+    return 0
+  elif [[ -n ${BUNDLE_FILE} && ! ${BUNDLE_FILE} -ef ${CALLER_PWD}/${CONF[HOST]:-base}.run ]]; then
+    HINTED_BUNDLE_DIR=${BUNDLE_FILE%/*} HINTED_OWN_NAME=${CONF[HOST]:-base}.run
+  elif is_installed_copy && [[ ! -e ${CALLER_PWD}/${CONF[HOST]}.run ]]; then
+    HINTED_BUNDLE_DIR=${DRIVE_MOUNT_POINT}/${CONF[CLUSTER]}-${CONF[CHANGE]}
+  fi
+}
+
+# Prints the command that runs this host's bundle of another change, from where the steps of that change put it.
+# Arguments: the name of the change.
+print_other_bundle_command() {
+  local change=$1 drive=${DRIVE_MOUNT_POINT}
+  if [[ ${BUNDLE_FILE%/*} == */"${CONF[CLUSTER]}-${CONF[CHANGE]}" ]]; then
+    drive=${BUNDLE_FILE%/*/*}
+  fi
+  printf '%s %q' "${RUN}" "${drive}/${CONF[CLUSTER]}-${change}/${CONF[HOST]}.run"
 }
 
 # Tests whether report.run has started this script.

@@ -15,7 +15,7 @@ CA_FILE=''           # the path of the CA certificates that etcd trusts
 INSTALLED_COMMAND='' # the command that runs the installer's copy on the host
 
 # Loads bundle.conf and MANIFEST, and exits if either is malformed.
-# Globals: sets all the variables above, and those that load_members sets.
+# Globals: sets all the variables above, and those that locate_hinted_bundles and load_members set.
 load_bundle() {
   local conf_file manifest_file
   locate_bundle_file bundle.conf conf_file
@@ -30,6 +30,7 @@ load_bundle() {
   POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]}
   CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
   INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
+  locate_hinted_bundles
   load_members "${CONF[MEMBERS]}"
 }
 

@@ -144,7 +144,8 @@ check_unfinished() {
     pass_check_by_default unfinished "an interrupted run of this bundle will be resumed"
   else
     read_journal_header "${HOST_STATE_DIR}/transaction"
-    hint="Run that bundle again to finish the change, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
+    hint="Run that bundle again to finish the change, or use it to roll back:"
+    hint+=" $(print_other_bundle_command "${CHANGE}") -- rollback"
     hint+=$'\n'"If the rollback is refused or that bundle is lost, run: ${RUN} ${CONF[HOST]}.run -- uninstall"
     fail_check "another bundle (change ${CHANGE}) was interrupted while running on this host" "${hint}"
   fi

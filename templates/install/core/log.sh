@@ -19,21 +19,30 @@ sanitize_line() {
   SANITIZED_LINE=${SANITIZED_LINE//$'\xe2\x81'[$'\xa6'-$'\xa9']/?}
 }
 
-# Prints text as one sanitized line, ignoring write errors.
+# Prints text as one sanitized line, ignoring write errors. On a terminal, the label of a problem has color.
 # Arguments: text.
 write_line() {
-  local text=$1
+  local text=$1 color='1;31' label_pattern='^( *)(error:|failed|warning:?)( .*)$'
   sanitize_line "${text}"
+  if [[ -t 1 && -z ${NO_COLOR-} && ${TERM:-dumb} != dumb && ${SANITIZED_LINE} =~ ${label_pattern} ]]; then
+    if [[ ${BASH_REMATCH[2]} == warning* ]]; then
+      color=33
+    fi
+    printf -v SANITIZED_LINE '%s\e[%sm%s\e[0m%s' "${BASH_REMATCH[1]}" "${color}" "${BASH_REMATCH[@]:2}"
+  fi
   printf '%s\n' "${SANITIZED_LINE}" 2> /dev/null || true
 }
 
 # Prints a progress message on standard output, or on standard error with --json.
 # Arguments: the words of the message.
 log_info() {
+  local line=$*
+  add_bundle_path line
+  add_sudo line
   if [[ ${JSON_OUTPUT} == yes ]]; then
-    write_line "$*" >&2
+    write_line "${line}" >&2
   else
-    write_line "$*"
+    write_line "${line}"
   fi
 }
 
@@ -50,20 +59,16 @@ print_output_of() {
 # Prints a warning on standard error.
 # Arguments: message, optional hint, which may have several lines.
 warn() {
-  local message=$1 hint=${2-} line
+  local message=$1 hint=${2-}
   write_line "warning: ${message}" >&2
-  while IFS= read -r line; do
-    if [[ -n ${line} ]]; then
-      write_line "         ${line}" >&2
-    fi
-  done <<< "${hint}"
+  write_hint '         ' "${hint}" >&2
 }
 
 # Prints an error on standard error, with the hints indented below it.
 # Arguments: message, then any number of hints, each of which may have several lines.
 # Globals: sets FIRST_ERROR, FIRST_HINT and FAILURE_CODE, for the first error only.
 log_error() {
-  local message=$1 hint line
+  local message=$1 hint
   note_failure_code "${PROBLEM_CODE}"
   if [[ -z ${FIRST_ERROR} ]]; then
     FIRST_ERROR=${message}
@@ -71,11 +76,7 @@ log_error() {
   fi
   write_line "error: ${message}" >&2
   for hint in "${@:2}"; do
-    while IFS= read -r line; do
-      if [[ -n ${line} ]]; then
-        write_line "       ${line}" >&2
-      fi
-    done <<< "${hint}"
+    write_hint '       ' "${hint}" >&2
   done
 }
 

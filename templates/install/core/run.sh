@@ -59,13 +59,17 @@ is_stream_closed() {
 }
 
 # Prepares the streams and the environment, and installs the traps. Call it before anything else.
-# Globals: sets RUN if this host has the command that verifies a bundle's signature before running it.
+# Globals: sets RUN if this host has the command that verifies a bundle's signature before running it, and
+#   HINTS_NEED_SUDO.
 begin_run() {
   prepare_standard_streams
   clean_environment
   if [[ -x ${APPLY_COMMAND_PATH} ]]; then
     # The full path also works with RHEL's sudo, whose PATH lacks /usr/local/sbin.
     RUN=${APPLY_COMMAND_PATH}
+  fi
+  if [[ -n ${SUDO_USER-} ]] || ((EUID != 0)); then
+    HINTS_NEED_SUDO=yes
   fi
   trap on_exit EXIT
   trap on_error ERR

@@ -169,10 +169,8 @@ print_verdict_rows() {
     printf -v line '  %-7s  %-14s %s' "${label}" "${CHECK_NAME[index]}" "${CHECK_TEXT[index]}"
     write_line "${line}"
     if [[ ${CHECK_VERDICT[index]} != ok && -n ${CHECK_HINT[index]} ]]; then
-      while IFS= read -r line; do
-        printf -v line '%*s%s' "${indentation}" '' "${line}"
-        write_line "${line}"
-      done <<< "${CHECK_HINT[index]}"
+      printf -v line '%*s' "${indentation}" ''
+      write_hint "${line}" "${CHECK_HINT[index]}"
     fi
   done
 }

@@ -75,7 +75,7 @@ report_installed_files() {
     read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
     record_verdict files "${NEXT_START_VERDICT}" \
       "the install of ${change:-create} was interrupted after it modified:${modified}" \
-      "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
+      "Run that bundle again, or use it to roll back: $(print_other_bundle_command "${change:-create}") -- rollback"
   elif [[ -n ${modified} ]]; then
     hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     hint+=$'\n'"If the edit was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"

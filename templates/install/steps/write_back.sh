@@ -40,7 +40,7 @@ write_back_receipts() {
   else
     warn "cannot write the receipts to ${dir}; the drive may be read-only, full or disconnected" "${hint}"
   fi
-  # The hints name a bundle without its directory, and without the option that brings the receipts back.
+  # Many hints only say to run the bundle again.
   if ((RUN_EXIT_STATUS != 0)) && ! is_report_script; then
     log_info "$(printf 'To run this bundle again, add the verb and options to: sudo %s %q -- --write-back' \
       "${RUN}" "${BUNDLE_FILE}")"
