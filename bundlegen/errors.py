@@ -101,6 +101,10 @@ class StoreError(ConflictError):
     """The PKI store or its history is damaged, inaccessible, locked by another run, or conflicts with the request."""
 
 
+class MissingFilesError(StoreError):
+    """The history has a change, but the store lacks the files that it added."""
+
+
 class NewerStoreError(StoreError):
     """A part of the store can be read only by a newer bundlegen."""
 

@@ -54,7 +54,7 @@ class ClusterStatus(NamedTuple):
         ca_expiry: When the CA expires. None for an external CA, which is not in the store.
         problem: Why the cluster's store could not be read. If set, all other fields except the name are empty.
         contradiction: The evidence against the history and the ways out, if there is any.
-        warnings: The warnings about the clock.
+        warnings: The warnings about the clock and the files of the store.
         is_not_ready: Whether the problem is only that the store must be decrypted, merged or made private.
         is_newer: Whether the problem is that a newer bundlegen wrote the store.
         first_change_command: The command that builds the first change, if the cluster has no active change because

@@ -25,7 +25,7 @@ from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.status import contradictions
 from bundlegen.status.open_steps import find_open_cluster_steps
-from bundlegen.status.store_evidence import list_ledger_warnings
+from bundlegen.status.store_evidence import list_ledger_warnings, list_missing_file_warnings
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
@@ -76,6 +76,8 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
             store, history, store.parents[1] / DEFAULT_OUTPUT / name
         )
     warnings = (*contradictions.list_clock_warnings(history, clock.now()), *list_ledger_warnings(store, history))
+    if contradiction is None:
+        warnings += tuple(list_missing_file_warnings(store, history))
     if fork := ChangeGraph(history).find_fork():
         # Only the changes that both sides share are certain.
         history = history.before_change(min(change.entry.number for change in fork))

@@ -21,10 +21,12 @@ from bundlegen.store.history import History
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, Witness, list_payload_digests
 from bundlegen.store.runs import UNKNOWN_RECEIPTS_DIR, Run, UnknownReceipt, find_last_runs, load_unknown_receipts
 from bundlegen.system.console import UrgentWarning
-from bundlegen.system.invocation import SPEC, Command, quote_path
+from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, get_invocation, quote_path
 from bundlegen.system.text import format_timestamp, truncate_list
 
-_LOSS_CAUSES: Final = "A merge has probably kept only one side, or an older backup was unpacked over the store."
+_LOSS_CAUSES: Final = (
+    "Git has probably discarded uncommitted lines or one side of a merge, or an old backup was unpacked over the store."
+)
 _CLOCK_TOLERANCE: Final = timedelta(hours=1)
 """The clocks of offline workstations drift, and so small a difference does no harm to a certificate."""
 
@@ -167,11 +169,55 @@ def _describe_lost_lines(
     state = "is out of date" if fork is None else "has forked"
     message = f"{store} {state}: its history has lost {_format_names(subjects)}. {_LOSS_CAUSES}"
     if fork is None:
-        command = f"cat {' '.join(map(quote_path, lost))} >> {quote_path(store / history_file.HISTORY_FILE)}"
+        command = _format_restoration(store, lost)
         restoration = f"To restore the lost lines, take the specification that goes with them, and run: {command}"
-        return Contradiction(message, [restoration, *ways_out.list_ways_out(store, can_pull=False)])
+        trial = _describe_way_to_drop(store, graph, lost)
+        return Contradiction(message, [restoration, *ways_out.list_ways_out(store, can_pull=False, set_aside=trial)])
     message += f" One copy of the store built {fork[0]}, and another built {fork[1]}."
     return _offer_to_set_aside(store, message, "If no host has run a lost change, and none will", lost, store.parent)
+
+
+def _format_restoration(store: Path, copies: Iterable[Path]) -> str:
+    return f"cat {' '.join(map(quote_path, copies))} >> {quote_path(store / history_file.HISTORY_FILE)}"
+
+
+def _describe_way_to_drop(
+    store: Path, graph: ChangeGraph, lost: Mapping[Path, Sequence[HistoryLine | HistoryNote]]
+) -> str:
+    """Return how to set aside all that the lost builds have left, or "" if there are none or a host has run one.
+
+    The other lost lines, such as receipts and enrollments, return to the history.
+    """
+    entries = [*graph.history.entries, *(entry for copied in lost.values() for entry in copied)]
+    builds = [entry for copied in lost.values() for entry in copied if isinstance(entry, HistoryEntry)]
+    digests = {digest for build in builds for digest in list_payload_digests(build)}
+    if not builds or any(isinstance(entry, ReceiptEntry) and entry.payload_digest in digests for entry in entries):
+        return ""
+    # A withdrawal belongs to the trial too, as with --amend.
+    dropped = [
+        path
+        for path, copied in lost.items()
+        if any(isinstance(entry, HistoryEntry | WithdrawalEntry) for entry in copied)
+    ]
+    kept = [path for path in lost if path not in dropped]
+    commands = [_format_restoration(store, kept)] if kept else []
+    commands.append(ways_out.format_move([*dropped, *list_unexplained_directories(store, graph.history)], store.parent))
+    cluster_output = _guess_output_dir(store)
+    names = {build.name for build in builds}
+    if directories := [path for path in find_unknown_directories(graph, cluster_output) if path.name in names]:
+        commands.append(ways_out.format_move(directories, cluster_output))
+    return (
+        f"{ways_out.format_host_query(store)}\nIf that build was only a trial, and no host has run it or will, run: "
+        + " && ".join(commands)
+    )
+
+
+def _guess_output_dir(store: Path) -> Path:
+    """Return the cluster's output directory. Without ``--output``, only the default layout shows where it is."""
+    output = get_invocation().output
+    if output == DEFAULT_OUTPUT and store.parent.name == DEFAULT_PKI.name:
+        output = store.parents[1] / DEFAULT_OUTPUT
+    return output / store.name
 
 
 def _name_entry(entry: HistoryLine | HistoryNote) -> str:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from bundlegen import layout
-from bundlegen.errors import StoreError
+from bundlegen.errors import MissingFilesError, StoreError
 from bundlegen.payload.payload_file import can_export_payload_file
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.validation import parse_certificate
@@ -68,9 +68,14 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     if info is None:
         raise StoreError(f"{store / STORE_JSON} is missing", hint="restore it from a backup")
 
+    try:
+        cas = {ca: authorities.ca_certificate_path(store, info, ca) for change in history.changes for ca in change.cas}
+    except MissingFilesError as error:
+        text = format_before_rebuild(f"{error.message}.", [f"To keep this store, {error.hint}"])
+        return replace(site, history=history, store_conflict=text, ca_dirs=contradictions.list_generated_cas(store))
+
     recorded = load_recorded_cluster(latest, cluster)
     edits = list_host_differences(recorded, keep_ca_key_host(recorded, _with_recorded_binaries(cluster, recorded)))
-    cas = {ca: authorities.ca_certificate_path(store, info, ca) for change in history.changes for ca in change.cas}
     withdrawn = (history.find_by_number(number) for number in range(1, history.next_number))
     unknown = contradictions.find_output_contradiction(store, history, site.output)
     offers = history.key_offers_by_host

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cryptography import x509
 
-from bundlegen.errors import StoreError
+from bundlegen.errors import MissingFilesError, StoreError
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import INITIAL_CA, NEW_CA, CaSelection, ca_request
 from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension, issuer_key_identifier, key_algorithm
@@ -32,6 +32,7 @@ from bundlegen.pki.validation import (
 from bundlegen.store import ca_copies, external_ca, generated_ca, key_pairs
 from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.store.ways_out import format_missing_files_hint
 from bundlegen.system.invocation import SPEC, Command
 
 if TYPE_CHECKING:
@@ -298,7 +299,7 @@ def _find_rotated_ca_dir(store: Path, ca_fingerprint: str) -> Path:
         if directory.name != key_pairs.CA_DIR and _read_ca_fingerprint(directory) == ca_fingerprint:
             return directory
     message = f"{store} does not contain this cluster's CA (fingerprint {ca_fingerprint})"
-    raise StoreError(message, hint="restore it from a backup")
+    raise MissingFilesError(message, hint=format_missing_files_hint(store))
 
 
 def _load_initial_ca(store: Path, cluster: Cluster, info: StoreInfo | None) -> Authority | None:

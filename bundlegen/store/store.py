@@ -41,6 +41,7 @@ from bundlegen.store.private_files import (
     require_secure_pki_root,
     translate_os_errors,
 )
+from bundlegen.store.ways_out import format_missing_files_hint
 from bundlegen.system.invocation import SPEC, Command
 
 if TYPE_CHECKING:
@@ -154,7 +155,8 @@ class Store:
             hosts = dict.fromkeys(str(request.host) for request in contents.missing)
             raise StoreError(
                 f"{self.path} no longer contains certificates that were used to build {name}: {labels}",
-                hint=f"restore it from a backup, or issue new certificates: {Command('renew', SPEC, *hosts)}",
+                hint=f"{format_missing_files_hint(self.path)}\n"
+                f"Otherwise, issue new certificates: {Command('renew', SPEC, *hosts)}",
             )
         token = required.cluster.etcd.initial_cluster_token or contents.info.token
         return replace(

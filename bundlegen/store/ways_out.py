@@ -41,6 +41,14 @@ def list_ways_out(
     return [way for way in ways if way]
 
 
+def format_missing_files_hint(store: Path) -> str:
+    """Return how to get the files of a change that is in the history. ``git commit -a`` leaves out new files."""
+    return (
+        "restore the files from a backup; if the store is in Git and they were not committed, go to where the change "
+        f"was built, and run: git add {quote_path(store)} && git commit -m 'Add the new files of the store'"
+    )
+
+
 def format_last_resort() -> str:
     """Return the way that replaces the store."""
     return f"If that copy is lost, get the steps that rebuild the store from the hosts: {Command('diagnose', SPEC)}"
@@ -54,14 +62,14 @@ def format_before_rebuild(problem: str, ways: Sequence[str]) -> str:
 def format_host_query(store: Path) -> str:
     """Return how to find out which side the hosts are on."""
     conf = f"{layout.state_dir(store.name)}/bundle/{layout.BUNDLE_CONF}"
-    return f"To see which change a host has, run there as root: grep '^CHANGE' {conf}"
+    return f"To see which change a host has, run there: sudo grep '^CHANGE' {conf}"
 
 
 def format_rollback(store: Path) -> str:
     """Return how to discard a change that hosts have run, worded to follow a condition."""
     return (
-        f"roll it back on each host that ran it (bash {layout.installed_script_path(store.name)} rollback), copy the "
-        f"new receipts to receipts/ and run: {make_import_command()}"
+        f"roll it back on each host that ran it with `sudo bash {layout.installed_script_path(store.name)} rollback`, "
+        f"copy the new receipts to receipts/ and run: {make_import_command()}"
     )
 
 

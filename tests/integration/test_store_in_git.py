@@ -115,3 +115,61 @@ def test_lock_excludes_others_although_its_previous_holder_has_just_removed_the_
     with hold_lock(lock), pytest.raises(StoreError, match="in use"), hold_lock(lock):
         pass
     assert not lock.exists()
+
+
+@pytest.mark.parametrize("command", ["renew", "rotate-ca --now"])
+def test_files_that_were_not_committed_are_reported_and_leave_a_plan(team, command):
+    ann, bob, host = team
+    ann.run(command)
+    host.install(next(ann.output.glob("2-*")))
+    shell(ann, "git commit -a -m 'Update the store'; git push")
+    shell(bob, PULL)
+    message = bob.attempt("status").stderr
+    assert "not committed" in message
+    assert bob.diagnose([host])["outcome"] in ("healthy", "recoverable")
+    shell(ann, ann.find_commands(message.replace(")\n", "\n"), "not committed") + "; git push")
+    shell(bob, PULL)
+    assert bob.attempt("status").stderr == ""
+    bob.run("build")
+
+
+def test_store_that_lacks_the_new_ca_is_rebuilt_if_its_files_cannot_be_had(team):
+    ann, bob, host = team
+    ann.run("rotate-ca --now")
+    host.install(ann.output / "2-rotate-ca")
+    shell(ann, "git commit -a -m 'Update the store'; git push")
+    shell(bob, PULL)
+    assert "not committed" in bob.diagnose([host])["findings"][0]["message"]
+    bob.rebuild_store([host])
+
+
+@pytest.mark.parametrize(
+    ("command", "slip"),
+    [
+        ("renew", "git checkout -- .; rm -r out/prod/2-*"),
+        ("rotate-ca", "git reset --hard"),
+        ("renew --seal", "git restore pki/prod/changes.jsonl"),
+    ],
+)
+def test_one_printed_command_drops_a_trial_build_and_keeps_the_receipts(team, command, slip):
+    ann, _, host = team
+    host.copy_receipts(ann.path)
+    ann.run("reconcile receipts")
+    ann.run(command)
+    shell(ann, f"{slip}; chmod -R go-rwx pki")
+    assert ann.diagnose([host])["steps"]
+    ann.follow(ann.run("status", 6), "was only a trial")
+    assert ann.attempt("status").stdout.splitlines()[1].split()[:6] == ["prod", "create", "1", "1", "of", "1"]
+    ann.run("renew")
+    assert ann.read_record("2-renew")["cas"] == ann.read_record("create")["cas"]
+
+
+def test_change_that_a_host_has_run_is_not_offered_to_be_dropped(team):
+    ann, _, host = team
+    ann.run("renew")
+    host.install(ann.output / "2-renew")
+    host.copy_receipts(ann.path)
+    ann.run("reconcile receipts")
+    shell(ann, "git checkout -- .; chmod -R go-rwx pki")
+    message = ann.run("status", 6)
+    assert ("To restore the lost lines" in message, "only a trial" in message) == (True, False)
