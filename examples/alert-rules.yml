@@ -82,6 +82,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.cluster }} expires within 30 days. Run bundlegen status."
+      - alert: EtcdChangeStepMissing
+        expr: bundlegen_store_missing_steps > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A change to {{ $labels.cluster }} is unfinished on a control plane. Run bundlegen status."
       - alert: EtcdHealthMetricsStale
         expr: time() - node_textfile_mtime_seconds{file=~".*bundlegen.*"} > 3 * 3600
         labels: {severity: warning}

@@ -235,6 +235,6 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload
             host, _, _ = edit.old.partition("=")
             warnings.append(
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
-                f"host and follow its hints: bash {layout.state_dir(plan.cluster.name)}/bundle/install.sh uninstall"
+                f"host and follow its hints: sudo bash {layout.installed_script_path(plan.cluster.name)} uninstall"
             )
     return (*warnings, *list_new_store_warnings(plan, get_invocation().pki))

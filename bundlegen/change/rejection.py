@@ -1,10 +1,12 @@
-"""The signature problems for which the hosts will refuse a change that has been built.
+"""The signature problems for which the hosts will refuse a change.
 
 They do not fail the build, because a site may sign on another machine.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
@@ -13,9 +15,27 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.request import lacks_required_signature
 from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.store.entries import HistoryEntry
+from bundlegen.spec.load import load_spec
+from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.history_file import load_history
+from bundlegen.store.store import load_current_spec
+from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
+
+
+def list_signature_warnings(spec: Path, pki: Path, request: Request) -> Iterator[UrgentWarning]:
+    """Yield a warning if the change that is about to be built needs a signature, and will get none."""
+    if request.signed:
+        return
+    running = partial(load_current_spec, pki)
+    cluster = load_spec(spec, with_images=False, running=running, is_adoption=True, needs_ca=False).cluster
+    latest = load_history(pki / cluster.name).latest
+    if request.signer or cluster.trust is not None or (latest is not None and latest.spec.get("trust")):
+        yield UrgentWarning(
+            "the hosts will refuse this change, because it is not signed; unless you sign it later, press Ctrl-C and "
+            "add --sign-key KEY, or set BUNDLEGEN_SIGN_KEY"
+        )
 
 
 def describe_rejection(plan: Plan, record: ChangeRecord, entry: HistoryEntry, sign_key: Path | None) -> str:

@@ -13,6 +13,7 @@ from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
 from bundlegen.change import parts
 from bundlegen.change.build import BuildResult
+from bundlegen.change.rejection import list_signature_warnings
 from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build_summary import print_build_summary, print_warnings
@@ -69,11 +70,21 @@ def run(arguments: Arguments, console: Console) -> int:
         for line in _summarize_issuance(messages):
             console.info(line)
 
+    signature_warnings = list_signature_warnings(arguments.spec, arguments.pki, request)
+
+    def prepare_passphrase_prompt() -> None:
+        progress.close()
+        # The iterator is lazy, so it costs nothing without a prompt, and warns only before the first one.
+        for warning in signature_warnings:
+            console.warn(warning)
+
     try:
         with (
             closing(console.progress_bars()) as progress,
             use_passphrases(
-                arguments.ca_passphrase_file, encrypts_new_key=arguments.encrypt_ca_key, before_prompt=progress.close
+                arguments.ca_passphrase_file,
+                encrypts_new_key=arguments.encrypt_ca_key,
+                before_prompt=prepare_passphrase_prompt,
             ),
         ):
             result = change_build.build_change(

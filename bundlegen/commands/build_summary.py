@@ -18,6 +18,7 @@ from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry, ReceiptEntry
+from bundlegen.store.history_file import load_history
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command, get_invocation
@@ -58,7 +59,6 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         f"Outcome: {result.plan.outcome}",
         f"The change is in {result.directory}{os.sep}",
         *_describe_key_protection(result.record),
-        *_describe_attachments(result),
         *_describe_next_steps(result, arguments),
     ]
     console.print_summary(lines)
@@ -101,7 +101,15 @@ def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]
     """Return the steps that carry out a change or, if the hosts would refuse it as unsigned, how to sign it."""
     if result.rejection and not result.record.signed and get_signer(result.record):
         return ["", f"Do not copy the files yet: {result.rejection}"]
-    return [*list_image_notes(result.plan), *format_next_steps(result, arguments.snapshot)]
+    plan = result.plan
+    lines = [*_describe_attachments(result), *list_image_notes(plan)]
+    finished_hosts: tuple[str, ...] = ()
+    if plan.existing_entry is not None and plan.outcome.name != "replace":
+        finished_hosts = load_history(arguments.pki / plan.cluster.name).hosts_that_ran(plan.existing_entry)
+    if set(finished_hosts) >= set(plan.hosts):
+        steps = result.directory / layout.RECORD_MARKDOWN
+        return [*lines, "", f"Every host has run this change, according to the receipts. Its steps are in {steps}."]
+    return [*lines, *format_next_steps(result, arguments.snapshot, finished_hosts)]
 
 
 def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[str]:

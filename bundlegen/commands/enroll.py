@@ -10,6 +10,7 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout
+from bundlegen.addresses import API_SERVER_PORT
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import list_enrollment_warnings, require_expected_store
 from bundlegen.commands.arguments import Arguments
@@ -202,10 +203,20 @@ def _list_enrollment_steps(
             layout.ENROLL_SCRIPT, drive, checksum, needs_proof=cluster.trust is not None, can_be_applied=can_be_applied
         ),
         "It also checks the host. Fix any failed check while you are there.",
+        _describe_ports(cluster),
         "",
         "3. Import the public keys from the drive, and compare the fingerprints:",
         f"  {Command('enroll', SPEC, drive, without=('--sign-key',))}",
     ]
+
+
+def _describe_ports(cluster: Cluster) -> str:
+    """Return the preparation that no check of a single host can confirm."""
+    text = (
+        f"It cannot check the firewall: on a member, open TCP port {cluster.ports.client} to the members and the "
+        f"control planes, and port {cluster.ports.peer} to the members."
+    )
+    return f"{text} On a control plane, open port {API_SERVER_PORT}." if cluster.control_planes else text
 
 
 def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], history: History) -> list[str]:

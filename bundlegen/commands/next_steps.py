@@ -6,9 +6,10 @@ because interactive zsh does not recognize ``#`` comments.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from itertools import groupby
 from pathlib import Path
+from typing import Final
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
@@ -22,20 +23,26 @@ from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.spec.load import find_allowed_signers_file
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
+_KINDS_OF_AN_INSTALL: Final = ("prepare-hosts", "join-parts", "trust-signers", "write-verifier", "bundle")
+"""The steps that are done on a host once it has run its bundle."""
 
-def format_next_steps(result: BuildResult, snapshot: str | None) -> list[str]:
-    """Return the lines of the numbered steps that only the operator can do.
+
+def format_next_steps(result: BuildResult, snapshot: str | None, finished_hosts: Collection[str]) -> list[str]:
+    """Return the lines of the numbered steps that only the operator can do, and that are not done yet.
 
     Args:
         result: The change that was built.
         snapshot: The value of ``--snapshot``, if it was given.
+        finished_hosts: The hosts whose receipts show that they have run the change.
     """
     procedure = result.record.procedure
     drive = name_drive_directory(result.record.cluster, result.record.change)
     lines = [""]
     for number, step in enumerate(procedure.required_steps, start=1):
-        lines.append(f"{number}. {step.description} {step.note}".rstrip())
-        lines += _format_actions(step, result, drive, snapshot)
+        done = finished_hosts if step.kind in _KINDS_OF_AN_INSTALL else ()
+        if actions := tuple(action for action in step.actions if action.host not in done):
+            lines.append(f"{number}. {step.description} {step.note}".rstrip())
+            lines += _format_actions(step.model_copy(update={"actions": actions}), result, drive, snapshot)
     contents = "A rehearsal, optional checks" if procedure.rehearsal else "Optional checks"
     return [*lines, "", f"{contents} and the rollback plan: {result.directory / layout.RECORD_MARKDOWN}"]
 

@@ -134,7 +134,7 @@ def _format_report(cluster: str, state: Reconciliation) -> list[str]:
         for rejected in result.rejected:
             lines.append(Remark(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}")))
     lines.append("")
-    for name, hosts in {**result.earlier_hosts, state.change: result.hosts}.items():
+    for name, hosts in _select_covered_changes(state).items():
         installed_count = sum(outcome.state == "installed" for outcome in hosts)
         total = f"{installed_count} of {len(hosts)} hosts have run change {name} of {cluster}."
         lines.append(sanitize_line(total))
@@ -143,6 +143,21 @@ def _format_report(cluster: str, state: Reconciliation) -> list[str]:
         lines += [sanitize_line(f"Not confirmed {describe_open_step(step)}") for step in result.open_steps.unconfirmed]
     lines.append(_format_verdict(result))
     return lines
+
+
+def _select_covered_changes(state: Reconciliation) -> dict[str, tuple[HostOutcome, ...]]:
+    """Return the hosts of each change that the provided receipts are about, oldest first.
+
+    A host hands over all its receipts. Those of a change that it has since left behind say nothing about the others.
+    """
+    covered = {state.change: state.result.hosts}
+    moved_on = {outcome.host for outcome in state.result.hosts if outcome.receipt}
+    for name, hosts in reversed(list(state.result.earlier_hosts.items())):
+        provided = {outcome.host for outcome in hosts if outcome.receipt}
+        if len(provided) == len(hosts) or not provided <= moved_on:
+            covered = {name: hosts, **covered}
+        moved_on |= provided
+    return covered
 
 
 def _format_verdict(result: ReconcileResult) -> str:

@@ -178,8 +178,8 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
         names = ", ".join(truncate_list([host.host for host in pending_hosts if host.bundle == change]))
         import_hint = format_import_hint(cluster.name, change)
         yield f"change {change} has new certificates for {names}; run its bundles, then {import_hint}"
+    # No command could clear a line about an unconfirmed step, so only ``reconcile`` prints those.
     yield from (f"a step is missing {describe_open_step(step)}" for step in cluster.open_steps.missing)
-    yield from (f"not confirmed {describe_open_step(step)}" for step in cluster.open_steps.unconfirmed)
     if cluster.hosts and not cluster.latest_change:
         yield "the store was created by bundlegen 0.1 and has no history; the next build creates the history"
 

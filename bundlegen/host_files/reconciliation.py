@@ -38,7 +38,7 @@ from bundlegen.status.cluster_status import load_bundle_expiries
 from bundlegen.status.open_steps import check_steps, get_further_steps
 from bundlegen.status.output_evidence import make_record_witness
 from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
-from bundlegen.store.history import UNDONE_OUTCOMES
+from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
 from bundlegen.store.private_files import STORE_JSON
@@ -267,11 +267,29 @@ def _describe_latest_change(
         else _describe_stored_receipt(host, stored.get(host), change.entry, (expiry - now).days)
         for host, expiry in expiries.items()
     )
-    earlier = {name: items for name, items in outcomes.items() if any(outcome.receipt for outcome in items)}
+    earlier = {
+        name: _add_stored_receipts(graph.history, name, items)
+        for name, items in outcomes.items()
+        if any(outcome.receipt for outcome in items)
+    }
     steps = _list_steps_of_record(record) if record else get_further_steps(change.entry)
     open_steps = check_steps(graph.history, change.entry, steps)
     result = result._replace(hosts=hosts, earlier_hosts=earlier, open_steps=open_steps)
     return Reconciliation(change.entry.name, result, expiries)
+
+
+def _add_stored_receipts(history: History, name: str, outcomes: tuple[HostOutcome, ...]) -> tuple[HostOutcome, ...]:
+    """Complete the states of an earlier change from the store, for the hosts whose receipts were not provided."""
+    change = next((entry for entry in history.changes if entry.name == name), None)
+    if change is None:
+        return outcomes
+    stored = history.find_last_receipts(change)
+    return tuple(
+        item
+        if item.receipt
+        else _describe_stored_receipt(item.host, stored.get(item.host), change, item.days_to_first_expiry)
+        for item in outcomes
+    )
 
 
 def _describe_stored_receipt(host: str, receipt: ReceiptEntry | None, change: HistoryEntry, days: int) -> HostOutcome:

@@ -56,6 +56,7 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         previous_signer=_get_signer(plan.previous_cluster),
         next_signer=_get_signer(cluster),
         is_signed=request.signed,
+        has_host_keys=cluster.pki.has_host_keys,
         has_plain_keys=not request.seal and not cluster.pki.has_host_keys,
         images_file=layout.SHARED_IMAGES_FILE if has_images_file else "",
         image_parts=_name_parts(plan, layout.SHARED_IMAGES_FILE) if has_images_file else (),

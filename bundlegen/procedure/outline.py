@@ -71,6 +71,7 @@ class Outline:
         uses_kubeadm: Whether kubeadm generates the members' static Pod manifests.
         previous_signer: The identity whose signature the hosts require before the change, or empty.
         next_signer: The identity whose signature the hosts require after the change, or empty.
+        has_host_keys: Whether the hosts generate their keys, so that each has been checked by its enrollment.
         has_plain_keys: Whether the change directory may contain unencrypted private keys.
         images_file: The name of the shared image archive, or empty.
         image_parts: The names of that archive's split or renamed copies.
@@ -96,6 +97,7 @@ class Outline:
     previous_signer: str
     next_signer: str
     is_signed: bool
+    has_host_keys: bool
     has_plain_keys: bool
     images_file: str
     payload_file: str
@@ -178,6 +180,7 @@ def outline_record(change: ChangeRecord) -> Outline:
         previous_signer=bundle_commands.get_previous_signer(change) if change.after else "",
         next_signer=change.signer,
         is_signed=change.signed,
+        has_host_keys=change.has_host_keys,
         has_plain_keys=not change.sealed and not change.has_host_keys,
         images_file=change.images.file if change.images else "",
         image_parts=tuple(part.name for part in change.images.parts) if change.images else (),

@@ -24,7 +24,10 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
     for role, noun in ((layout.ROLE_MEMBER, "etcd host"), (layout.ROLE_CONTROL_PLANE, "control plane")):
         if group := [host for host in hosts if host.role == role]:
             note = _describe_prerequisites(change, group[0])
-            steps += do_on_hosts(group, f"Prepare each new {noun}.", kind="prepare-hosts", note=note, parallel=True)
+            # An enrollment cannot look for images before the bundle has installed the runtime.
+            is_done = change.has_host_keys and not (group[0].has_binaries and group[0].host_images)
+            description = f"Prepare each new {noun}."
+            steps += do_on_hosts(group, description, kind="prepare-hosts", note=note, parallel=True, optional=is_done)
     return steps
 
 

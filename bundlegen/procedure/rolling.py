@@ -77,8 +77,8 @@ def list_renew_steps(change: Outline) -> Procedure:
     if len(change.member_hosts) == 1:
         note = (
             "Nothing restarts. If a new machine takes over the host's address and data disk, first stop the member "
-            f"with `{format_stop_command(change.cluster)}` and switch the old machine off. The bundle then starts the "
-            "member on the new machine."
+            f"with `sudo {format_stop_command(change.cluster)}` and switch the old machine off. The bundle then "
+            "starts the member on the new machine."
         )
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
     return _assemble(change, [*steps, *unlisted_control_planes.renew_credentials(change)])
@@ -142,9 +142,9 @@ def list_replace_steps(change: Outline) -> Procedure:
         [replaced],
         f"Make sure that the old member on {replaced.name} is lost or stopped.",
         kind="confirm",
-        note=f"If it is running, stop it with `{format_stop_command(change.cluster)}`, which refuses if the cluster "
-        "cannot spare it. If a new machine takes its place, then switch the old one off for good. If it is down only "
-        "because its disk is not mounted, mount the disk and do not run this change.",
+        note=f"If it is running, stop it with `sudo {format_stop_command(change.cluster)}`, which refuses if the "
+        "cluster cannot spare it. If a new machine takes its place, then switch the old one off for good. If it is "
+        "down only because its disk is not mounted, mount the disk and do not run this change.",
     )
     steps = [
         *run_bundles(change, [replaced], "Replace the member, which copies any data that it lacks from the others."),

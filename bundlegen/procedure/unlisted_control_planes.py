@@ -123,5 +123,6 @@ def _install_files(archives: Sequence[str], files: Sequence[str], note: str = ""
         *(f"mv -f new/{file.rpartition('/')[2]} {file.rpartition('/')[0] or '.'}/" for file in files),
         "rmdir new",
     )
-    description = "Install the files, starting in that user's home directory."
+    description = "Install the API server's new certificate files."
+    note = f"Log in as the user that received them. {note}".strip()
     return do_at("control-planes", description, " && ".join(commands), kind="copy-credentials", note=note)

@@ -94,6 +94,11 @@ def render_status_metrics(clusters: Iterable[ClusterStatus]) -> str:
             "Number of hosts that have run the latest change, according to the imported receipts.",
             [({"cluster": cluster.name}, len(cluster.hosts_that_ran)) for cluster in with_changes],
         ),
+        (
+            "bundlegen_store_missing_steps",
+            "Number of steps after the bundles that would have left a receipt, and have none.",
+            [({"cluster": cluster.name}, len(cluster.open_steps.missing)) for cluster in with_changes],
+        ),
     )
 
 

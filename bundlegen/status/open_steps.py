@@ -13,7 +13,10 @@ from bundlegen.store.lineage import list_payload_digests
 
 def get_further_steps(change: HistoryEntry) -> tuple[FurtherStep, ...]:
     """Return the further steps that a change has recorded, or one that stands for those of an earlier release."""
-    return (UNRECORDED_STEPS,) if is_older_version(change.bundlegen, "0.8.0") else change.further_steps
+    if not is_older_version(change.bundlegen, "0.8.0"):
+        return change.further_steps
+    # In no release has a new cluster without control planes needed more than its bundles.
+    return () if change.operation == "create" and not change.control_planes else (UNRECORDED_STEPS,)
 
 
 def check_steps(history: History, change: HistoryEntry, steps: Sequence[FurtherStep]) -> OpenSteps:

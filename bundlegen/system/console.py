@@ -126,8 +126,9 @@ class Console:
             result += f" See {pluralize(self._warning_count, 'warning')} above."
         lines = [sanitize_line(result)]
         if self._step_headings:
-            first_sentence = self._step_headings[0].split(". ")[1].rstrip(".:")
-            lines.append(f"Next is step 1 of {len(self._step_headings)}, above: {first_sentence}.")
+            number, sentence, *_ = self._step_headings[0].split(". ")
+            last_number = self._step_headings[-1].partition(".")[0]
+            lines.append(f"Next is step {number} of {last_number}, above: {sentence.rstrip('.:')}.")
         self._write("\n" + _apply_style("\n".join(prose.render_lines(lines, width)), _BOLD, sys.stdout))
 
     def _write(self, text: str) -> None:

@@ -1,7 +1,9 @@
 """``reconcile`` and ``status`` call a change complete only if every required step has a receipt."""
 
 import json
+import re
 import shutil
+from datetime import timedelta
 from typing import get_args
 
 import pytest
@@ -133,10 +135,12 @@ def test_store_remembers_a_missing_step_until_a_receipt_confirms_it(site, tmp_pa
     run_bundles("2-add")
     command = "sudo sh /mnt/usb/prod-2-add/cp0.run -- link --write-back"
     assert list_missing(6) == [("cp0", command, "there is no receipt")]
-    assert command in site.run("status")
+    assert command in site.run("status --metrics status.prom")
+    assert 'bundlegen_store_missing_steps{cluster="prod"} 1\n' in (site.path / "status.prom").read_text()
     assert list_missing(6, "link", "failed", 13) == [("cp0", command, "it has failed")]
     assert list_missing(0, "link", "unconfirmed") == []
-    assert "not confirmed on cp0" in site.run("status")
+    assert "Not confirmed on cp0" in site.run("reconcile cluster.yaml receipts")
+    assert "cp0" not in site.run("status")
     assert list_missing(0, "link", "linked") == list_missing(0, "link", "refused", 11) == []
     assert COMPLETE in site.run("reconcile cluster.yaml receipts")
 
@@ -159,7 +163,77 @@ def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(site, tm
         host.copy_receipts(site.path)
     output = site.run("reconcile cluster.yaml receipts")
     assert (COMPLETE in output, "Not confirmed on cp0" in output) == (False, True)
-    assert "not confirmed" in site.run("status")
+    assert "confirmed" not in site.run("status")
+
+
+def test_status_and_reconcile_agree_that_a_new_cluster_of_release_0_7_is_complete(site, tmp_path):
+    site.edit()
+    OldRelease(tmp_path / "release", "0.7.0").run(["build", "cluster.yaml"], site.path)
+    host = Host(tmp_path)
+    host.install(site.output / "create")
+    host.copy_receipts(site.path)
+    shutil.rmtree(site.output)
+    assert COMPLETE in site.run("reconcile cluster.yaml receipts")
+    assert json.loads(site.attempt("status --json").stdout)["clusters"][0]["unconfirmedSteps"] == []
+
+
+def test_status_prints_only_its_table_during_a_year_with_unlisted_control_planes(site, tmp_path):
+    hosts = {name: Host(tmp_path, name) for name in ("infra0", "infra1")}
+    year = [
+        ("build", 1, {}),
+        ("build", 2, {}),
+        ("build", 2, {"kubernetesVersion": "v1.32.1"}),
+        *((command, 2, {"kubernetesVersion": "v1.32.1"}) for command in ("rotate-ca", "rotate-ca", "renew")),
+    ]
+    mentions = []
+    for number, (command, site.host_count, fields) in enumerate(year):
+        site.clock_offset = timedelta(days=73 * number)
+        site.edit(**fields)
+        change = json.loads(site.attempt(f"{command} cluster.yaml --json").stdout)["change"]
+        for host in (hosts[item["name"]] for item in change["hosts"]):
+            host.clock_offset = site.clock_offset
+            host.install(site.output / change["change"])
+            host.copy_receipts(site.path)
+        mentions.append("Not confirmed" in site.run("reconcile cluster.yaml receipts"))
+        assert [line.split()[0] for line in site.run("status").splitlines()] == ["CLUSTER", "prod"]
+    assert mentions == [False, True, False, True, False, True]
+
+
+@pytest.mark.parametrize("is_imported", [True, False])
+def test_drive_of_one_host_does_not_count_the_hosts_of_an_earlier_change(site, tmp_path, is_imported):
+    site.host_count = 2
+    site.edit()
+    site.run("build cluster.yaml")
+    first, second = Host(tmp_path, "infra0"), Host(tmp_path, "infra1")
+    for host in (first, second):
+        host.install(site.output / "create")
+        host.copy_receipts(site.path)
+    if is_imported:
+        site.run("reconcile cluster.yaml receipts")
+    site.run("renew cluster.yaml infra0")
+    first.install(site.output / "2-renew")
+    first.copy_receipts(tmp_path)
+    command = f"reconcile cluster.yaml {tmp_path}/receipts"
+    assert re.findall(r"\d of \d hosts have run change \S+", site.run(command)) == [
+        "1 of 1 hosts have run change 2-renew"
+    ]
+    earlier = json.loads(site.attempt(f"{command} --json").stdout)["earlierChanges"]["create"]
+    assert [host["state"] for host in earlier] == ["installed", "installed" if is_imported else "missing"]
+
+
+def test_repeated_build_leaves_out_the_steps_that_receipts_confirm(site, tmp_path):
+    site.host_count = 2
+    site.edit()
+    site.run("build cluster.yaml")
+    outputs = []
+    for host in (Host(tmp_path, "infra0"), Host(tmp_path, "infra1")):
+        host.install(site.output / "create")
+        host.copy_receipts(site.path)
+        site.attempt("reconcile cluster.yaml receipts")
+        outputs.append(site.run("build cluster.yaml"))
+    assert [re.findall(r"sudo sh \S+/(\w+)\.run", output) for output in outputs] == [["infra1"], []]
+    assert "Every host has run this change" in outputs[1]
+    assert "/mnt/usb" not in outputs[1]
 
 
 def test_every_kind_of_step_has_its_properties():

@@ -8,7 +8,7 @@ import pytest
 
 from bundlegen.commands import status
 from bundlegen.system import activity
-from tests.support import etcd_database
+from tests.support import company_pki, etcd_database
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.recovery import workstation
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE, SiteChoices
@@ -112,6 +112,34 @@ def test_long_wait_shows_that_the_command_is_working_and_leaves_nothing_behind(t
     assert "working" not in screen.raw.partition("prompt")[2].partition("answer")[0]
     assert screen.lines == ["done", "prompt", "answer"]
     assert "working" not in quiet.raw
+
+
+def test_hosts_that_have_enrolled_need_no_preparation(tmp_path):
+    site = Site(tmp_path, SiteChoices(keys="host"))
+    assert "TCP port 2379" in site.type(*site.complete("enroll")).stdout
+    site.enroll()
+    steps = site.type(*site.complete("build")).stdout
+    assert ("Prepare each" in steps, "\n1. Copy the change" in steps) == (False, True)
+
+
+def test_missing_signature_is_reported_before_the_passphrase_prompt_and_nothing_is_to_be_attached(tmp_path):
+    site = Site(tmp_path, SiteChoices(ca="encrypted", signatures="signed"))
+    site.create()
+    del site.options["--ca-passphrase-file"]
+
+    def prompt(text):
+        print(text)
+        return company_pki.PASSPHRASE
+
+    with patch("getpass.getpass", prompt), patch("sys.stdin") as keyboard:
+        keyboard.isatty.return_value = True
+        signed = run_on_terminal(tmp_path, *site.complete("renew"))
+        del site.options["--sign-key"]
+        unsigned = run_on_terminal(tmp_path, *site.complete("renew", "--new", "--ticket", "CHG-1"))
+    assert "Passphrase for" in signed.text
+    assert "--sign-key" not in signed.text.partition("Passphrase for")[0]
+    assert "--sign-key" in unsigned.text.partition("Passphrase for")[0]
+    assert ("Attach" in unsigned.text, "is ready" in unsigned.text) == (False, False)
 
 
 def test_compression_shows_progress_after_a_passphrase_prompt(tmp_path):

@@ -353,7 +353,7 @@ def _describe_stop(survey: Survey) -> str:
     kubelet starts etcd as soon as a WAL appears. If that WAL ends before the entries in the database, etcd skips new
     writes up to the database's index, although it acknowledges them.
     """
-    command = f"bash {layout.installed_script_path(survey.site.cluster.name)} stop --local"
+    command = f"sudo bash {layout.installed_script_path(survey.site.cluster.name)} stop --local"
     return f"first stop the member ({command}), because etcd can lose writes if it starts on outdated files."
 
 

@@ -17,7 +17,10 @@ def complete_recovery(runbook: Runbook) -> None:
     site = runbook.site
     if runbook.receipt_holders:
         has_secrets = runbook.is_restore or not (site.cluster.pki.has_host_keys or runbook.survey.is_sealed)
-        expected = "The change is complete. With exit status 6, it names the receipts that are missing."
+        expected = (
+            "Exit status 0. It lists any steps that leave no receipt as not confirmed, even if you did them. With exit "
+            "status 6, it names the receipts that are missing."
+        )
         _import_receipts(runbook, describe_import(has_secrets=has_secrets), expected)
     elif not runbook.plans:
         return

@@ -133,7 +133,8 @@ def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
             runbook.add_manual_step(machine, description, "The check etcd of bundlegen-health passes.")
             api_server.is_unverified = True
     for check in obstacles:
-        description = f"Fix what the check {check.name} reports: {check.quotation} Then run: systemctl restart kubelet"
+        restart = "Then run: sudo systemctl restart kubelet"
+        description = f"Fix what the check {check.name} reports: {check.quotation} {restart}"
         runbook.add_manual_step(machine, description, f"bundlegen-health no longer warns in the check {check.name}.")
         api_server.is_unverified = True
 

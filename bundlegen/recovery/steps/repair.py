@@ -187,7 +187,9 @@ def require_no_withdrawn_change(survey: Survey, member: Member) -> None:
     change, script = report.installed.change, layout.installed_script_path(survey.site.cluster.name)
     is_withdrawn = change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure"))
     if is_withdrawn and member.condition is Condition.WAITING:
-        raise NoPlanError(f"{member.name} has the withdrawn {change}. To undo it, run there: bash {script} rollback")
+        raise NoPlanError(
+            f"{member.name} has the withdrawn {change}. To undo it, run there: sudo bash {script} rollback"
+        )
 
 
 def list_members_to_recreate(members: Sequence[Member]) -> list[Member]:
