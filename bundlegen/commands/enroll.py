@@ -113,7 +113,7 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(cluster, hosts, history)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
-        can_be_applied = is_signed and _may_have_verifier(history)
+        can_be_applied = is_signed and _may_have_verifier(history, directory.parent)
         steps = _list_enrollment_steps(cluster, missing, directory, checksum, can_be_applied=can_be_applied)
         console.print_summary([_format_hosts(hosts), "", *steps])
         console.print_closing(f"{layout.ENROLL_SCRIPT} is ready in {directory}.")
@@ -179,10 +179,11 @@ def _format_hosts(hosts: Sequence[EnrollHostOutput]) -> str:
     return format_table(("HOST", "KEY FINGERPRINT", "STATE"), rows)
 
 
-def _may_have_verifier(history: History) -> bool:
-    """Return whether a change or an earlier enrollment may have given some host the command that verifies a script."""
+def _may_have_verifier(history: History, cluster_output: Path) -> bool:
+    """Return whether a change, an enrollment or an image may have given a host the command that verifies a script."""
+    has_image = any((cluster_output / layout.PACKER_DIR).rglob(layout.bundle_name(layout.BASE_BUNDLE_NAME)))
     has_trust = history.latest is not None and bool(history.latest.spec.get("trust"))
-    return has_trust or any(offer.verifier for offer in history.key_offers)
+    return has_trust or has_image or any(offer.verifier for offer in history.key_offers)
 
 
 def _list_enrollment_steps(

@@ -70,10 +70,11 @@ Exit status without a verb:
   13  The report could not be written.'
 )
 
-VERB=''       # the content of the file `verb`
-HOST=''       # --host, or the host that has this machine's address
-OUTPUT_DIR='' # --output or --write-back, as an absolute path
-COMMAND=()    # a verb for the installer other than VERB, with its options
+VERB=''        # the content of the file `verb`
+HOST=''        # --host, or the host that has this machine's address
+OUTPUT_DIR=''  # --output or --write-back, as an absolute path
+OWN_COMMAND='' # the command that starts this script, for hints
+COMMAND=()     # a verb for the installer other than VERB, with its options
 
 # Prints an error and a hint, and exits.
 # Arguments: exit status, message, hint.
@@ -86,19 +87,10 @@ die() {
   exit "${status}"
 }
 
-# Prints the command with which the user has started this script.
-print_own_command() {
-  local runner=sh
-  if [[ -n ${BUNDLEGEN_IS_APPLIED-} ]]; then
-    runner=/usr/local/sbin/bundlegen-apply
-  fi
-  printf '%s%s %q' "${SUDO_USER:+sudo }" "${runner}" "${BUNDLEGEN_FILE:-${VERB}.run}"
-}
-
 # Prints a usage error and exits.
 # Arguments: message.
 die_usage() {
-  die "${EXIT_USAGE}" "$1" "To list the options, run: $(print_own_command) -- --help"
+  die "${EXIT_USAGE}" "$1" "To list the options, run: ${OWN_COMMAND} -- --help"
 }
 
 # Parses the command line. Exits after printing the help or a usage error.
@@ -176,7 +168,7 @@ find_local_host() {
       "Configure its address, or add it to the specification and run: bundlegen enroll cluster.yaml"
   elif ((${#matches[@]} > 1)); then
     die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${matches[*]}" \
-      "Choose one, for example: $(print_own_command) -- --host ${matches[0]}"
+      "Choose one, for example: ${OWN_COMMAND} -- --host ${matches[0]}"
   fi
   HOST=${matches[0]}
 }
@@ -224,6 +216,16 @@ note_verified_start() {
   export BUNDLEGEN_IS_APPLIED=yes
 }
 
+# Finds the command with which the user has started this script.
+# Globals: sets OWN_COMMAND.
+find_own_command() {
+  local runner=sh
+  if [[ -n ${BUNDLEGEN_IS_APPLIED-} ]]; then
+    runner=/usr/local/sbin/bundlegen-apply
+  fi
+  printf -v OWN_COMMAND '%s%s %q' "${SUDO_USER:+sudo }" "${runner}" "${BUNDLEGEN_FILE:-${VERB}.run}"
+}
+
 # Completes the payload of this host and replaces this script with its installer.
 # Arguments: the command line.
 main() {
@@ -232,6 +234,7 @@ main() {
   cd -P -- "${BASH_SOURCE[0]%/*}"
   read -r VERB < verb
   note_verified_start
+  find_own_command
   parse_arguments "${caller_dir}" "$@"
   umask 077
   if [[ -n ${HOST} ]]; then

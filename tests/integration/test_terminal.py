@@ -122,6 +122,13 @@ def test_hosts_that_have_enrolled_need_no_preparation(tmp_path):
     assert ("Prepare each" in steps, "\n1. Copy the change" in steps) == (False, True)
 
 
+def test_clones_of_a_signed_image_are_offered_the_short_enrollment(tmp_path):
+    site = Site(tmp_path, SiteChoices(keys="host", signatures="signed"))
+    assert "bundlegen-apply /mnt/usb" not in site.type(*site.complete("enroll")).stdout
+    assert site.type(*site.complete("packer", "--base")).returncode == 0
+    assert "bundlegen-apply /mnt/usb" in site.type(*site.complete("enroll")).stdout
+
+
 def test_missing_signature_is_reported_before_the_passphrase_prompt_and_nothing_is_to_be_attached(tmp_path):
     site = Site(tmp_path, SiteChoices(ca="encrypted", signatures="signed"))
     site.create()

@@ -90,7 +90,7 @@ def test_first_remedy_for_a_missing_sandbox_image_uses_the_one_on_the_host(host,
 def test_first_remedy_for_a_missing_etcd_image_names_the_one_on_the_host(host):
     host.set_stub("images", "registry.example/k8s/etcd:3.5.21-0\nregistry.k8s.io/pause:3.10\n")
     lines = read_preflight(host, Payload())["images"]["hint"].splitlines()
-    assert lines[1] == 'etcd: {imageRepository: registry.example/k8s, imageTag: "3.5.21-0"}'
+    assert lines[1:3] == ["  imageRepository: registry.example/k8s", '  imageTag: "3.5.21-0"']
 
 
 @pytest.mark.usefixtures("cri_o")

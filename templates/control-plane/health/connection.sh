@@ -110,7 +110,7 @@ report_member_list() {
   elif [[ ${METRIC_VALUES[api_server_ready]} == 0 ]]; then
     record_blocked_by member-list api-server
   elif ! load_live_members; then
-    record_not_checked member-list "no member returns the list" "Run ${CONF[HEALTH_COMMAND]} on a member."
+    record_not_checked member-list "no member returns the list" "On a member, run: ${CONF[HEALTH_COMMAND]}"
   elif difference=$(describe_outdated_members); then
     warn_check "${difference}" "$(print_outdated_bundle_hint)"
   fi

@@ -35,8 +35,9 @@ print_missing_image_hint() {
   if [[ ${CURRENT_CHECK} == sandbox-image ]]; then
     print_other_sandbox_image_hint "${image}"
   elif [[ ${CONF[OPERATION]} == create ]] && ! has_wal && other_image=$(find_similar_image "${image}"); then
-    printf 'To use %s instead, which is available here, build again with this in cluster.yaml:\n' "${other_image}"
-    printf 'etcd: {imageRepository: %s, imageTag: "%s"}\n' "${other_image%/*}" "${other_image##*:}"
+    printf 'To use %s instead, which is available here, set these under etcd in cluster.yaml, and build again:\n' \
+      "${other_image}"
+    printf '  imageRepository: %s\n  imageTag: "%s"\n' "${other_image%/*}" "${other_image##*:}"
   fi
   printf 'To get the missing image, add it to %s and rebuild, import it with %s, or pull it: %s' \
     "\`images\`" "\`$(import_command)\`" "$(pull_command "${image}")"

@@ -108,7 +108,7 @@ report_member_list() {
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
     record_verdict member-list warning "etcd does not list the peer URL of: ${MISSING_MEMBERS[*]}" \
       "If a member is new, run its bundle. If it was removed, run the newest bundle on this host.
-Otherwise, run bundlegen-health on its host."
+Otherwise, run this on its host: ${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default member-list "etcd lists the expected members"
 }

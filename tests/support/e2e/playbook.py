@@ -16,7 +16,7 @@ from tests.e2e.rig.session import Session
 from tests.support.ansible import make_playbook_argv, write_inventory
 
 _ADMIN = "admin"
-_QUESTION = "Type yes to continue"
+_QUESTION = "Type yes to "
 
 
 def connect_ansible(directory: Path, hosts: Mapping[str, Host], addresses: Mapping[str, str]) -> None:
