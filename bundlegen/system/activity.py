@@ -29,7 +29,7 @@ class _Indicator:
     def draw(self, _signal_number: int, _frame: FrameType | None) -> None:
         self.silent_seconds += _DELAY / 2
         if not self.pause_count and self.silent_seconds >= _DELAY:
-            text = f"bundlegen: working ({self.silent_seconds:.0f} s)"
+            text = f"  working ({self.silent_seconds:.0f} s)"
             self.drawn_width = len(text)
             self._write(f"\r{text}")
 

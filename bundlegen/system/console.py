@@ -221,7 +221,7 @@ class ProgressBars:
         from rich.console import Console as RichConsole
         from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-        columns = (TextColumn("{task.description:<20}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+        columns = (TextColumn("  {task.description:<20}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
         terminal = RichConsole(stderr=True, no_color=None if _has_color(sys.stderr) else True)
         self._display.enter_context(pause_activity())
         progress = Progress(*columns, console=terminal, transient=True, auto_refresh=self._threads)
