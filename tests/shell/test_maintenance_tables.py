@@ -48,7 +48,7 @@ def test_only_a_serving_member_without_corruption_is_maintained():
 def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
     setup = """
     given probe_installed_member describe_connection_failure hand_over_leadership etcd_post_json measure_database
-    MEASURED_USED_BYTES=$((100 << 20)); free_kib 164*1024
+    MEASURED_USED_BYTES=$((100 << 20)); free_kib 164*1024; without can_defragment_offline; spy defragment_offline
     """
     table = {
         "": "defragment_database",
@@ -62,11 +62,48 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
         "members m1 m2; ACTIVE_ALARMS=(1:NOSPACE)": "defragment_database",
         "stub hand_over_leadership 'down m2'": "refused",
         "stub hand_over_leadership 'down m2'; DOWNTIME=yes": "defragment_database",
+        "given can_defragment_offline": "defragment_offline",
+        "stub can_defragment_offline 'down m2'": "refused",
+        "stub can_defragment_offline 'down m2'; DOWNTIME=yes": "defragment_database",
+        "given can_defragment_offline; stub hand_over_leadership 'down m2'; DOWNTIME=yes": "defragment_database",
+        "given can_defragment_offline; members m1 m2; DOWNTIME=yes": "defragment_database",
         "without defragment_database": "unhealthy",
         "without etcd_post_json": "defragment_database unhealthy",
         "without measure_database": "defragment_database unhealthy",
     }
     assert_decisions("require_quorum_during_defragmentation; defragment_local_member", setup, table)
+
+
+def test_only_a_large_database_of_a_member_that_would_start_again_is_defragmented_offline():
+    setup = """
+    given is_kubelet_active run_host_health_checks report_unit_problems print_runtime_unit run_etcdutl
+    without find_replaced_data_file; MEASURED_USED_BYTES=$((100 << 20))
+    """
+    obstacles = (
+        "MEASURED_USED_BYTES=$((MEASURED_USED_BYTES - 1))",
+        "ACTIVE_ALARMS=(1:NOSPACE)",
+        "without is_kubelet_active",
+        "given find_replaced_data_file",
+        "without run_etcdutl",
+        "stub run_host_health_checks 'CURRENT_CHECK=files; warn_about_next_start edited'",
+        "stub report_unit_problems 'fail_check broken'",
+    )
+    table = {"": "yes"} | dict.fromkeys(obstacles, "no")
+    assert_decisions("ask can_defragment_offline", setup, table)
+
+
+def test_offline_defragmentation_needs_a_stopped_member_and_always_starts_it_again():
+    setup = """
+    given stop_kubelet_and_etcd; prints kubelet_state inactive; stub control_unit 'show $2'
+    stub run_etcdutl 'show $1'; given remove_helper_container sanitize_line
+    """
+    table = {
+        "": "defrag start",
+        "without run_etcdutl": "start unhealthy",
+        "without stop_kubelet_and_etcd": "start unhealthy",
+        "prints kubelet_state active": "start unhealthy",
+    }
+    assert_decisions("""trap '"${EXIT_HANDLERS[@]}"' EXIT; defragment_offline""", setup, table)
 
 
 def test_nospace_is_cleared_only_if_every_voter_has_room():

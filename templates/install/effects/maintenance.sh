@@ -167,3 +167,12 @@ defragment_database() {
   fi
   return "${status}"
 }
+
+# Runs etcdutl from the member's image, with access to the data directory.
+# Arguments: those of etcdutl.
+run_etcdutl() {
+  local image
+  capture_first_line image manifest_image "${POD_MANIFEST}"
+  remove_helper_container
+  run_in_image "${image}" none "${CONF[DATA_DIR]}:rw" etcdutl "$@" 9>&-
+}

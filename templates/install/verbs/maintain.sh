@@ -213,14 +213,23 @@ die_maintenance_failed() {
 
 # Hands over leadership, defragments the local member, and waits until it has caught up with the cluster.
 defragment_local_member() {
-  local size_before=${MEASURED_FILE_BYTES}
+  local size_before=${MEASURED_FILE_BYTES} can_stop=no HEALTH_REASON='waiting for etcd to serve again'
   require_defragmentation_space
+  if [[ ${QUORUM_STATE} == kept ]] && can_defragment_offline; then
+    can_stop=yes
+    # Those checks took several seconds.
+    require_quorum_during_defragmentation
+  fi
   if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
     refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
-  defragment_database || die_maintenance_failed "defragment the database"
+  if [[ ${can_stop} == yes && ${QUORUM_STATE} == kept ]]; then
+    defragment_offline
+  else
+    defragment_database || die_maintenance_failed "defragment the database"
+  fi
   # A linearizable read returns only after the member has applied everything that was committed during its pause.
-  retry 120 1 etcd_post_json "${CONF[ADDRESS]}" /v3/kv/range '{"key":"AA==","count_only":true}' \
+  retry 300 0.5 etcd_post_json "${CONF[ADDRESS]}" /v3/kv/range '{"key":"AA==","count_only":true}' \
     || die_maintenance_failed "resume serving after defragmentation"
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
   log_info "  defragmented the database from $((size_before / 1048576)) MiB to $((MEASURED_FILE_BYTES / 1048576)) MiB"
