@@ -179,11 +179,12 @@ def test_repeated_remove_keeps_new_member_at_same_address(member):
     assert (member.path(HEALTH).exists(), read_membership_requests(member)) == (True, ["remove"])
 
 
-def test_host_is_unchanged_when_etcd_rejects_removal(member):
+def test_host_is_unchanged_and_serves_when_etcd_rejects_removal(member):
     member.set_stub("refuse-remove", "9 etcdserver: re-configuration failed due to not enough started members\n")
-    before, pid = member.tree(), member.read_stub("etcd-pid")
+    before = member.tree()
     run_bundle(member, remove_payload("infra0"), "--no-snapshot", expect=13)
-    assert (member.tree(), member.read_stub("etcd-pid")) == (before, pid)
+    assert member.tree() == before
+    assert member.is_listening(member.address, 2379)
 
 
 def test_remove_requires_intact_snapshot_unless_skipped(member):

@@ -263,6 +263,21 @@ def test_failed_rejoin_gives_up_the_new_member_only_if_it_crashes():
     assert_decisions("forget_crashing_member", "given read_rejoin_state has_fatal_etcd_error", table)
 
 
+def test_clients_are_sent_away_before_the_removal_if_the_others_can_commit_it_alone():
+    setup = """
+    given hand_over_leadership remove_origin_marker; spy end_etcd_processes remove_member; TASK=leave
+    stub find_etcd_processes 'ETCD_PIDS=(100)'
+    """
+    table = {
+        "": "end_etcd_processes remove_member yes",
+        "members m1 m2": "remove_member yes",
+        "members m1 m2 m3 m4; down m4": "remove_member yes",
+        "down m3": "no",
+        "TASK=join": "remove_member yes",
+    }
+    assert_decisions("ask leave_cluster error", setup, table)
+
+
 def test_departure_is_journaled_so_that_a_rollback_does_not_restart_the_member():
     setup = "given hand_over_leadership remove_origin_marker remove_member"
     table = {"": "write_journal yes", "without write_journal": "no"}

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Removing members from the cluster, either in the remove operation or when the change that added one is rolled back.
 
-MEMBER_HAS_LEFT=no # Whether the local member has left the cluster, in which case a rollback must not start etcd.
+MEMBER_HAS_LEFT=no       # Whether the local member has left the cluster, in which case a rollback must not start etcd.
+HAS_SENT_CLIENTS_AWAY=no # Whether etcd was ended in preparation for its removal.
 
 # Removes this host's member from the cluster, unless the remaining members would have no quorum.
 # Succeeds if the member has already been removed.
@@ -22,8 +23,11 @@ leave_cluster() {
     elif hand_over_leadership && ! has_other_serving_voters "${quorum}"; then
       problem="without ${CONF[HOST]} the cluster would lose its quorum, because too few members reach the new leader"
       problem+="; check TCP port ${CONF[PEER_PORT]} between them"
-    elif ! remove_member "${healthy_address}" "${member_id}"; then
-      problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
+    else
+      send_clients_away
+      if ! remove_member "${healthy_address}" "${member_id}"; then
+        problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
+      fi
     fi
   elif [[ ${TASK} == leave && " ${MEMBER_NAME_BY_ID[*]} " == *" ${CONF[HOST]} "* ]] && ! has_wal; then
     problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, withdraw this change"
@@ -39,6 +43,20 @@ leave_cluster() {
   if [[ -n ${journal_dir} ]] && ! write_journal "${journal_dir}" left; then
     printf -v "${error_var}" 'cannot write to %s/journal' "${journal_dir}"
     return 1
+  fi
+}
+
+# Ends etcd just before the `leave` task removes its member, if the other members can commit that without it. A removed
+# etcd runs on for a second, in which it holds its clients' requests and then fails them. kubelet keeps running, so the
+# member returns if the removal does not happen.
+# Globals: HAS_SENT_CLIENTS_AWAY
+send_clients_away() {
+  if [[ ${TASK} == leave ]] && (($(count_serving_voters "${CONF[HOST]}") > VOTER_COUNT / 2)); then
+    find_etcd_processes
+    if ((${#ETCD_PIDS[@]} > 0)); then
+      HAS_SENT_CLIENTS_AWAY=yes
+      end_etcd_processes "${ETCD_PIDS[@]}" || true
+    fi
   fi
 }
 
@@ -75,7 +93,13 @@ remove_this_member() {
   fi
   remove_other_leaving_members
   # The removal is recorded in the oldest journal, because the rollback discards that journal last.
-  leave_cluster leave_error "${journal_dirs[@]: -1}" || fail "${leave_error}" "Nothing was changed on this host."
+  if ! leave_cluster leave_error "${journal_dirs[@]: -1}"; then
+    if [[ ${HAS_SENT_CLIENTS_AWAY} == yes ]]; then
+      reset_etcd_exit_count
+      wait_for_etcd_health member || warn "etcd was stopped for the removal, and is not serving again: ${HEALTH_REASON}"
+    fi
+    fail "${leave_error}" "No file was changed on this host."
+  fi
   if ((${#journal_dirs[@]} > 0)); then
     run_rollback removed "" "${journal_dirs[@]}"
   else
