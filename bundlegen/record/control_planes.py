@@ -13,18 +13,30 @@ def summarize_restarts(change: ChangeRecord) -> str:
     if change.moves_in:
         return ""
     if hosts := _name_restarting_hosts(change, "always"):
-        sentence = f"The API server restarts on {hosts}."
-    elif hosts := _name_restarting_hosts(change, "settings"):
-        sentence = f"On {hosts}, the API server, controller manager and scheduler restart if their settings change."
-    elif hosts := _name_restarting_hosts(change, "runtime"):
-        sentence = f"containerd and kubelet restart on {hosts}, which may restart the API server."
-    elif hosts := _name_restarting_hosts(change, "link"):
+        return f"The API server restarts on {hosts}."
+    if hosts := _name_restarting_hosts(change, "settings"):
+        return f"On {hosts}, the API server, controller manager and scheduler restart if their settings change."
+    if hosts := _name_restarting_hosts(change, "runtime"):
+        return f"containerd and kubelet restart on {hosts}, which may restart the API server."
+    if hosts := _name_restarting_hosts(change, "link"):
         return f"The API server restarts on {hosts} only if it does not use the current members and CA yet."
+    return ""
+
+
+def extend_downtime(change: ChangeRecord, etcd_downtime: str) -> str:
+    """Return the downtime that Kubernetes sees: that of etcd, and the restart of an API server that has no peer."""
+    if len(change.control_planes) > 1 or not etcd_downtime.startswith("None"):
+        return etcd_downtime
+    if _name_restarting_hosts(change, "always"):
+        outage = "is unavailable while the API server restarts"
+    elif _name_restarting_hosts(change, "settings") or _name_restarting_hosts(change, "runtime"):
+        outage = "is unavailable if the API server restarts"
     else:
-        return ""
-    if len(change.control_planes) == 1 and change.operation != "restore":
-        sentence += " With one control plane, the Kubernetes API is unavailable during that restart."
-    return sentence
+        return etcd_downtime
+    for_etcd = etcd_downtime.replace("None", "None for etcd", 1)
+    if not change.control_planes:
+        return f"{for_etcd} If there is only one control plane, the Kubernetes API {outage}."
+    return f"The Kubernetes API {outage}, because there is only one control plane. Allow a minute. {for_etcd}"
 
 
 def summarize_ownership(change: ChangeRecord) -> str:
