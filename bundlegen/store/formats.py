@@ -1,7 +1,8 @@
 """The format numbers of the history, and the recognition of data that a newer bundlegen wrote.
 
 Each line is written in the lowest format that covers its content. An earlier release therefore keeps reading a store
-until the store uses something new, and then reports it as newer instead of damaged.
+until the store uses something new, and then reports it as newer instead of damaged. A change always counts as new,
+because its bundles can leave files on the hosts that an earlier installer cannot handle.
 """
 
 from __future__ import annotations
@@ -49,6 +50,8 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
     6: ("change.restoreRevision", "change.spec.maintenance", "keys.verifier"),
     # Added in 0.8.
     7: ("receipt.verb=apply-config", "receipt.verb=link"),
+    # Added in 0.9.
+    8: (),
 }
 """What each format added. Never extend a format that has been released: start the next one.
 
@@ -57,13 +60,18 @@ stands for each of its items, and a final ``=VALUE`` selects one value of a fiel
 left out of the line while it is empty or false. A field that earlier releases can safely ignore need not be listed.
 """
 
+FORMAT_BY_RELEASE: Final[Mapping[str, int]] = {"0.9.0": 8}
+"""The lowest format of the changes that a release, or any later one, builds."""
+
 LATEST_FORMAT: Final = max(ADDITIONS)
 _VERSION: Final = re.compile(r"([0-9]{1,6})\.([0-9]{1,6})\.([0-9]{1,6})")
 
 
 def find_required_format(line: Mapping[str, Any]) -> int:
-    """Return the highest format whose additions the JSON object of a line uses, or 0 if it uses none."""
-    used = (number for number, paths in ADDITIONS.items() if any(_uses_addition(line, path) for path in paths))
+    """Return the highest format that the content or the builder of a line's JSON object requires, or else 0."""
+    used = [number for number, paths in ADDITIONS.items() if any(_uses_addition(line, path) for path in paths)]
+    builder = _parse_version(line.get("bundlegen"))
+    used += [number for release, number in FORMAT_BY_RELEASE.items() if builder >= _parse_version(release)]
     return max(used, default=0)
 
 

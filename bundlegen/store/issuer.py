@@ -34,7 +34,7 @@ from bundlegen.store import authorities, external_ca, generated_ca, key_pairs
 from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
-from bundlegen.store.store_json import InitialCa, StoreInfo
+from bundlegen.store.store_json import FEATURES_FORMAT, InitialCa, StoreInfo
 from bundlegen.system.text import format_timestamp
 from bundlegen.system.workers import available_cpu_count
 
@@ -224,7 +224,10 @@ class CertificateIssuer(NamedTuple):
             seconds = int(cluster.pki.ca_certificate_validity_period.total_seconds())
             ca = InitialCa(source="created", fingerprint=signer.fingerprint, validity=seconds)
         token = f"{cluster.name}-{entropy.generate_token()}"
-        return StoreInfo(cluster=cluster.name, created=format_timestamp(self.now), token=token, ca=ca, has_history=True)
+        created = format_timestamp(self.now)
+        return StoreInfo(
+            format=FEATURES_FORMAT, cluster=cluster.name, created=created, token=token, ca=ca, has_history=True
+        )
 
 
 def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generator[PrivateKey]:

@@ -14,7 +14,7 @@ from bundlegen.system.json_model import JsonModel
 
 STORE_FORMAT: Final = 1
 FEATURES_FORMAT: Final = 2
-"""The format of a store that uses a CA feature of 0.4 (see ``features``). The fields are the same."""
+"""The format of a store that 0.1 must not use (see ``features``). The fields are the same."""
 
 
 class InitialCa(JsonModel):

@@ -97,9 +97,8 @@ def test_record_and_inspect_list_each_binary_with_version_and_checksum(created: 
     assert kubelet | {"carried": True} in inspection["binaries"]
 
 
-def test_history_has_format_3_and_no_workstation_paths(created: Path) -> None:
+def test_history_has_no_workstation_paths(created: Path) -> None:
     line = (created / "pki/prod/changes.jsonl").read_text().splitlines()[-1]
-    assert json.loads(line)["format"] == 3
     assert "downloads" not in line
 
 

@@ -1,7 +1,5 @@
 """Building changes with ``profile: cis``."""
 
-import json
-
 import pytest
 
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
@@ -26,8 +24,6 @@ def test_profile_is_removed_and_added_by_changes_for_the_members_only(tmp_path):
     assert [ACCOUNT_NOTICE in (change / "change.txt").read_text() for change in changes] == [True, False, True]
     assert [(change / "cp0.run").exists() for change in changes] == [True, False, False]
     assert [run_cli_in_process(tmp_path, "verify", str(change)).returncode for change in changes] == [0, 0, 0]
-    entries = map(json.loads, (tmp_path / "pki/prod/changes.jsonl").read_text().splitlines())
-    assert [entry["format"] for entry in entries if entry["entry"] == "change"] == [3, 2, 3]
 
 
 def test_record_does_not_say_that_etcd_keeps_running_when_the_profile_restarts_it(tmp_path):

@@ -23,7 +23,6 @@ from tests.support.builds import (
 )
 from tests.support.builds import run_cli_in_process as run
 from tests.support.e2e.record_commands import parse_record_commands
-from tests.support.spec_changes import read_history_entries
 
 HOSTS = [{"name": "cp0", "address": "10.0.0.21"}, {"name": "cp1", "address": "10.0.0.22"}]
 CONTROL_PLANE_FIELDS = {"controlPlane": {"hosts": HOSTS, "endpoint": "k8s.example.com"}}
@@ -65,9 +64,6 @@ def test_adding_control_planes_builds_only_their_bundles(tmp_path: Path) -> None
     change = build(tmp_path)
     assert (change.name, list_bundle_hosts(change)) == ("2-configure", ["cp0", "cp1"])
     assert call_main(["verify", str(change)]) == 0
-    assert {entry["format"] for entry in read_history_entries(tmp_path)} == {2}, (
-        "an older bundlegen would report format 1 entries with control planes as damaged"
-    )
 
 
 def test_first_control_plane_learns_of_a_new_one_so_that_it_can_print_the_join_command(directory: Path) -> None:

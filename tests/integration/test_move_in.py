@@ -11,7 +11,7 @@ import pytest
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.etcd_database import make_snapshot
-from tests.support.spec_changes import edit_spec, read_history_entries
+from tests.support.spec_changes import edit_spec
 
 CONTROL_PLANE = {"endpoint": "k8s.example.com", "hosts": [{"name": "cp0", "address": "10.0.0.21"}]}
 SNAPSHOT = make_snapshot("3.5.0")
@@ -52,7 +52,6 @@ def test_later_changes_keep_the_token_and_a_later_restore_needs_a_snapshot(tmp_p
     )
     assert renewal["INITIAL_CLUSTER_TOKEN"] == first["INITIAL_CLUSTER_TOKEN"]
     assert renewal["REQUIRED_CHANGE"] == "1-restore"
-    assert read_history_entries(tmp_path, "change")[0]["format"] == 6, "earlier releases must report the store as newer"
     result = run(tmp_path, "restore", "cluster.yaml")
     assert (result.returncode, "needs --snapshot" in result.stderr) == (2, True)
 

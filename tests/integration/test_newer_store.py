@@ -1,4 +1,4 @@
-"""Tests that the latest release reports a store that uses something new as newer, and reads all other stores."""
+"""Tests that earlier releases refuse a store in which this one has built a change, and report it as newer."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from bundlegen.spec.schema import build_json_schema
 from bundlegen.store import formats
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support.cli import run_bundlegen
+from tests.support.parametrization import LONG
 
 SPEC = """\
 name: c
@@ -47,19 +48,28 @@ def test_every_new_specification_field_is_listed_under_the_latest_format(release
     assert [path for path in sorted(new_paths - old_paths) if not f"{path}.".startswith(listed)] == []
 
 
-def test_store_is_readable_by_the_release_until_it_uses_the_latest_format(release: OldRelease, tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", [pytest.param(version, marks=LONG) for version in RELEASE_COMMITS][:-1])
+def test_every_earlier_release_refuses_its_store_once_this_one_has_built_a_change(tmp_path: Path, version: str) -> None:
+    release = OldRelease(tmp_path / "release", version)
+    (tmp_path / "c.yaml").write_text(SPEC.replace("profile: cis\n", ""))
+    release.run(["build", "c.yaml"], tmp_path)
+    run_bundlegen(tmp_path, "build", "c.yaml")
+    run_bundlegen(tmp_path, "renew", "c.yaml")
+    (result,) = release.run_all([(tmp_path, ["build", "c.yaml", "--output", "other"])])
+    assert result.returncode == 4, result.stderr
+
+
+def test_store_with_a_later_change_is_newer_to_the_release_and_to_this_one(release: OldRelease, tmp_path: Path) -> None:
     (tmp_path / "c.yaml").write_text(SPEC)
     run_bundlegen(tmp_path, "build", "c.yaml")
-    release.run(["plan", "c.yaml", "renew"], tmp_path)
-
-    history = tmp_path / "pki/c/changes.jsonl"
-    header, change = map(json.loads, history.read_text().splitlines())
-    change["spec"]["etcd"]["futureField"] = "x"
-    history.write_text(f"{json.dumps(header)}\n{json.dumps(change | {'format': formats.LATEST_FORMAT})}\n")
     commands = (["build", "c.yaml"], ["renew", "c.yaml"], ["withdraw", "c.yaml"], ["status"])
     for result in release.run_all([(tmp_path, command) for command in commands]):
         assert (result.returncode, "newer bundlegen" in result.stderr) == (4, True), result.stderr
 
+    history = tmp_path / "pki/c/changes.jsonl"
+    header, change = map(json.loads, history.read_text().splitlines())
+    change["spec"]["etcd"]["futureField"] = "x"
+    history.write_text(f"{json.dumps(header)}\n{json.dumps(change | {'format': formats.LATEST_FORMAT + 1})}\n")
     status = run_bundlegen(tmp_path, "status", expect=4)
     assert ("newer bundlegen" in status.stdout, "damaged" in status.stdout) == (True, False)
 
