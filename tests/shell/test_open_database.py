@@ -53,11 +53,10 @@ def test_shutdown_first_saves_a_deleted_database_but_cannot_refuse():
 # Descriptor 7 stands for that of etcd, which writes once more before it exits.
 RESCUE = """
 cd "$1"
-HOST_STATE_DIR=${PWD} CONF=([CLUSTER]=prod [HOST]=m1)
+HOST_STATE_DIR=${PWD} CONF=([CLUSTER]=prod [HOST]=m1 [BACKUP_DIR]='')
 exec 7<> db && rm db
 find_replaced_data_file() { printf db; }
 find_open_database() { printf /dev/fd/7; }
-require_snapshot_space() { :; }
 keep_open_database > /dev/null
 cp snapshots/*.db first
 cat later >&7 && exec 7>&-
@@ -74,3 +73,21 @@ def test_deleted_database_is_saved_at_once_and_again_with_the_last_writes(tmp_pa
     assert [file.read_bytes() for file in (tmp_path / "snapshots").iterdir()] == [
         later + hashlib.sha256(later).digest()
     ]
+
+
+def test_deleted_database_is_saved_on_the_first_file_system_that_it_fits_on():
+    setup = """
+    files db; stat() { command -p stat "$@"; }; prints find_open_database db; prints find_replaced_data_file db
+    given print_database_commit_mark at_exit report_snapshot remove_stale_partial_snapshots create_snapshot_dir
+    given timestamp warn; stub write_database_as_snapshot 'show "${2%/*}"; [[ $2 != "${BROKEN-none}"/* ]]'
+    files disk/ other/; findmnt() { printf '%s\\n' /boot/efi "${PWD}/disk" "${PWD}/other"; }
+    room_in() { stub has_free_bytes "[[ \\$1 == *@($1)* ]]"; }
+    """
+    table = {
+        "": "state/snapshots yes",
+        "room_in other": "other/bundlegen-rescued yes",
+        "room_in 'boot|disk|other'; BROKEN=${PWD}/disk": "disk/bundlegen-rescued other/bundlegen-rescued yes",
+        "room_in 'disk|other'; CONF[BACKUP_DIR]=${PWD}/other": "other yes",
+        "room_in nowhere": "no",
+    }
+    assert_decisions("ask save_open_database", setup, table)

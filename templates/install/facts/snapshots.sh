@@ -79,3 +79,31 @@ print_last_good_snapshot() {
   fi
   [[ -n ${newest} ]] && printf '%d %s' "${saved_at}" "${newest}"
 }
+
+# Prints the directories in which a deleted database may be saved, in order of preference: those for snapshots, and then
+# one on each local disk. Other users must not be able to replace it, and it must outlast a reboot.
+list_rescue_dirs() {
+  local mount_point
+  printf '%s\n' "${HOST_STATE_DIR}/snapshots"
+  if [[ -n ${CONF[BACKUP_DIR]} && -d ${CONF[BACKUP_DIR]} ]] && is_backup_dir_shareable; then
+    printf '%s\n' "${CONF[BACKUP_DIR]}"
+  fi
+  while IFS= read -r mount_point; do
+    [[ ${mount_point} != @(/boot*|/run/*|/tmp|*/kubelet|*/kubelet/*|*/containerd|*/containerd/*) ]] || continue
+    [[ ${mount_point} =~ ^(/|${PATH_SHAPE})$ ]] || continue
+    if [[ -d ${mount_point} && -O ${mount_point} && ! -k ${mount_point} ]]; then
+      printf '%s\n' "${mount_point%/}/bundlegen-rescued"
+    fi
+  done < <(findmnt --noheadings --list --output TARGET --options rw --types ext2,ext3,ext4,xfs,btrfs,f2fs,zfs || true)
+}
+
+# Tests whether the file system that contains a directory, or will contain it, has more free space than a size. The
+# blocks that are reserved for root count as free.
+# Arguments: the directory; the size in bytes.
+has_free_bytes() {
+  local dir bytes usage free_blocks block_bytes
+  find_nearest_existing_dir "$1" dir
+  usage=$(stat -f -c '%f %S' -- "${dir}") || return 1
+  parse_number bytes "$2" && parse_number free_blocks "${usage% *}" && parse_number block_bytes "${usage#* }" \
+    && ((free_blocks * block_bytes > bytes))
+}

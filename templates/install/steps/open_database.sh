@@ -26,24 +26,29 @@ has_unsaved_open_database() {
 # Globals: sets the OPEN_DATABASE variables.
 # Returns: 1, after printing an error, on failure.
 save_open_database() {
-  local descriptor size dir=${HOST_STATE_DIR}/snapshots file
-  file=${dir}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-rescued.db
+  local descriptor size dir file
+  local -a dirs
   warn "$(find_replaced_data_file) was deleted or replaced while etcd is running, so its database is saved first"
   OPEN_DATABASE_HOLDER=$(find_open_database) && exec {descriptor}< "${OPEN_DATABASE_HOLDER}" || return 1
   OPEN_DATABASE=/dev/fd/${descriptor}
   OPEN_DATABASE_MARK=$(print_database_commit_mark "${OPEN_DATABASE}")
   parse_number size "$(stat -L -c %s -- "${OPEN_DATABASE}")" || true
-  if create_snapshot_dir "${dir}"; then
+  mapfile -t dirs < <(list_rescue_dirs)
+  for dir in "${dirs[@]}"; do
+    file=${dir}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-rescued.db
     remove_stale_partial_snapshots "${dir}"
-    (require_snapshot_space "${dir}/" _ "$((size / 1024))") || return 1
-  fi
-  if ! write_database_as_snapshot "${OPEN_DATABASE}" "${file}"; then
-    log_error "etcd's database could not be written to ${file}" "$(print_snapshot_alternatives)"
-    return 1
-  fi
-  OPEN_DATABASE_SNAPSHOT=${file}
-  report_snapshot "${file}"
-  at_exit update_open_database_snapshot
+    # Other snapshots leave a reserve, but this may be the only copy of the data.
+    if has_free_bytes "${dir}" "${size}" && create_snapshot_dir "${dir}" \
+      && write_database_as_snapshot "${OPEN_DATABASE}" "${file}"; then
+      OPEN_DATABASE_SNAPSHOT=${file}
+      report_snapshot "${file}"
+      at_exit update_open_database_snapshot
+      return 0
+    fi
+  done
+  log_error "etcd's database needs $((size / 1024 / 1024 + 1)) MiB, and could not be written to any of: ${dirs[*]}" \
+    "Do not stop or restart etcd in any other way. Free up space there, and run the same command again."
+  return 1
 }
 
 # Replaces the snapshot that save_open_database has written, if etcd has written more and then exited.

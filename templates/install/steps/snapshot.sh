@@ -42,10 +42,6 @@ print_snapshot_command() {
 
 # Prints the alternatives to a snapshot that has failed.
 print_snapshot_alternatives() {
-  if [[ -n ${OPEN_DATABASE} && -z ${OPEN_DATABASE_SNAPSHOT} ]]; then
-    printf 'Do not stop or restart etcd in any other way. Free up space there, and run the same command again.\n'
-    return 0
-  fi
   printf 'To write the snapshot to another disk, change to a directory on that disk and run: %s\n' \
     "$(print_snapshot_command "\"\$PWD/${CONF[CLUSTER]}.db\"")"
   if [[ ${SCHEDULED} == yes ]]; then
