@@ -191,7 +191,14 @@ _IDENTITY_KEYS: Final = (
     # The checksum of the snapshot that `restore` restores, if any.
     ConfKey("SNAPSHOT_SHA256", example="", pattern="([0-9a-f]{64})?", base_value="", legacy_default=""),
     # The revision at which the restored cluster starts, unless the snapshot's is already near it. 0 sets none.
-    ConfKey("RESTORE_REVISION", example="0", pattern="(0|[1-9][0-9]{0,17})", base_value="0", legacy_default="0"),
+    ConfKey(
+        "RESTORE_REVISION",
+        example="0",
+        pattern="(0|[1-9][0-9]{0,17})",
+        base_value="0",
+        legacy_default="0",
+        for_control_planes=True,
+    ),
     # Whether the change starts a new cluster from the snapshot of another one.
     ConfKey("MOVES_IN", example="no", pattern="(yes|no)", base_value="no", for_control_planes=True),
 )

@@ -80,6 +80,7 @@ SHARED_PARTS: Final = (
     "facts/certificates.sh",
     "facts/client.sh",
     "facts/crio.sh",
+    "facts/data_comparison.sh",
     "facts/desired_files.sh",
     "facts/diff.sh",
     "facts/disk_search.sh",

@@ -323,8 +323,8 @@ COMMAND_DEFINITIONS: Final = {
             "packer",
             "[SPEC]",
             "write Packer templates that bake base.run into golden images",
-            "The templates are written to out/<cluster>/packer/. With --base, also writes base.run there, for a "
-            "cluster that has no change yet because its hosts must first be cloned and enrolled.",
+            "The templates are written to out/<cluster>/packer/. With --base, also writes base.run there, which "
+            "works at any time and builds no change.",
             (*_DIRECTORY_OPTIONS, "--base", "--sign-key", "--replace", *_REPORTING_OPTIONS),
         ),
         CommandDefinition(

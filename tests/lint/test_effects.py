@@ -26,7 +26,7 @@ REQUIRED_COMMANDS = {
     "kill": r"\$",
     "openssl": r"(?!.* -out\b)(s_client|req -new -x509|x509|pkey|verify|version|enc -d|dgst -sha256)\b.*",
     "sed": NOTHING,  # See is_read_only_sed.
-    "sort": r"(-u|-rn)?",
+    "sort": r"(-u|-rn|-V)?",
     "source": r"\$/image\.sh",
 }
 """The read-only arguments of REQUIRED_TOOLS and builtins. ``$`` stands for an expansion."""

@@ -75,6 +75,7 @@ def test_changes_run_only_in_their_order():
     without has_skipped_minor_upgrade has_bundle_ca_installed has_any_set_aside_data
     uninstalled() {{ HOST_STATE_DIR=empty; stub find_last_uninstalled_change "LAST_UNINSTALLED_CHANGE=$1"; }}
     restoring() {{ CONF+=([OPERATION]=restore [INITIAL_CLUSTER_TOKEN]=token-3-ab); }}
+    given describe_missing_change_remedy
     recreating() {{
       CONF[OPERATION]=create
       for key in INITIAL_CLUSTER CLIENT_PORT DATA_DIR WAL_DIR ETCD_IMAGE; do on_host[${{key}}]=${{CONF[${{key}}]}}; done

@@ -24,14 +24,16 @@ def test_member_is_added_as_a_learner_and_only_to_a_stable_cluster():
 
 def test_learner_is_promoted_only_if_it_runs_and_has_all_data():
     setup = """
-    lists m1+learner m2 m3; given is_expected_etcd_running probe_local_member describe_revision_mismatch
+    lists m1+learner m2 m3; given is_expected_etcd_running probe_local_member
+    given fetch_member_statuses compare_revisions
     without has_fatal_etcd_error; stub fail_unhealthy 'fail unhealthy'
     """
     table = {
         "": "request_member_change",
         "lists m1 m2 m3": "ok",
-        "prints describe_revision_mismatch 'm1 has revision 1'": "failed",
-        "prints describe_revision_mismatch 'm10 has revision 1'": "request_member_change",
+        "PROGRESS_BY_MEMBER=([m1]=lacking)": "failed",
+        "PROGRESS_BY_MEMBER=([m1]=lagging)": "failed",
+        "PROGRESS_BY_MEMBER=([m1]=reached [m2]=lacking)": "request_member_change",
         "without is_expected_etcd_running": "failed",
         "without probe_local_member": "failed",
         "without request_member_change": "failed",

@@ -112,11 +112,11 @@ def test_health_fails_if_the_members_disagree():
     """
     table = {
         "": "0",
-        "answers m2 cluster=78": "1 cluster-id",
+        "answers m2 cluster=78": "1 cluster-id hash",
         "answers m2 leader=2": "1 one-leader",
         "answers m2 hash=8": "1 hash",
-        "answers m2 compacted=2 revision=4000": "0",
-        "answers m2 compacted=2 revision=3999": "1 hash",
+        "answers m2 compacted=2": "0 hash",
+        "answers m2 compacted=2 revision=4999": "1 hash",
         "lists m1 m2+learner": "1 voters",
     }
     assert_decisions("report_cluster_consistency; show ${FAILED_CHECK_COUNT} ${CHECKS_WITH_PROBLEMS}", setup, table)

@@ -121,24 +121,3 @@ def test_snapshot_that_cannot_be_read_to_its_end_is_not_moved_in():
         "without print_embedded_checksum": "usage",
     }
     assert_decisions("load_snapshot_checksum; show ${SNAPSHOT_CHECKSUM}", setup, table)
-
-
-def test_restore_fails_if_the_members_that_serve_have_different_revisions():
-    setup = """
-    given etcd_request_all; HEALTH_LEVEL=cluster
-    status() {
-      printf -v "HTTP_BODY_BY_MEMBER[$1]" '{"header":{"cluster_id":"77","revision":"%s"},"raftAppliedIndex":"%s"}' $2 $3
-    }
-    status m1 5000 9; status m2 5000 9; status m3 5000 9
-    """
-    table = {
-        "": "ok",
-        "status m3 2000005000 9": "failed",
-        "status m1 2000005000 9; HTTP_BODY_BY_MEMBER[m3]=": "failed",
-        "status m3 9000 4009": "ok",
-        "HTTP_BODY_BY_MEMBER+=([m2]= [m3]=)": "warning",
-        "status m3 2000005000 9; HEALTH_LEVEL=waiting": "ok",
-    }
-    assert_decisions("require_same_revisions", setup, table)
-    setup = "isolate wait_for_task_health; refusing require_same_revisions"
-    assert_decisions("wait_for_task_health waiting", setup, {"TASK=restore": "refused", "TASK=create": "ok"})

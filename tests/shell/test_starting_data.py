@@ -9,9 +9,9 @@ from tests.support.shell.functions import run_with_functions
 
 INPUTS = (
     ("continue", "replace", "restore"),
-    ("none", "member", "restored", "other-restore", "foreign"),
+    ("none", "member", "restored", "other-restore", "foreign", "diverged"),
     ("none", "member", "restored"),
-    ("none", "movable", "stranded", "other-restore"),
+    ("none", "movable", "stranded", "other-restore", "spent"),
 )
 # The first row that matches applies.
 DECISIONS = """
@@ -21,11 +21,13 @@ continue  *              member    *              lost
 *         foreign        *         *              foreign
 *         other-restore  *         *              other-restore
 replace   *              *         *              new
+*         diverged       *         *              diverged
 *         restored       *         *              keep
 continue  member         none      *              keep
 *         *              *         movable        move-back
 *         *              *         stranded       stranded
 *         *              *         other-restore  other-restore
+*         *              *         spent          spent
 restore   *              *         none           restore
 continue  none           none      none           new
 """

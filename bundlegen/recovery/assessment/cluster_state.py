@@ -237,14 +237,14 @@ class Survey:
 
     @cached_property
     def data_groups(self) -> Sequence[frozenset[str]]:
-        """The addresses of the members, grouped by the hash of their data, with the largest group first."""
+        """The addresses of the members, grouped by their data, with the largest group first."""
         given_up = {self.timeline.current.members.get(name) for name in self.lost}
         best: list[frozenset[str]] = []
         for report in self._observers:
-            groups: dict[str, set[str]] = {}
+            groups: dict[tuple[str, bool | None], set[str]] = {}
             for peer in report.peers:
                 if peer.hash and peer.address not in given_up and not self._has_other_cluster(peer.address):
-                    groups.setdefault(peer.hash, set()).add(peer.address)
+                    groups.setdefault((peer.hash, peer.lacks_writes), set()).add(peer.address)
             if len(groups) > len(best):
                 best = sorted(map(frozenset, groups.values()), key=len, reverse=True)
         return best
@@ -333,14 +333,16 @@ class Survey:
         """Return whether a serving member's revision is lower than another's by more than its lag explains.
 
         Such members may have no revision in common at which their hashes could be compared. If they have, the hashes
-        decide.
+        decide. The positions in a report are not exact, so they count only if the host has not compared them itself.
         """
         if len(self.data_groups) > 1:
             return False
         given_up = {self.timeline.current.members.get(name) for name in self.lost}
         serving = {item for report in self.serving_reports for item in report.machine.addresses} - given_up
         return any(
-            other.revision - own.revision > max(0, other.applied_index - own.applied_index) + STATUS_SKEW_ENTRIES
+            own.lacks_writes and other.lacks_writes is False and other.revision > own.revision
+            if own.lacks_writes is not None
+            else other.revision - own.revision > max(0, other.applied_index - own.applied_index) + STATUS_SKEW_ENTRIES
             for report in self._observers
             for own in report.peers
             if own.address == address and own.is_healthy and own.revision
@@ -518,6 +520,8 @@ class Survey:
             )
         if not report.etcd.has_leader and (mismatch := self._describe_wrong_member_id(name, entry, report, data)):
             return Condition.FOREIGN_DATA, mismatch
+        if report.was_stopped_as_diverged:
+            return Condition.BAD_DATA, "was stopped by its bundle, because its data differs from another member's"
         if report.etcd.is_data_damaged:
             whose = "its data or another member's" if report.disagrees_with_peer else "its data"
             return Condition.BAD_DATA, f'has exited with an error that points to {whose}: "{report.etcd.fatal_error}"'

@@ -209,12 +209,15 @@ class Peer(JsonModel):
     Attributes:
         is_reachable: Whether the peer port accepts connections.
         hash: The hash of the member's data. It is set only if it can be compared with the others in the report.
+        lacks_writes: Whether its revision is lower than another member's by more than its lag explains.
+            Reports of 0.8 and earlier do not tell.
     """
 
     address: _Address
     is_reachable: bool = False
     is_healthy: bool = False
     hash: _Hex = ""
+    lacks_writes: bool | None = None
     revision: _Count = 0
     applied_index: _Count = 0
 
@@ -434,8 +437,13 @@ class Report(JsonModel):
 
     @property
     def disagrees_with_peer(self) -> bool:
-        """Whether etcd has exited because its hash differs from another member's. Either may have the wrong data."""
-        return self.etcd.error_class == "inconsistent"
+        """Whether etcd is down because its data differs from another member's. Either may have the wrong data."""
+        return self.etcd.error_class == "inconsistent" or self.was_stopped_as_diverged
+
+    @property
+    def was_stopped_as_diverged(self) -> bool:
+        """Whether a bundle has stopped the member, because its data differs from that of other members."""
+        return any((check.name, check.code) == ("data", "diverged") for check in self.checks)
 
     @property
     def is_behind_record(self) -> bool:

@@ -31,6 +31,7 @@ clock             -                            preflight
 hostname          -                            preflight
 member            -                            preflight mandatory
 history           -                            preflight
+release           -                            preflight needs:root
 trust             -                            preflight
 binaries          -                            preflight mandatory
 kubeadm           -                            preflight binaries setup before-stop

@@ -4,7 +4,7 @@
 #   install  Install the files that connect Kubernetes to etcd. This restarts nothing.
 #   switch   Do that for a stopped API server that has used another etcd cluster, and start it again.
 
-readonly HOST_CHECKS='root tools architecture systemd clock hostname member history api-server static-pods
+readonly HOST_CHECKS='root tools architecture systemd clock hostname member history release api-server static-pods
   kubernetes-certs trust binaries kubeadm kubelet kubelet-files runtime image-store cri cgroup-driver system swap
   forwarding endpoint images image-file host-keys etcd proxy destinations edits'
 
@@ -17,7 +17,7 @@ declare -rA CHECKS=(
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
 # nothing is installed, or the bundle's binaries.
 readonly FIRST_INSTALL_CHECKS=${HOST_CHECKS}
-readonly CHECKS_NEEDING_BUNDLE='image-file host-keys etcd proxy'
+readonly CHECKS_NEEDING_BUNDLE='release image-file host-keys etcd proxy'
 readonly CHECKS_NEEDING_NEW_HOST='history api-server edits'
 readonly CHECKS_NEEDING_BINARIES='kubeadm kubelet cri cgroup-driver images'
 

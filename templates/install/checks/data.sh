@@ -15,6 +15,8 @@ check_data_dir() {
       "If it is a link, mount the file system that it points to. Otherwise, move it elsewhere."
   elif [[ ${STARTING_DATA} == lost ]]; then
     fail_check "$(describe_data_loss)" "$(print_data_loss_hint)"
+  elif [[ ${STARTING_DATA} == diverged ]]; then
+    PROBLEM_CODE=diverged fail_check "the data in ${data_dir} differs from that of other members" "$(print_rejoin_hint)"
   elif is_live_system && has_missing_mount "${data_dir}"; then
     fail_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
       "Remove it from /etc/fstab, or mount it: mount ${MISSING_MOUNT}"
@@ -27,6 +29,9 @@ check_data_dir() {
   elif [[ ${STARTING_DATA} == foreign ]]; then
     if is_same_member_installed; then
       hint="Uninstall that member first: ${INSTALLED_COMMAND} uninstall"
+    elif is_same_host_installed || [[ -n $(list_etcd_pids) ]]; then
+      hint="Leave it in place, because this host's etcd uses it."
+      hint+=$'\n'"$(print_diagnose_hint 'Unless another error explains this')"
     else
       hint="If that data is no longer needed, move it elsewhere."
     fi
@@ -35,6 +40,9 @@ check_data_dir() {
   elif [[ ${STARTING_DATA} == stranded ]]; then
     fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" \
       "Move the newest copy back to its original location, and move any other copies elsewhere."
+  elif [[ ${STARTING_DATA} == spent ]]; then
+    fail_check "this member has already served after change ${CONF[CHANGE]}, and that data is gone" \
+      "$(print_steps_to_repeat_restore)"
   elif warn_about_unsafe_data_dir; then
     return 0
   elif [[ ${STARTING_DATA} == other-restore ]]; then

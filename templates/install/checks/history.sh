@@ -63,6 +63,46 @@ has_started_from_withdrawn_change() {
   return 1
 }
 
+# Succeeds if a receipt on this host shows that an operator has rolled back the given change.
+was_rolled_back_here() {
+  local change=$1
+  grep -q -s "^  \"undone\": .*\"${change}\"" -- "${HOST_STATE_DIR}"/receipts/*-rollback*.json
+}
+
+# Succeeds if the given restore was rolled back here, or if the cluster that it was to replace is serving.
+is_restore_canceled() {
+  local restore=$1
+  was_rolled_back_here "${restore}" || { is_live_system && is_same_host_installed && is_local_member_serving; }
+}
+
+# Prints the remedy for a host that lacks a change which this bundle requires. A restore that was canceled must not be
+# run, because it would discard everything that has been written since its snapshot.
+# Arguments: the required change; the installed change, or an empty string.
+describe_missing_change_remedy() {
+  local required=$1 installed=$2
+  if [[ ${required} == *-restore ]] && is_restore_canceled "${required}"; then
+    printf 'Do not run %s, because it seems to have been canceled. To go on without it:\n' "${required}"
+    printf '%s\n' "$(print_steps_to_drop_change "${required}")"
+    print_diagnose_hint 'If the other members serve the restored data instead'
+    return 0
+  fi
+  printf 'Run %s.run from change %s first.' "${CONF[HOST]}" "${required}"
+  if was_rolled_back_here "${required}"; then
+    printf ' If you have canceled that change on all hosts instead:\n%s' "$(print_steps_to_drop_change "${required}")"
+    return 0
+  elif [[ ${required} == *-restore ]]; then
+    printf ' It discards all writes since its snapshot. If it was canceled, do this instead:\n%s' \
+      "$(print_steps_to_drop_change "${required}")"
+  fi
+  if [[ -n ${installed} && ${required} != *-@(restore|replace|add) ]]; then
+    printf '\nIf that bundle is lost or has expired, and all other members are healthy, stop this member and run'
+    printf ' this bundle again: %s' "$(print_verb_command stop --local)"
+  fi
+  if [[ ${CONF[AFTER_CHANGE]} == "${required}" ]]; then
+    printf '\n%s' "$(print_steps_to_correct_change "${required}" "${installed}")"
+  fi
+}
+
 # Checks that this bundle's change may follow the change that is installed, or was last installed, on this host.
 # Globals: sets INCLUDED_SKIPPED_CHANGE and LAST_UNINSTALLED_CHANGE.
 check_history() {
@@ -113,14 +153,7 @@ check_history() {
     fail_check "change ${change} creates the cluster with other settings, but ${installed} has already run here" \
       "${hint}"
   elif [[ -n ${required} && ${IS_REVIVING} == no ]] && ((installed_number < $(get_change_number "${required}"))); then
-    hint="Run ${CONF[HOST]}.run from change ${required} first."
-    if [[ -n ${installed} && ${required} != *-@(restore|replace|add) ]]; then
-      hint+=$'\n'"If that bundle is lost or has expired, and all other members are healthy, stop this member and run"
-      hint+=" this bundle again: $(print_verb_command stop --local)"
-    fi
-    if [[ ${previous} == "${required}" ]]; then
-      hint+=$'\n'$(print_steps_to_correct_change "${required}" "${installed}")
-    fi
+    hint=$(describe_missing_change_remedy "${required}" "${installed}")
     fail_check "change ${required} must run on this host before change ${change}, but ${summary}" "${hint}"
   elif has_skipped_minor_upgrade; then
     fail_check "this host skipped an etcd upgrade, and change ${change} would apply it without the upgrade checks" \

@@ -80,3 +80,28 @@ warn_about_withdrawn_change() {
       "this host has run change $(installed_conf_value CHANGE), which was withdrawn; ${CONF[CHANGE]} takes its place"
   fi
 }
+
+# Succeeds if a later release of bundlegen has built the installed bundle.
+is_later_release_installed() {
+  local installed
+  installed=$(installed_conf_value BUNDLEGEN_VERSION) || return 1
+  [[ ${installed} != "${CONF[BUNDLEGEN_VERSION]}" ]] || return 1
+  [[ $(printf '%s\n' "${installed}" "${CONF[BUNDLEGEN_VERSION]}" | sort -V) == *$'\n'"${installed}" ]]
+}
+
+# Checks that no later release of bundlegen has installed a file that this bundle lacks, and may not understand.
+check_release() {
+  local path problem
+  if is_later_release_installed; then
+    while read -r _ _ _ path; do
+      if [[ ${path} == /* && -z ${ENTRY_INDEX[${path}]-} ]]; then
+        sanitize_line "${path}"
+        problem="bundlegen $(installed_conf_value BUNDLEGEN_VERSION) has installed ${SANITIZED_LINE}"
+        fail_check "${problem}, which this bundle of ${CONF[BUNDLEGEN_VERSION]} lacks" \
+          "Upgrade bundlegen on the workstation, and build this change again with --replace."
+        return 0
+      fi
+    done < "${HOST_STATE_DIR}/bundle/MANIFEST"
+  fi
+  pass_check_by_default release "no later release has installed a file that this bundle lacks"
+}

@@ -64,9 +64,43 @@ print_steps_to_correct_change() {
   esac
 }
 
-# Prints the steps that return the cluster to the etcd version from before an upgrade that cannot be rolled back.
+# Prints how to restore again on a host where this restore has been spent.
+print_steps_to_repeat_restore() {
+  printf 'Starting it from the snapshot again could split the data, so that takes a new build.\n'
+  printf -- '- Roll back change %s on every host, and import the receipts with bundlegen reconcile.\n' "${CONF[CHANGE]}"
+  printf -- '- On the workstation, run: %s\n' "$(print_amend_command "${CONF[CHANGE]}")"
+  print_diagnose_hint 'If the restored cluster is in use instead'
+}
+
+# Prints how to go on without a change that this bundle requires, but that was canceled.
+# Arguments: that change.
+print_steps_to_drop_change() {
+  local canceled=$1 last_command
+  last_command="bundlegen withdraw cluster.yaml --change ${canceled}"
+  printf -- '- Import the receipts of the rollback, if there was one, with bundlegen reconcile.\n'
+  if [[ ${CONF[AFTER_CHANGE]} == "${canceled}" ]]; then
+    printf -- '- Withdraw both changes: %s && %s\n' "$(print_withdraw_command)" "${last_command}"
+  else
+    printf -- '- Withdraw each change, from "%s" back to "%s".\n' "$(print_withdraw_command)" "${last_command}"
+  fi
+  printf -- '- Revert any edits that change %s made to the specification, and build this change again.' "${canceled}"
+}
+
+# Prints the steps that return the cluster to the etcd version from before an upgrade that cannot be rolled back yet.
+# From 3.6, etcd can lower its cluster version by one minor version (etcd.io, Downgrade etcd from v3.6 to v3.5).
 print_steps_to_restore_previous_version() {
-  printf 'To return to the previous version, restore a snapshot from before the upgrade. All later writes are lost.\n'
+  local version minor opening='To return to the previous version'
+  if version=$(get_image_version "${CONF[ETCD_IMAGE]%@*}") && parse_number minor "$(get_etcd_minor "${version}")" \
+    && ((minor >= 6)); then
+    printf 'To return to etcd 3.%d and keep all writes:\n' "$((minor - 1))"
+    printf -- '- On one member, lower the cluster version: %s\n' \
+      "$(print_tool_command etcdctl downgrade enable "3.$((minor - 1))")"
+    printf -- '- Wait until every member shows that storage version: %s\n' \
+      "$(print_tool_command etcdctl endpoint status --cluster -w table)"
+    printf -- '- Roll back the upgrade on one host at a time.\n'
+    opening='Only if etcd refuses that'
+  fi
+  printf '%s, restore a snapshot from before the upgrade. All later writes are lost.\n' "${opening}"
   printf -- '- Copy that snapshot to the workstation as %s.db. The upgrade saves one in %s/snapshots/.\n' \
     "${CONF[CLUSTER]}" "${CONF[STATE_DIR]}"
   printf -- '- Put the previous versions back into the specification, and run: %s\n' \

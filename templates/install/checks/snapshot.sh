@@ -12,7 +12,7 @@ SNAPSHOT_FILE='' # The snapshot that check_snapshot found.
 check_snapshot() {
   if [[ ${STARTING_DATA} == other-restore ]]; then
     report_data_from_other_snapshot
-  elif [[ ${STARTING_DATA} == @(keep|move-back|stranded) ]]; then
+  elif [[ ${STARTING_DATA} == @(keep|move-back|stranded|spent|diverged) ]]; then
     pass_check_by_default snapshot "this member has already been restored from the snapshot"
   elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
     fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \

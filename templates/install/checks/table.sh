@@ -53,6 +53,7 @@ quota              -                           preflight mandatory tree needs:ro
 disk-sync          -                           preflight
 member-data        -                           preflight mandatory
 history            -                           preflight tree needs:root
+release            -                           preflight tree needs:root
 unfinished         -                           preflight mandatory tree needs:root
 configuration      -                           preflight tree needs:root
 ca                 -                           preflight mandatory tree needs:root

@@ -89,3 +89,28 @@ write_origin_marker() {
 remove_origin_marker() {
   rm -f -- "${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}"
 }
+
+# Marks the member's data as different from that of other members, so that neither the guard nor a bundle starts it.
+write_divergence_marker() {
+  local file=${ROOT}${CONF[DATA_DIR]}/member/${DIVERGENCE_MARKER}
+  : > "${file}"
+  flush_paths "${file}" "${file%/*}"
+}
+
+# Records that the member of the restored data in place may serve from now on. No rollback or uninstall undoes that.
+write_start_record() {
+  if ! read_local_wal_identity || ! write_state_file "$(print_start_record_path "${WAL_MEMBER_ID}")" ''; then
+    fail "cannot record the start of the restored member in ${HOST_STATE_DIR}" \
+      "Free up disk space, then run this bundle again."
+  fi
+}
+
+# Deletes the start record of the stopped local member if its data shows that it has never served.
+remove_unused_start_record() {
+  local record
+  read_local_wal_identity || return 0
+  record=$(print_start_record_path "${WAL_MEMBER_ID}")
+  if [[ -e ${record} ]] && ! may_have_served "${ROOT}${CONF[DATA_DIR]}/member" "${ROOT}${LOCAL_WAL_DIR}"; then
+    rm -f -- "${record}"
+  fi
+}

@@ -36,6 +36,11 @@ describe_data_loss() {
   fi
 }
 
+# Tests whether a bundle has stopped the local member, because its data differs from that of other members.
+has_diverged_data() {
+  [[ -e ${ROOT}${CONF[DATA_DIR]}/member/${DIVERGENCE_MARKER} ]]
+}
+
 # Prints the size of etcd's database file in KiB, or 0 if the file does not exist.
 database_kib() {
   local file=${CONF[DATA_DIR]}/member/snap/db size=0

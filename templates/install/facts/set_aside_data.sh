@@ -132,6 +132,7 @@ find_set_aside_data() {
     wal_file=$(first_wal_file '' "${dir}") || continue
     read_wal_identity "${wal_file}" || continue
     is_local_member_wal "${related_dirs[@]}" || continue
+    [[ ! -e ${dir%/wal}/${DIVERGENCE_MARKER} ]] || continue
     may_have_served "${related_dirs[@]}" || continue
     SET_ASIDE_DIRS+=("${related_dirs[@]}")
     SET_ASIDE_MEMBER_ID=${WAL_MEMBER_ID}

@@ -14,10 +14,13 @@ declare STARTING_DATA
 #     restored       This restore has created it.
 #     other-restore  A move-in has created it from another snapshot or at another revision.
 #     foreign        It belongs to another member.
+#     diverged       It belongs to this member, and differs from that of other members.
 #   Whose data is missing according to the member record: `none`, `member`, or `restored` for that of this restore.
-#   The data that was set aside: `none`, `movable`, `stranded` if the installer cannot move it back, or `other-restore`.
+#   The data that was set aside: `none`, `movable`, `stranded` if the installer cannot move it back, `other-restore`, or
+#   `spent` if this restore's member has served here and its data is gone.
 # Outputs:
-#   keep, move-back, restore or new if the member may start. Otherwise, lost, foreign, stranded or other-restore.
+#   keep, move-back, restore or new if the member may start. Otherwise, lost, foreign, diverged, stranded, spent or
+#   other-restore.
 decide_starting_data() {
   local intent=$1 in_place=$2 missing=$3 set_aside=$4
   if [[ ${missing} == restored || (${missing} == member && ${intent} == continue) ]]; then
@@ -26,6 +29,8 @@ decide_starting_data() {
     printf '%s' "${in_place}"
   elif [[ ${intent} == replace ]]; then
     printf new
+  elif [[ ${in_place} == diverged ]]; then
+    printf diverged
   elif [[ ${in_place} == restored || (${in_place} == member && ${intent} == continue) ]]; then
     printf keep
   elif [[ ${set_aside} == movable ]]; then
@@ -73,6 +78,10 @@ classify_data_in_place() {
   elif has_wal; then
     _class=member
   fi
+  # A restore sets the data of the old cluster aside, whatever it holds.
+  if [[ ${_class} == restored || (${_class} == member && ${CONF[OPERATION]} != restore) ]] && has_diverged_data; then
+    _class=diverged
+  fi
   printf -v "${_result}" '%s' "${_class}"
 }
 
@@ -83,12 +92,28 @@ classify_set_aside_data() {
   local _result=$1 _class=movable
   if ! has_set_aside_data; then
     _class=none
+    if [[ ${CONF[OPERATION]} == restore ]] && has_start_record; then
+      _class=spent
+    fi
   elif ! can_move_data_back; then
     _class=stranded
   elif is_moving_in && is_from_other_move_in "${SET_ASIDE_DIRS[0]}"; then
     _class='other-restore'
   fi
   printf -v "${_result}" '%s' "${_class}"
+}
+
+# Prints the path of the file which records that a restored member may have served on this host.
+# Arguments: the member's decimal ID.
+print_start_record_path() {
+  printf '%s/started-%x' "${HOST_STATE_DIR}" "$1"
+}
+
+# Tests whether the member that this bundle restores may have served on this host before. It must never start from the
+# snapshot again: other hosts may still have what it has acknowledged, and etcd would let both histories serve together.
+has_start_record() {
+  local member_id
+  get_initial_member_id member_id && [[ -e $(print_start_record_path "${member_id}") ]]
 }
 
 # Tests whether this bundle moves data in, but the member here was moved in from another snapshot or by another build.

@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # etcd's write-ahead log (WAL) and the member record. The installer and bundlegen-guard share this code.
 
+# The file in a member's data that keeps it from starting, because a bundle has found that it differs from the others.
+readonly DIVERGENCE_MARKER=bundlegen-diverged
+
 WAL_MEMBER_ID=''            # the decimal member ID in the last WAL that was read; empty if unknown
 WAL_CLUSTER_ID=''           # the decimal cluster ID in that WAL; empty if unknown
 declare -A MEMBER_RECORD=() # the fields of the file `member` in the state directory

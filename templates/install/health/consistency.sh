@@ -1,21 +1,6 @@
 # shellcheck shell=bash
 # Consistency checks. After a cluster has split or a member has lost data, every member still reports itself healthy.
 
-# Finds the lowest revision in the responses to fetch_member_statuses.
-# Arguments: the name of the variable that receives the revision, or an empty string if no member reported one.
-get_lowest_revision() {
-  local result_variable=$1 name member_revision lowest=''
-  for name in "${MEMBERS[@]}"; do
-    parse_member_status "${name}" || continue
-    member_revision=${JSON_FIELDS[header.revision]-}
-    is_uint64 "${member_revision}" || continue
-    if [[ -z ${lowest} ]] || is_greater_decimal "${lowest}" "${member_revision}"; then
-      lowest=${member_revision}
-    fi
-  done
-  printf -v "${result_variable}" '%s' "${lowest}"
-}
-
 # Prints groups of members as " VALUE (NAME NAME) VALUE (NAME)", with each value in hexadecimal.
 # Arguments: the name of an associative array that maps a number to the names of the members that reported it.
 format_member_groups() {
@@ -74,11 +59,11 @@ require_no_revision_regression() {
 # Records the "one-leader" verdict: whether all members follow the same leader.
 # Records the "cluster-id" verdict: whether all members belong to the same cluster.
 report_cluster_consistency() {
-  local attempt name revision
+  local attempt name
   local -A members_by_leader members_by_cluster
   # Members may disagree briefly after an election.
   for attempt in 1 2 3; do
-    fetch_member_statuses
+    fetch_member_statuses "${MEMBERS[@]}"
     members_by_leader=() members_by_cluster=()
     for name in "${MEMBERS[@]}"; do
       if parse_member_status "${name}"; then
@@ -91,7 +76,6 @@ report_cluster_consistency() {
     fi
     sleep 1
   done
-  get_lowest_revision revision
   if ((${#members_by_leader[@]} == 0)); then
     for name in one-leader cluster-id voters; do
       warn_not_checked "${name}" "not checked, because no member reported its status"
@@ -109,7 +93,7 @@ report_cluster_consistency() {
   pass_check_by_default cluster-id "all responding members belong to the same cluster"
   report_voters
   if [[ ${COMPARE_HASHES} != no ]]; then
-    report_data_hashes "${revision}"
+    report_data_hashes
   fi
 }
 
@@ -135,73 +119,19 @@ report_voters() {
   pass_check_by_default voters "all members have started and can vote"
 }
 
-# Records the "hash" verdict: whether all members hold the same data, according to their hashes at one revision.
-# If the hashes cannot be compared, it still fails when the revisions differ by more than a lag explains.
+# Records the "hash" verdict: whether all members hold the same data, down to a single write.
 # etcd 3.4 and 3.5.1 cannot provide the hash, which results in a warning.
-# Arguments: a revision that all members have reached. It is empty if none is known.
+# Call fetch_member_statuses first.
 report_data_hashes() {
-  local revision=$1 attempt name compact_revision members_without_hash mismatch=''
-  local -A members_by_hash compact_revisions
-  # Members compact at slightly different times, and the hash depends on the compacted revision, so retry.
-  for attempt in 1 2 3; do
-    if ((attempt > 1)); then
-      sleep 1
-      fetch_member_statuses
-      get_lowest_revision revision
-    fi
-    if [[ -z ${revision} ]]; then
-      warn_not_checked hash "cannot compare the data: no member reports its revision"
-      return 0
-    fi
-    etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"
-    members_without_hash='' members_by_hash=() compact_revisions=()
-    for name in "${MEMBERS[@]}"; do
-      if parse_hash_response "${HTTP_BODY_BY_MEMBER[${name}]}"; then
-        compact_revision=${JSON_FIELDS[compact_revision]-0}
-        members_by_hash[${JSON_FIELDS[hash]-0}]+=" ${name}"
-        compact_revisions[${compact_revision}]=yes
-      elif [[ ${MEMBER_STATE[${name}]} != silent ]]; then
-        members_without_hash+=" ${name} (HTTP status ${HTTP_STATUS_BY_MEMBER[${name}]:-none});"
-      fi
-    done
-    if ((${#members_by_hash[@]} <= 1 && ${#compact_revisions[@]} <= 1)) \
-      && [[ ${HTTP_BODY_BY_MEMBER[*]} != *compacted* ]]; then
-      break
-    fi
-  done
-  if [[ -n ${members_without_hash} ]] || ((${#compact_revisions[@]} > 1)); then
-    mismatch=$(describe_revision_mismatch)
+  local problem
+  compare_member_data
+  if problem=$(describe_data_difference); then
+    record_divergence hash "${problem}"
+  elif ((${#COMPARED_MEMBERS[@]} == 0)); then
+    warn_not_checked hash "cannot compare the data: no member reports its revision"
+  elif problem=$(describe_uncompared_members); then
+    warn_not_checked hash "cannot compare the data: ${problem}" \
+      "Try again in a minute, or compare the hashes manually: $(print_tool_command etcdctl endpoint hashkv --cluster)"
   fi
-  if [[ -n ${mismatch} ]]; then
-    record_divergence hash "THE MEMBERS HOLD DIFFERENT DATA: ${mismatch}"
-  elif ((${#members_by_hash[@]} > 1 && ${#compact_revisions[@]} > 1)); then
-    warn_not_checked hash "cannot compare the data: the members have compacted to different revisions" \
-      "Try again in a minute: ${CONF[HEALTH_COMMAND]} --cluster"
-  elif ((${#members_by_hash[@]} > 1)); then
-    record_divergence hash \
-      "THE MEMBERS HOLD DIFFERENT DATA at revision ${revision}:$(format_member_groups members_by_hash)"
-  elif [[ -n ${members_without_hash} ]]; then
-    warn_not_checked hash "cannot compare the data of these members:${members_without_hash%;}" \
-      "Compare the hashes manually: $(print_tool_command etcdctl endpoint hashkv --cluster)"
-  fi
-  pass_check_by_default hash "all responding members hold the same data (revision ${revision})"
-}
-
-# Prints two members whose revisions differ by more than a lag explains, or nothing.
-describe_revision_mismatch() {
-  local mismatch
-  local -a compared
-  compare_revisions mismatch compared
-  printf '%s' "${mismatch}"
-}
-
-# Parses the given body of a HashKV response.
-# Globals: JSON_FIELDS
-# Returns: 1 if it is not a valid response.
-parse_hash_response() {
-  local body=$1 compact_revision
-  parse_json "${body}" || return 1
-  # etcd omits fields whose value is zero, but never the header. The compacted revision is -1 before any compaction.
-  compact_revision=${JSON_FIELDS[compact_revision]-0}
-  [[ -n ${JSON_FIELDS[header]-} ]] && is_uint64 "${JSON_FIELDS[hash]-0}" && is_uint64 "${compact_revision#-}"
+  pass_check_by_default hash "all responding members hold the same data (revision ${HASHED_REVISION})"
 }

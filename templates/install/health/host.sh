@@ -193,6 +193,9 @@ health_data() {
   local reason path
   if reason=$(describe_data_loss); then
     record_verdict data failed "etcd must not start here: ${reason}" "$(print_data_loss_hint)"
+  elif has_diverged_data; then
+    PROBLEM_CODE=diverged record_verdict data failed \
+      "etcd must not start here: its data differs from that of other members" "$(print_rejoin_hint)"
   elif has_wal && find_replaced_data_file > /dev/null && sleep 1 && path=$(find_replaced_data_file); then
     # A defragmentation replaces the database, so a single look can be wrong.
     PROBLEM_CODE=replaced-data PROBLEM_PATHS=${path} report_unusable_data_on_disk \

@@ -171,7 +171,7 @@ print_listed_member_facts() {
 # Prints one line of JSON for each member: whether this machine reaches it, and the hash of its data.
 list_peer_facts() {
   local member reachable
-  local -A hashes=() positions=()
+  local -A positions=()
   reachable=$(
     for member in "${MEMBERS[@]}"; do
       if is_peer_port_open "${MEMBER_ADDRESS[${member}]}"; then
@@ -179,22 +179,23 @@ list_peer_facts() {
       fi &
     done
   )
-  MEMBER_STATE=()
+  MEMBER_STATE=() HASH_BY_MEMBER=() PROGRESS_BY_MEMBER=()
   if [[ -n ${reachable} ]]; then
     probe_members "${MEMBERS[@]}"
     if [[ ${COMPARE_HASHES} != no ]]; then
-      fetch_member_statuses
+      fetch_member_statuses "${MEMBERS[@]}"
       for member in "${MEMBERS[@]}"; do
         positions[${member}]=$(print_position_fields "${member}")
       done
-      read_comparable_hashes hashes
+      compare_member_data
     fi
   fi
   for member in "${MEMBERS[@]}"; do
-    printf '{"address": "%s", "isReachable": %s, "isHealthy": %s, "hash": "%s"%s}\n' "${MEMBER_ADDRESS[${member}]}" \
+    printf '{"address": "%s", "isReachable": %s, "isHealthy": %s, "hash": "%s", "lacksWrites": %s%s}\n' \
+      "${MEMBER_ADDRESS[${member}]}" \
       "$(print_json_boolean grep -F " ${member} " <<< "${reachable}")" \
-      "$(print_json_boolean test "${MEMBER_STATE[${member}]-}" = healthy)" "${hashes[${member}]-}" \
-      "${positions[${member}]-}"
+      "$(print_json_boolean test "${MEMBER_STATE[${member}]-}" = healthy)" "${HASH_BY_MEMBER[${member}]-}" \
+      "$(print_json_boolean test "${PROGRESS_BY_MEMBER[${member}]-}" = lacking)" "${positions[${member}]-}"
   done
 }
 
@@ -205,27 +206,6 @@ print_position_fields() {
   if parse_member_status "${member}" && parse_number revision "${JSON_FIELDS[header.revision]-}" \
     && parse_number index "${JSON_FIELDS[raftappliedindex]-}"; then
     printf ', "revision": %d, "appliedIndex": %d' "${revision}" "${index}"
-  fi
-}
-
-# Reads the members' hashes at one revision. Reads none if they have compacted to different revisions.
-# Call fetch_member_statuses first.
-# Arguments: the associative array that receives each hash in hexadecimal, by member.
-read_comparable_hashes() {
-  local -n _hashes=$1
-  local member revision
-  local -A compact_revisions=()
-  get_lowest_revision revision
-  [[ -n ${revision} ]] || return 0
-  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"
-  for member in "${MEMBERS[@]}"; do
-    if parse_hash_response "${HTTP_BODY_BY_MEMBER[${member}]}"; then
-      _hashes["${member}"]=$(printf '%x' "${JSON_FIELDS[hash]-0}")
-      compact_revisions[${JSON_FIELDS[compact_revision]-0}]=yes
-    fi
-  done
-  if ((${#compact_revisions[@]} > 1)); then
-    _hashes=()
   fi
 }
 

@@ -180,6 +180,17 @@ report_leader() {
   record_verdict leader ok "the cluster has a leader (member ${leader_id}); etcd ${version:0:40}"
   METRIC_VALUES[database_bytes]=${JSON_FIELDS[dbsize]-}
   METRIC_VALUES[database_in_use_bytes]=${JSON_FIELDS[dbsizeinuse]-}
+  report_downgrade
+}
+
+# Records the "cluster-version" verdict, which warns while a downgrade is enabled, because that blocks any upgrade.
+# Call has_known_leader first.
+report_downgrade() {
+  local target=${JSON_FIELDS[downgradeinfo.targetversion]-}
+  [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]] || return 0
+  [[ ${target} =~ ^${ETCD_VERSION_PATTERN}$ ]] || target='an earlier version'
+  record_verdict cluster-version warning "a downgrade of etcd to ${target} is enabled" \
+    "Roll back the upgrade on every member, or cancel the downgrade: $(print_tool_command etcdctl downgrade cancel)"
 }
 
 # Prints the health report as a JSON document.

@@ -78,15 +78,17 @@ promote_to_voter() {
 # Globals: sets HEALTH_REASON.
 # Returns: 0 if it is a voting member now, 1 if the caller should retry, 2 if etcd cannot start.
 try_promote_learner() {
-  local member_id healthy_address mismatch request_status=0
+  local member_id healthy_address request_status=0
   if is_expected_etcd_running && probe_local_member \
     && read_member_list_from_any healthy_address "${MEMBERS[@]}" \
     && find_member_id "${LOCAL_PEER_URL}" member_id; then
     if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == learner ]]; then
       # etcd promotes any learner that has the Raft log, even if the log lacks the data from before a restore.
-      mismatch=$(describe_revision_mismatch)
-      if [[ ${mismatch} == "${CONF[HOST]} "* ]]; then
-        HEALTH_REASON="the new member lacks data: ${mismatch}. If that lasts, restore a snapshot of another member"
+      fetch_member_statuses "${MEMBERS[@]}"
+      compare_revisions
+      if [[ ${PROGRESS_BY_MEMBER[${CONF[HOST]}]-} == @(lacking|lagging) ]]; then
+        HEALTH_REASON="the new member lacks data that ${FURTHEST_MEMBER} has."
+        HEALTH_REASON+=' If that lasts, restore a snapshot of another member'
         return 1
       fi
       request_member_change "${healthy_address}" promote "{\"ID\":\"${member_id}\"}" || request_status=$?

@@ -177,22 +177,3 @@ require_old_cluster_stopped() {
       "$(print_stop_hints "${running_members}")"
   fi
 }
-
-# Exits with EXIT_FAILED if the members that serve so far have started from different data. Each member compares itself
-# with those that came before it, so that the last one sees all of them before Kubernetes is connected.
-require_same_revisions() {
-  local mismatch
-  local -a compared
-  if [[ ${HEALTH_LEVEL} != @(member|cluster) ]] || ((${#MEMBERS[@]} == 1)); then
-    return 0
-  fi
-  compare_revisions mismatch compared
-  if [[ -n ${mismatch} ]]; then
-    fail "THE MEMBERS HOLD DIFFERENT DATA: ${mismatch}" "Keep the API servers away from them. $(print_diagnose_hint)"
-  elif ((${#compared[@]} > 1)); then
-    log_info "  the revisions of these members agree: ${compared[*]}"
-  else
-    warn "the members' revisions could not be compared, because fewer than two report theirs" \
-      "Before you start the API servers, run: ${CONF[HEALTH_COMMAND]} --cluster"
-  fi
-}

@@ -17,7 +17,7 @@
 #   leave      Remove this host's member from the cluster.
 
 # Groups of checks that several tasks share. Every task except `leave` runs BASIC_CHECKS.
-readonly BASIC_CHECKS='root tools systemd clock openssl host-keys'
+readonly BASIC_CHECKS='root tools systemd clock openssl host-keys release'
 readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname binaries kubelet kubeadm kubelet-flags kubelet-files
   kubelet-host runtime image-store cri cgroup-driver cgroup-version swap"
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
@@ -45,7 +45,7 @@ declare -rA CHECKS=(
 # The `enroll` verb runs the checks of a first install, so that it finds what the bundle would refuse. It skips only
 # those that need the certificates, the history or the payload, a host without a member, or the bundle's binaries.
 readonly FIRST_INSTALL_CHECKS=${HOST_CHECKS}
-readonly CHECKS_NEEDING_BUNDLE='host-keys source image-file history certificate-names'
+readonly CHECKS_NEEDING_BUNDLE='host-keys release source image-file history certificate-names'
 readonly CHECKS_NEEDING_NEW_HOST='ports quota data-dir data-mount leftovers edits'
 readonly CHECKS_NEEDING_BINARIES='kubelet kubeadm kubelet-flags cri cgroup-driver images sandbox-image'
 
@@ -70,7 +70,8 @@ declare -rA TASK_STEPS=(
   [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units apply_profile
     remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter"
   [move]="${FILE_STEPS} reload_units update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data reload_units require_safe_restart ${RESTART_STEPS}"
+  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data write_start_record reload_units
+    require_safe_restart ${RESTART_STEPS}"
   [adopt]='place_files reload_units apply_profile adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
@@ -134,7 +135,9 @@ wait_for_task_health() {
     fi
   else
     log_info "Waiting for etcd (at most ${SECONDS_TO_WAIT} s) ..."
-    wait_for_etcd_health "${minimum_level}" || fail_unhealthy
+    if ! wait_for_etcd_health "${minimum_level}" && ! has_failed_initial_comparison; then
+      fail_unhealthy
+    fi
   fi
 
   if [[ ${TASK} == configure && ${IS_REVIVING} == no ]]; then
@@ -143,9 +146,6 @@ wait_for_task_health() {
   # Members that ran their bundles at the same time have not seen each other during preflight.
   if is_moving_in; then
     require_old_cluster_stopped
-  fi
-  if [[ ${TASK} == restore ]]; then
-    require_same_revisions
   fi
   if [[ ${TASK} == upgrade ]] && query_etcd_version "${CONF[ADDRESS]}" version; then
     log_info "  this member now runs etcd ${version}"

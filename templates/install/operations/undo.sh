@@ -35,6 +35,7 @@ roll_back_journals() {
   # If the Pod did not exist before or had other data, stop it first, while kubelet is still configured to manage it.
   if [[ ${original_manifest} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
     remove_etcd_pod "${original_manifest}" || return 1
+    remove_unused_start_record
   fi
   if is_runtime_removed_by_rollback; then
     shut_down_runtime || return 1
@@ -125,6 +126,7 @@ roll_back_failed_install() {
   local reason='' cause="First error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
   if [[ ${CONF[OPERATION]} == restore && ${VERB} != prepare ]] && ! is_moving_in; then
     reason='the bundle of a restore never rolls back by itself'
+    stop_uncompared_member || true
   fi
   if [[ -n ${reason} ]] || reason=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then
     TRANSACTION_STATE=none

@@ -53,6 +53,8 @@ remove_obsolete_files() {
     if [[ ${path} == "${POD_MANIFEST}" || ${dropin_text} == *"=${path}"[[:space:]]* ]]; then
       continue
     fi
+    # Only a later release can have installed a file that is not allowed.
+    is_allowed_destination "${path}" || continue
     if is_installed_by_task "${path}" && [[ $(sha256 "${ROOT}${path}") == "${checksum}" ]]; then
       obsolete_paths+=("${path}")
     fi

@@ -159,7 +159,8 @@ SYNOPSIS
 DESCRIPTION
   Compacts the history if the database is nearly full, defragments the local member, and clears the
   NOSPACE alarm once all members have room. Run it on every host, in any order or all at once. The
-  members take turns, and a leader hands over its leadership first.
+  members take turns, and a leader hands over its leadership first. A member with 100 MiB of data or more is stopped
+  meanwhile, so that its clients use the others instead of waiting for it.
 
 OPTIONS
   --scheduled             Do nothing unless there is enough space to gain. The timer uses this.

@@ -43,6 +43,7 @@ do_install() {
   begin_phase health
   wait_for_task_health "${required_health}"
   update_member_record
+  compare_started_member
   label_selinux_tree "${CONF[STATE_DIR]%/*}"
   install_deferred_apply_command
   commit_transaction
@@ -102,11 +103,14 @@ finish_interrupted_run() {
   fi
 }
 
-# Writes the receipt of a committed install and closes its transaction.
+# Writes the receipt of a committed install and closes its transaction. Exits with EXIT_UNHEALTHY if the members hold
+# different data. That is not rolled back, because a rollback could not tell which data is wanted.
 record_install() {
+  local exit_code=${DATA_DIFFERENCE:+${EXIT_UNHEALTHY}}
   offer_next_keys
-  write_receipt 0 installed
+  write_receipt "${exit_code:-0}" installed
   close_transaction
+  [[ -z ${exit_code} ]] || exit "${exit_code}"
 }
 
 # Prints the result of a completed install. Exits if the member's revision is lower than it was before.

@@ -11,7 +11,7 @@ import re
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -89,16 +89,22 @@ def load_installer(control_plane: bool) -> str:
     return script.decode().replace(f"\n{install_script.CALL}", "\n")
 
 
+def start_table(table: Table, installer: str) -> AbstractContextManager[Callable[[str], str]]:
+    """Return :func:`start_scenarios` for a table, whose setup follows the defaults of all tables."""
+    return start_scenarios(
+        installer, _render_defaults(table.control_plane, table.real_effects) + table.setup, table.call
+    )
+
+
 @contextmanager
-def start_table(table: Table, installer: str) -> Iterator[Callable[[str], str]]:
-    """Run a table's setup, and yield a function that returns a scenario's outcome, including any error output."""
-    setup = _render_defaults(table.control_plane, table.real_effects) + table.setup
+def start_scenarios(installer: str, setup: str, call: str) -> Iterator[Callable[[str], str]]:
+    """Run a setup, and yield a function that returns a scenario's outcome, including any error output."""
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "state/bundle").mkdir(parents=True)
         Path(directory, "state/bundle/bundle.conf").touch()
         Path(directory, "table.sh").write_text(f'{installer}{_VOCABULARY}run_table "$@"\n')
         with subprocess.Popen(
-            ["bash", "./table.sh", setup, table.call],
+            ["bash", "./table.sh", setup, call],
             cwd=directory, env=os.environ | {"LC_ALL": "C"}, start_new_session=True, text=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         ) as bash:  # fmt: skip
@@ -106,7 +112,7 @@ def start_table(table: Table, installer: str) -> Iterator[Callable[[str], str]]:
             def decide(scenario: str) -> str:
                 print(scenario, end="\0", file=bash.stdin, flush=True)
                 line = bash.stdout.readline()
-                assert line, f"the setup for {table.call} failed"
+                assert line, f"the setup for {call} failed"
                 return line.strip() or "ok"
 
             yield decide

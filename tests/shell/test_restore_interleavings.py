@@ -1,0 +1,48 @@
+"""Every order of the events of a restore on three hosts, up to a depth. restore_model.py lists the events.
+
+Unless a host is reinstalled, every member that serves has exactly the acknowledged writes. In any case, health reports
+members that serve different data, and a bundle stops its member if, and only if, it differs from the majority.
+"""
+
+import subprocess
+import sys
+
+import pytest
+
+from bundlegen.bundle.install_script import CALL
+from tests.older import PARTS, extract_release
+from tests.support.builds import make_environment
+from tests.support.shell.decision_tables import load_installer
+from tests.support.shell.restore_decisions import start_restore_decisions
+from tests.support.shell.restore_model import Explorer, Site, ViolationError
+
+
+def on_each_host(*events):
+    return [event for event in events for _ in range(3)]
+
+
+RESTORED = [*on_each_host("stop", "preflight", "place", "start", "compare"), "write"]
+ROLLED_BACK = [*RESTORED, *on_each_host("rollback")]
+STOPPED_AGAIN = [*ROLLED_BACK, *on_each_host("stop")]
+STARTING_POINTS = ([], RESTORED, ROLLED_BACK, STOPPED_AGAIN)
+
+
+@pytest.mark.parametrize("depth", [10, pytest.param(14, marks=pytest.mark.long("the same search, but deeper"))])
+def test_no_order_of_events_splits_the_data_unnoticed(depth):
+    with start_restore_decisions(load_installer(False)) as installer:
+        explorer = Explorer(installer)
+        counts = [explorer.explore(explorer.play(Site(), events), depth) for events in STARTING_POINTS]
+    print(f"{sum(counts)} states within {depth} events; health has reported {explorer.detected_splits} splits")
+    # Reinstalled hosts can still cause a split, so the detection was put to the test.
+    assert explorer.detected_splits > 0
+
+
+def test_search_finds_the_split_of_release_0_8(tmp_path):
+    extract_release("0.8.0", tmp_path, *PARTS)
+    code = "from bundlegen.bundle.install_script import build_install_script as build; print(build().decode(), end='')"
+    environment = make_environment(PYTHONPATH=str(tmp_path))
+    script = subprocess.check_output([sys.executable, "-P", "-c", code], env=environment, text=True)
+    with start_restore_decisions(script.removesuffix(CALL)) as installer:
+        explorer = Explorer(installer, is_release_0_8=True)
+        with pytest.raises(ViolationError, match=r"instead of the acknowledged writes .* after: .*delete"):
+            explorer.explore(explorer.play(Site(), STOPPED_AGAIN), 10)
