@@ -37,6 +37,7 @@ from bundlegen.output.directory import remove_unfinished_changes, staging_direct
 from bundlegen.payload.change_payload import ChangePayload, prepare_payload
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
+from bundlegen.plan.hints import list_cancellation_warnings
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import require_snapshot
 from bundlegen.record import files
@@ -169,17 +170,19 @@ def build_change(
         )
         result = _keep_directory(build) if plan.outcome.name == "keep" else _write_directory(build)
         removal_warnings = tuple(_remove_amended_directories(build))
+        # A restore does not depend on any earlier change.
+        cancellations = [] if plan.operation.restores_cluster else list_cancellation_warnings(store.load_history())
 
     if plan.outcome.name == "keep":
         input_warnings = (*map(str, loaded.warnings), *preparation.collect_version_warnings(plan, loaded))
     else:
         input_warnings = preparation.collect_spec_warnings(plan, loaded, payload)
     previous_change = plan.prior_history.latest
-    is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
+    is_confirmed = previous_change is None or history.hosts_that_ran(previous_change) or cancellations
     cas = [ca.sha256_fingerprint for ca in result.record.cas]
     warnings = (*input_warnings, *store_warnings, *result.warnings, *removal_warnings, *snapshot.warnings)
     return result._replace(
-        warnings=tuple(dict.fromkeys(warnings)),
+        warnings=tuple(dict.fromkeys((*warnings, *cancellations))),
         unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
         withdrawn=tuple(change.name for change in amendment.changes),
         notes=(

@@ -116,7 +116,7 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     """Yield notes about changes that no imported receipt confirms.
 
     Importing receipts is optional. If the store has none, the lack of one does not suggest that a change was not run,
-    so these notes never propose to withdraw it.
+    so these notes propose to withdraw only a restore, which would discard data if it were run late.
     """
     plan = result.plan
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
@@ -133,6 +133,11 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     # A restore does not depend on any earlier change.
     if previous and not plan.operation.restores_cluster:
         note = f"if the hosts have not run the previous change ({previous}), run its bundles first"
+        if previous_change is not None and previous_change.operation == "restore":
+            note += (
+                "\nIf you have canceled that restore, do not run it. Instead, build this change again after: "
+                f"{make_withdraw_command(plan.name)} && {make_withdraw_command(previous)}"
+            )
         if uses_receipts:
             note += f"\nIf they have, {format_import_hint(plan.cluster.name, previous)}"
         yield note

@@ -21,7 +21,7 @@ from bundlegen.host_files.receipt_import import (
     reinstate_changes,
 )
 from bundlegen.host_files.receipt_origin import find_namesake_receipts, find_superseded_receipts
-from bundlegen.plan.hints import format_first_change_hint
+from bundlegen.plan.hints import format_first_change_hint, list_cancellation_warnings
 from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, find_open_steps, list_further_steps
 from bundlegen.record.receipts import (
     HostOutcome,
@@ -144,7 +144,7 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
     if contradiction is None and cluster_output is not None:
         contradiction = contradictions.find_output_contradiction(path, history, cluster_output)
     problems += [str(contradiction)] if contradiction else _describe_attempts(graph, evidence, path)
-    notes += _describe_stray_receipts(graph, evidence)
+    notes += [*_describe_stray_receipts(graph, evidence), *list_cancellation_warnings(history)]
     result = result._replace(contradictions=tuple(problems))
     if cluster_output is None:
         record = evidence.records[-1]

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import shlex
+from itertools import takewhile
 from pathlib import Path
 
 from bundlegen.plan.request import format_options, restrict_to_operation, strip_change_selection
 from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 
@@ -48,6 +50,18 @@ def format_withdraw_hint(change: str) -> str:
     therefore always carry this condition.
     """
     return f"if you are sure that no host has run it, withdraw {change}: {make_withdraw_command(change)}"
+
+
+def list_cancellation_warnings(history: History) -> list[str]:
+    """Return a warning if a change was rolled back but not withdrawn, and no host has run a later one."""
+    pending: list[HistoryEntry] = []
+    for change in takewhile(lambda entry: not history.hosts_that_ran(entry), reversed(history.changes)):
+        pending.append(change)
+        if history.is_canceled(change):
+            commands = " && ".join(str(make_withdraw_command(entry.name)) for entry in pending)
+            problem = f"{change.name} was rolled back, but later changes still build on it"
+            return [f"{problem}; unless you will run it again, revert any edits that it made, and run: {commands}"]
+    return []
 
 
 def format_unconfirmed_change_hint(cluster: str, change: str) -> str:

@@ -1,4 +1,4 @@
-"""The steps on the workstation that end every change and every recovery."""
+"""The steps on the workstation that end every change, every rollback and every recovery."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
+from bundlegen.errors import VerificationError
 from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.steps import do_at
 from bundlegen.record.procedure import Step
@@ -14,6 +15,7 @@ from bundlegen.system.invocation import quote_path
 BACKUP_DESCRIPTION: Final = (
     "Back up the store. Keep the backup on another machine, with any downloads or external CA files."
 )
+_WITHDRAWAL_CONDITIONS: Final = {"remove": "Do this only if no member has been removed. Otherwise, finish the change."}
 
 
 def list_completion_steps(change: Outline) -> tuple[Step, ...]:
@@ -22,6 +24,30 @@ def list_completion_steps(change: Outline) -> tuple[Step, ...]:
     return (
         *do_at("workstation", describe_import(has_secrets=has_secrets), kind="import-receipts"),
         *do_at("workstation", BACKUP_DESCRIPTION, kind="back-up-store"),
+    )
+
+
+def list_cancellation_steps(change: Outline) -> tuple[Step, ...]:
+    """Return the steps that end a rollback. Without them, the next change would require or repeat this one."""
+    notes = [_WITHDRAWAL_CONDITIONS.get(change.operation, "Skip this only if you will run the same bundles again.")]
+    if change.edited_fields:
+        notes.append("Then revert this change's edits in `cluster.yaml`.")
+    if change.operation == "replace":
+        host = change.member_hosts[0].name
+        notes.append(
+            f"If the bundle has removed the old member, {host} is no longer in the cluster. In that case, replace it "
+            "again, or delete it from `cluster.yaml` and build with `--by`."
+        )
+    return (
+        *do_at(
+            "workstation",
+            "Import the receipts, if any host has run a bundle.",
+            kind="import-receipts",
+            note=f"This exits with status {VerificationError.exit_code}, because the change is not complete.",
+            exit_codes=(VerificationError.exit_code,),
+        ),
+        *do_at("workstation", "Withdraw the change.", kind="withdraw", note=" ".join(notes)),
+        *do_at("workstation", "Back up the store.", kind="back-up-store"),
     )
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.addresses import format_url_host
 from bundlegen.record import bundle_commands
 from bundlegen.record.schema import ChangeRecord, RecordHost
 
@@ -123,6 +124,11 @@ class Outline:
         """The previous members that are no longer members after the change."""
         remaining = {member.name for member in self.members}
         return tuple(member for member in self.members_before if member.name not in remaining)
+
+    @property
+    def previous_endpoints(self) -> tuple[str, ...]:
+        """The client URLs of the members before the change."""
+        return tuple(f"https://{format_url_host(member.address)}:{self.client_port}" for member in self.members_before)
 
     @property
     def has_new_endpoints(self) -> bool:

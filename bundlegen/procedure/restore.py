@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.addresses import format_url_host
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
@@ -111,14 +110,11 @@ def _reconnect_kubernetes(change: Outline) -> list[Step]:
 def _roll_back(change: Outline) -> list[Step]:
     """Return the steps that put the old data back. Like the restore, they replace the data under Kubernetes."""
     old_members = [host for host in change.member_hosts if change.was_member(host)] or change.members_before
-    old_endpoints = ",".join(
-        f"https://{format_url_host(member.address)}:{change.client_port}" for member in change.members_before
-    )
     set_old_endpoints = do_at(
         "control-planes",
         "Point the API servers at the old members' addresses again.",
         kind="set-endpoints",
-        note=f"Set `--etcd-servers={old_endpoints}` in `{PARKED_MANIFEST}`.",
+        note=f"Set `--etcd-servers={','.join(change.previous_endpoints)}` in `{PARKED_MANIFEST}`.",
     )
     return [
         *_stop_api_servers(change, "the old data"),

@@ -95,7 +95,8 @@ def list_rotate_ca_steps(change: Outline) -> Procedure:
     steps = run_bundles(change, change.member_hosts, _RUN, "install", *options, note=note)
     if change.ca_round in ("1", "now", "renewal"):
         steps += unlisted_control_planes.replace_ca(change)
-    return _assemble(change, steps, preflight_options=options)
+    rollback = [*roll_back(change), *unlisted_control_planes.revert_ca(change)]
+    return _assemble(change, steps, preflight_options=options, rollback=rollback)
 
 
 def list_add_steps(change: Outline) -> Procedure:
@@ -107,7 +108,7 @@ def list_add_steps(change: Outline) -> Procedure:
         *_update_member_lists(change, existing),
         *unlisted_control_planes.set_endpoints(change),
     ]
-    rollback = roll_back_with_bundles(change)
+    rollback = [*unlisted_control_planes.revert_endpoints(change), *roll_back_with_bundles(change)]
     return _assemble(change, steps, new_machines=joining, checked_hosts=[*joining[:1], *existing], rollback=rollback)
 
 
@@ -130,7 +131,8 @@ def list_remove_steps(change: Outline) -> Procedure:
     else:
         steps += run_bundles(change, remaining[:1], "Remove the lost members from the cluster.")
         steps += _update_member_lists(change, remaining[1:])
-    procedure = _assemble(change, steps, checked_hosts=[*leaving[:1], *remaining], rollback=[])
+    rollback = unlisted_control_planes.revert_endpoints(change, "If no member has been removed yet, point")
+    procedure = _assemble(change, steps, checked_hosts=[*leaving[:1], *remaining], rollback=rollback)
     checks = control_planes.check_before_removal(change) if leaving else []
     return procedure.model_copy(update={"preparation": (*procedure.preparation, *checks)})
 
@@ -151,7 +153,13 @@ def list_replace_steps(change: Outline) -> Procedure:
         *_update_member_lists(change, others),
         *unlisted_control_planes.set_endpoints(change),
     ]
-    procedure = _assemble(change, steps, new_machines=[replaced], rollback=roll_back_with_bundles(change))
+    restart = do_on_hosts(
+        [replaced],
+        "If you have stopped the old member, and the bundle has not removed it, start it again.",
+        note="Run `systemctl start kubelet` on the machine that has its data.",
+    )
+    rollback = [*unlisted_control_planes.revert_endpoints(change), *roll_back_with_bundles(change), *restart]
+    procedure = _assemble(change, steps, new_machines=[replaced], rollback=rollback)
     return procedure.model_copy(update={"preparation": (*confirmation, *procedure.preparation)})
 
 

@@ -29,6 +29,19 @@ def set_endpoints(change: Outline) -> list[Step]:
     return [*steps, *edit_stored_config(change)] if steps else []
 
 
+def revert_endpoints(change: Outline, opening: str = "Point") -> list[Step]:
+    """Return the step that reverts :func:`set_endpoints`. Its description starts with ``opening``."""
+    if change.control_planes or not change.has_new_endpoints:
+        return []
+    return do_at(
+        "control-planes",
+        f"{opening} the API servers at the previous members' addresses again.",
+        kind="set-endpoints",
+        note=f"If you have changed them, set `--etcd-servers={','.join(change.previous_endpoints)}` in "
+        f"`{API_SERVER_MANIFEST}` on one host at a time, and the same `endpoints` in the ConfigMap `kubeadm-config`.",
+    )
+
+
 def edit_manifest(change: Outline, manifest: str) -> list[Step]:
     """Return the step that sets the members' addresses in the API servers' manifests, if those change."""
     if change.control_planes or not change.has_new_endpoints:
@@ -93,6 +106,19 @@ def replace_ca(change: Outline) -> list[Step]:
             kind="restart-api-server",
         ),
     ]
+
+
+def revert_ca(change: Outline) -> list[Step]:
+    """Return the step that reverts :func:`replace_ca` if the members no longer accept the new CA after a rollback."""
+    if change.control_planes or change.ca_round != "now":
+        return []
+    return do_at(
+        "control-planes",
+        "If you have replaced the API servers' files, put back the previous ones, and restart the API servers.",
+        kind="copy-credentials",
+        note=f"After the rollback, each member has them in `{layout.PKI_DIR}`: `etcd/ca.crt` and "
+        f"`{'` and `'.join(_CLIENT_FILES)}`.",
+    )
 
 
 def _format_send_command(directory: str, names: Sequence[str], archive: str) -> str:

@@ -65,7 +65,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
         f"At the end, `{layout.HEALTH_COMMAND} --cluster` can confirm that the cluster is healthy."
     )
-    has_plain_rollback = change.procedure.rollback and not change.moves_in
+    has_plain_rollback = any(step.bundle_verb for step in change.procedure.rollback) and not change.moves_in
     bundle_rollback = "Use each bundle's `rollback` command." if has_plain_rollback else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     etcd_tag = change.etcd_image.partition("@")[0].rpartition(":")[2]

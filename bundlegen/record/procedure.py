@@ -42,6 +42,7 @@ StepKind: TypeAlias = Literal[
     "restart-kubelet",
     # After the change.
     "import-receipts",
+    "withdraw",
     "back-up-store",
     # A step that no reader treats specially.
     "other",

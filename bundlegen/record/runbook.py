@@ -137,6 +137,7 @@ def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str
         "copy-files": f"{visit.DRIVE_NOTE} On the workstation, run: "
         f"`cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
         "import-receipts": f"On the workstation, run: `bundlegen reconcile cluster.yaml {drive}`",
+        "withdraw": f"On the workstation, run: `bundlegen withdraw cluster.yaml --change {change.change}`",
         "back-up-store": f"The store is in `{DEFAULT_PKI}/`, and contains the CA key. Include the specification and "
         "its allowed signers. See `bundlegen help backups`.",
     }

@@ -59,6 +59,7 @@ STEP_KINDS: Final[Mapping[StepKind, KindProperties]] = {
     "copy-credentials": KindProperties("own"),
     "restart-kubelet": KindProperties("command"),
     "import-receipts": KindProperties("own", is_implied=True),
+    "withdraw": KindProperties("own", is_implied=True),
     "back-up-store": KindProperties("own", is_implied=True),
     "other": KindProperties("command"),
 }

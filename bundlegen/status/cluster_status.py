@@ -18,7 +18,7 @@ from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.pki.issuance import request_digest
 from bundlegen.pki.validation import parse_chain
-from bundlegen.plan.hints import format_first_change_hint
+from bundlegen.plan.hints import format_first_change_hint, list_cancellation_warnings
 from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
@@ -77,7 +77,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         )
     warnings = (*contradictions.list_clock_warnings(history, clock.now()), *list_ledger_warnings(store, history))
     if contradiction is None:
-        warnings += tuple(list_missing_file_warnings(store, history))
+        warnings += (*list_missing_file_warnings(store, history), *list_cancellation_warnings(history))
     if fork := ChangeGraph(history).find_fork():
         # Only the changes that both sides share are certain.
         history = history.before_change(min(change.entry.number for change in fork))

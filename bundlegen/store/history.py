@@ -144,6 +144,11 @@ class History:
         last = self.find_last_receipts(change)
         return tuple(host for host in change.hosts if host in last and last[host].outcome not in UNDONE_OUTCOMES)
 
+    def is_canceled(self, change: HistoryEntry) -> bool:
+        """Return whether receipts show that an operator has rolled back the change, and that no host still has it."""
+        receipts = self.find_last_receipts(change).values()
+        return any(receipt.outcome == "rolled-back" for receipt in receipts) and not self.hosts_that_ran(change)
+
     def find_last_receipts(self, change: HistoryEntry) -> Mapping[str, ReceiptEntry]:
         """Return the latest receipt of each host that has installed the change or rolled it back."""
         return {entry.host: entry for entry in self._evidence_by_change.get(change.number, ())}

@@ -115,4 +115,4 @@ def test_edit_that_the_steps_cannot_put_into_effect_is_named() -> None:
     procedure = build_procedure(make_change(*RECONFIGURED, edited_fields=fields))
     (step,) = (step for step in procedure.implementation if step.kind == "apply-config")
     assert re.findall(r"`(\S+)` has no effect", step.note) == ["dns"]
-    assert procedure.rollback[-1].kind == "apply-config"
+    assert [step.kind for step in procedure.rollback if step.place == "host"][-1] == "apply-config"
