@@ -62,9 +62,9 @@ class Site:
             shutil.copytree(host.path("/var/lib/bundlegen/shop/receipts"), directory, dirs_exist_ok=True)
         return run_cli(self.change.directory, "reconcile", "cluster.yaml", str(directory)).stdout
 
-    def install_flag(self, section: str, name: str) -> None:
+    def install_flag(self, section: str, name: str, value: str = "2") -> None:
         """Build and install a change that gives a component a flag."""
-        settings = SETTINGS | {section: {"extraArgs": [{"name": name, "value": "2"}]}}
+        settings = SETTINGS | {section: {"extraArgs": [{"name": name, "value": value}]}}
         self.change = self.change.edit_and_build(controlPlane=make_section(settings))
         run_bundle(self.hosts["cp0"], self.change.bundle("cp0"))
 
@@ -143,6 +143,26 @@ def test_misspelled_flag_ends_with_a_working_control_plane(site: Site, section: 
     assert site.read_manifest(COMPONENTS[section]) == manifest
     site.assert_working()
     assert "NOT complete" in site.reconcile()
+
+
+@pytest.mark.parametrize(("name", "value"), [("anonymous-auth", "false"), ("authorization-mode", "Node")])
+def test_api_server_that_fails_its_probes_gets_its_previous_manifest(site: Site, name: str, value: str) -> None:
+    manifest = site.read_manifest("kube-apiserver")
+    site.install_flag("apiServer", name, value)
+    result = run_bundle(site.hosts["cp0"], site.change.bundle("cp0"), "apply-config", expect=13)
+    assert re.search(r"Probe gets status 40[13]", result.stderr)
+    assert site.read_manifest("kube-apiserver") == manifest
+    site.assert_working()
+
+
+def test_health_reports_a_kubeconfig_with_a_wrong_address(site: Site) -> None:
+    plane, path = site.hosts["cp0"], "/etc/kubernetes/scheduler.conf"
+    kubeconfig = plane.read(path)
+    plane.write(path, kubeconfig.replace("10.0.0.21", "10.0.0.6"))
+    result = plane.exec([HEALTH], check=False)
+    plane.write(path, kubeconfig)
+    assert re.search(r"failed +components +kube-scheduler", result.stdout)
+    site.assert_working()
 
 
 @pytest.mark.parametrize("signal", ["INT", "HUP", "KILL"])

@@ -12,7 +12,7 @@ ALLOWED_ADVICE = {
     "print_new_keys_hint": "it repeats the restore that the operator has already chosen",
     "print_steps_to_restore_previous_version": "the cluster is healthy, and the operator asked to reverse an upgrade",
     "print_relocated_data_hint": "the cluster is healthy, and only the operator knows which data is wanted",
-    "check_api_server": "it explains which bundles can switch an API server",
+    "report_other_etcd": "it explains which bundles can switch an API server",
 }
 
 

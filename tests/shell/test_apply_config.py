@@ -9,7 +9,7 @@ import yaml
 from cryptography import x509
 
 from tests.support.shell.decision_tables import assert_decisions
-from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
+from tests.support.shell.linked_control_plane import LinkedControlPlane, add_flags, make_change
 from tests.support.shell.old_control_plane import API_MANIFEST, SETTINGS
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI
 
@@ -53,7 +53,7 @@ def test_refusal_prints_the_lines_that_keep_the_settings(host, site):
     settings = SETTINGS | {"apiServer": {"certSANs": ["new.example.com", "fd00::1"]}}
     change = make_change(2, "configure", settings)
     assert re.search(r"failed +settings.*\n.*audit-log-maxage", host.expect_exit(11, change, "preflight"))
-    assert "install.sh apply-config" in host.expect_exit(0, change)
+    host.expect_exit(0, change)
     before = host.tree(times=True), site.read_stored()
     refusal = site.expect_exit(11, "apply-config")
     assert (host.tree(times=True), site.read_stored()) == before
@@ -77,39 +77,30 @@ def test_refusal_prints_the_lines_that_keep_the_settings(host, site):
     assert host.path(f"{PKI}/apiserver.key").read_bytes() == key
 
 
-def add_flags(component, *flags):
-    arguments = [dict(zip(("name", "value"), flag.split("="), strict=True)) for flag in flags]
-    return SETTINGS | {component: SETTINGS.get(component, {}) | {"extraArgs": arguments}}
-
-
-def read_manifests(host):
-    return {path.name: path.read_text() for path in host.path(API_MANIFEST).parent.iterdir()}
-
-
 def test_manifest_is_put_back_if_its_pod_crashes_or_the_run_is_killed(host, site):
-    manifests = read_manifests(host)
+    manifests = site.read_manifests()
     host.expect_exit(0, make_change(2, "configure", add_flags("scheduler", "misspelled=1")))
     assert "unknown flag: --misspelled" in site.expect_exit(13, "apply-config")
-    assert read_manifests(host) == manifests
+    assert site.read_manifests() == manifests
     assert site.list_outcomes() == ["2-configure apply-config failed"]
 
     host.set_stub("while-it-sleeps-1", "kill -KILL $PPID")
     host.run(f"{CLUSTER_STATE_DIR}/bundle", "apply-config")
-    assert "--misspelled" in read_manifests(host)["kube-scheduler.yaml"]
+    assert "--misspelled" in site.read_manifests()["kube-scheduler.yaml"]
     assert re.search(r"failed +components +kube-scheduler", site.expect_exit(14, "health"))
     site.expect_exit(0, "link")
-    assert read_manifests(host) == manifests
+    assert site.read_manifests() == manifests
     assert site.list_warnings() == set()
 
 
 @variant
 @pytest.mark.parametrize(("signal", "status"), [("INT", 130), ("HUP", 129), ("TERM", 143)])
 def test_signal_puts_the_manifest_of_the_api_server_back(host, site, signal, status):
-    manifests = read_manifests(host)
+    manifests = site.read_manifests()
     host.expect_exit(0, make_change(2, "configure", add_flags("apiServer", "hanging=1")))
     host.set_stub("while-it-sleeps-1", f"kill -{signal} $PPID")
     site.expect_exit(status, "apply-config")
-    assert read_manifests(host) == manifests
+    assert site.read_manifests() == manifests
     site.expect_exit(0, "health", "--wait", "30")
 
 
@@ -147,9 +138,9 @@ def test_upgrade_does_not_take_the_defaults_of_the_previous_kubeadm_for_settings
     host.write("/var/stub/bin/kubeadm", newer_kubeadm)
     settings = SETTINGS | {"kubernetesVersion": "v1.35.0"}
     host.expect_exit(0, make_change(2, "upgrade", settings, KUBERNETES_VERSION="v1.35.0"))
-    manifests = read_manifests(host)
+    manifests = site.read_manifests()
     site.expect_exit(0, "apply-config", "--upgrade")
-    assert (host.read_stub("upgrades"), read_manifests(host)) == ("upgrade apply v1.35.0 --yes\n", manifests)
+    assert (host.read_stub("upgrades"), site.read_manifests()) == ("upgrade apply v1.35.0 --yes\n", manifests)
 
     # Release 0.7 kept no copies.
     shutil.rmtree(host.path(f"{CLUSTER_STATE_DIR}/kubeadm-written"))

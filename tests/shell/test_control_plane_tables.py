@@ -80,7 +80,8 @@ def test_install_changes_files_only_after_the_preflight():
 
 def test_keys_of_a_member_another_cluster_or_a_newer_change_are_not_replaced():
     setup = """
-    isolate check_member check_history check_api_server report_forked_change; given has_api_server_manifest
+    isolate check_member check_history check_api_server report_other_etcd report_forked_change
+    given has_api_server_manifest; real_programs sed tr
     prints installed_conf_value 2; CONF[CHANGE_NUMBER]=2; files member
     """
     table = {
@@ -138,7 +139,7 @@ def test_config_map_is_patched_only_after_a_backup_and_a_rejection_is_not_a_succ
 
 def test_file_of_the_site_is_replaced_only_by_a_complete_copy_and_after_a_backup():
     setup = """
-    RUN_STARTED_AT=0; given flush_paths log_effect; given_programs mkdir cp cat rm; spy_programs mv
+    RUN_STARTED_AT=0; given flush_paths log_effect is_allowed_site_file; given_programs mkdir cp cat rm; spy_programs mv
     readlink() { echo ./file; }
     """
     failures = (

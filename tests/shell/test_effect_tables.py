@@ -123,7 +123,7 @@ def test_first_backup_of_a_file_is_kept_and_flushed_before_it_is_journaled():
 def test_failed_write_of_a_journal_or_a_backup_is_reported():
     setup = """
     files state/transaction/; JOURNAL_DIR=${HOST_STATE_DIR}/transaction RUN_STARTED_AT=0 ORIGINAL_FILES[/key]=backup
-    given_programs cp mv rm; given truncate_torn_journal_line; without is_same_file
+    given_programs cp mv rm; given truncate_torn_journal_line is_allowed_destination; without is_same_file
     """
     calls = ("journal_append out", "save_edited_copy key /key", "restore_original_file /key")
     table = {

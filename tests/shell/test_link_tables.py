@@ -13,7 +13,7 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
     given is_same_host_installed is_same_setting_installed is_control_plane is_api_server_ready has_cluster_access
     given check_static_pods check_proxy; without find_pending_rollback; prints list_generations journal
     VERB=link MEMBERS=(m1 m2); spy replace_site_file replace_manifest link_running_api_server link_stored_config
-    stub finish_step 'show $1'
+    stub finish_step 'show $1'; given passes_probes; real_programs sed
     """
     rest = "link_running_api_server link_stored_config linked"
     refuses_urls = "stub require_current_members '[[ -z $1 ]] || refuse stub'"
@@ -32,7 +32,8 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
         "stub check_proxy 'fail_check problem'": "refused",
         "given is_api_server_parked": "replace_site_file parked",
         "without write_private_file": "refused",
-        "without write_state_file": "unhealthy",
+        "refusing write_record": "refused",
+        "without passes_probes": f"warning replace_site_file {rest}",
         **each_refuses("require_current_members"),
         **{f"{refuses_urls}; prints {source} url": "refused" for source in sources},
         f"{refuses_urls}; prints list_config_endpoints url; without load_stored_config": f"replace_manifest {rest}",
@@ -78,16 +79,16 @@ def test_ca_is_outdated_if_its_file_is_newer_than_the_process():
     assert_control_plane(call, setup, table)
 
 
-def test_rollback_makes_the_api_server_load_the_previous_ca_and_members():
+def test_rollback_makes_the_api_server_use_the_previous_members():
     setup = """
-    isolate roll_back_link_files finish_link_rollback; given is_control_plane; files linked/${LINK_MARKER} old.crt
-    spy touch_ca_file link_files link_running_api_server link_stored_config report_rollback_error
-    MEMBERS=(m1) CA_FILE=ca.crt dir=linked
+    isolate roll_back_link_files has_link_marker finish_link_rollback; given is_control_plane
+    spy restore_site_link link_files link_running_api_server link_stored_config report_rollback_error
+    files linked/${LINK_MARKER}; MEMBERS=(m1) dir=linked
     """
     relink = "link_files link_running_api_server link_stored_config"
     table = {
         "": relink,
-        "ORIGINAL_FILES[ca.crt]=old.crt": f"touch_ca_file {relink}",
+        "without installed_conf_value": "restore_site_link",
         "dir=other": "ok",
         "dir='other linked'": relink,
         "without is_control_plane": "ok",
@@ -98,6 +99,52 @@ def test_rollback_makes_the_api_server_load_the_previous_ca_and_members():
     }
     call = "roll_back_link_files ${dir}; finish_link_rollback; show ${ROLLBACK_HEALTH_ERROR:+error}"
     assert_control_plane(call, setup, table)
+
+
+def test_restored_ca_file_counts_as_new_if_the_api_server_may_have_loaded_the_other_one():
+    setup = """
+    given load_rollback_state keep_edits_since_switch roll_back_link_files reload_systemd remove_unpacked_binaries
+    given is_allowed_site_file has_outdated_ca; without is_runtime_removed_by_rollback has_api_server_ended
+    real_programs touch stat; files linked/${LINK_MARKER} old.crt; stub restore_original_file 'touch -d 2001-01-01 $1'
+    CA_FILE=ca.crt UNDO_LINES=('file 1 ca.crt') ORIGINAL_FILES[ca.crt]=old.crt dir=other
+    """
+    table = {
+        "": "no",
+        "dir=linked": "yes",
+        "without has_outdated_ca": "yes",
+        "without has_outdated_ca; given has_api_server_ended": "no",
+        "dir=linked ORIGINAL_FILES=()": "no",
+    }
+    call = "roll_back_journals ${dir}; ask was_modified_within ca.crt 60"
+    assert_control_plane(call, setup, table, real_effects=True)
+
+
+def test_link_of_the_site_is_restored_from_its_oldest_copy_and_only_with_the_first_bundle():
+    setup = """
+    files {new,old}/${UNLINKED_FLAGS} none/; real_programs cat; ORIGINAL_FILES[${PWD}/state/bundle/bundle.conf]=absent
+    dirs='new old none'
+    """
+    table = {
+        "": "old/unlinked-flags",
+        "dirs=none": "ok",
+        "ORIGINAL_FILES=()": "ok",
+        "given has_switch_journal": "ok",
+    }
+    assert_control_plane("show $(print_site_link ${UNLINKED_FLAGS} ${dirs} || true)", setup, table)
+
+
+def test_config_map_of_the_site_is_restored_only_if_nobody_else_has_edited_it():
+    setup = """
+    given has_cluster_access load_stored_config; stub print_linked_config 'read -r _ rest; echo ${rest}'
+    STORED_CONFIG='linked settings'
+    """
+    table = {
+        "": "replace_stored_config yes",
+        "STORED_CONFIG='site settings'": "yes",
+        "STORED_CONFIG='linked edited'": "no",
+        "without load_stored_config": "no",
+    }
+    assert_control_plane("ask restore_site_config 'site settings'", setup, table)
 
 
 def test_link_fails_if_kubeadm_would_still_use_the_previous_members():
@@ -209,7 +256,7 @@ def test_nothing_but_the_etcd_section_names_the_members_in_a_linked_configuratio
 
 
 def test_only_the_link_verb_marks_the_newest_change_for_a_rollback_of_the_link():
-    setup = "prints list_generations newest; spy_arguments write_state_file; VERB=link"
+    setup = "prints list_generations newest; spy_arguments write_record; VERB=link"
     table = {"": "newest/linked", "VERB=rollback": "ok", "given list_generations": "ok"}
     assert_control_plane("journal_link", setup, table)
 

@@ -10,55 +10,20 @@ assert_control_plane = partial(assert_decisions, control_plane=True)
 def test_manifest_is_recorded_before_it_is_written_and_stays_only_if_its_pod_works():
     setup = """
     isolate replace_manifest; given is_kubelet_running; prints print_component_pid 7; files new; real_programs sha256sum
-    spy save_previous_version write_state_file at_exit overwrite_site_file discard_pending_edit revert_edit_and_wait
+    spy save_previous_version write_record at_exit overwrite_site_file discard_pending_edit revert_edit_and_wait
     spy warn_unconfirmed; stub overwrite_site_file 'show overwrite ${COMPONENT_IN_PROGRESS}'
     """
-    written = "save_previous_version write_state_file at_exit overwrite pod"
+    written = "save_previous_version write_record at_exit overwrite pod"
     table = {
         "": f"{written} discard_pending_edit",
         "without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
-        "without write_state_file": "save_previous_version unhealthy",
+        "refusing write_record": "save_previous_version refused",
         "without is_kubelet_running": "refused",
         "without is_kubelet_running; given print_component_pid": f"{written} warn_unconfirmed",
         "given print_component_pid; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
         "returns is_kubelet_running 0 1; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
     }
     assert_control_plane("replace_manifest pod new; show ${COMPONENT_IN_PROGRESS}", setup, table)
-
-
-def test_new_pod_works_only_if_the_previous_process_has_ended_and_the_new_one_lasts():
-    setup = """
-    given is_component_healthy; without has_crashed_twice_since; prints print_component_pid 8; name=kube-scheduler
-    prints list_host_processes 8; files state/pending-kube-scheduler; stub retry '"${@:3}" || { show $?; return 1; }'
-    """
-    table = {
-        "": "yes",
-        "prints list_host_processes 7": "1 no",
-        "prints list_host_processes 77; prints print_component_pid 77": "yes",
-        "without is_component_healthy": "1 no",
-        "prints list_host_processes 9": "1 no",
-        "prints list_host_processes 9; name=kube-apiserver": "yes",
-        "without is_component_healthy; given has_crashed_twice_since": "2 no",
-    }
-    assert_control_plane("ask wait_for_new_pod ${name} 7 60", setup, table)
-
-
-def test_component_is_healthy_only_if_it_runs_and_answers():
-    setup = """
-    prints print_component_pid 7; given list_process_flags connect_with_credentials; without is_api_server_ready
-    stub read_http_response 'HTTP_STATUS=${answer}'; answer=200 name=kube-scheduler
-    """
-    table = {
-        "": "yes",
-        "answer=500": "no",
-        "answer=403": "yes",
-        "without read_http_response; HTTP_STATUS=200": "no",
-        "without read_http_response; prints list_process_flags --secure-port=0": "yes",
-        "given print_component_pid": "no",
-        "name=kube-apiserver": "no",
-        "name=kube-apiserver; given is_api_server_ready": "yes",
-    }
-    assert_control_plane("ask is_component_healthy ${name}", setup, table)
 
 
 def test_pod_is_given_up_early_only_after_two_crashes_of_its_own():
@@ -79,7 +44,7 @@ def test_pod_is_given_up_early_only_after_two_crashes_of_its_own():
 
 def test_next_run_puts_back_only_its_own_edit_and_only_if_the_pod_does_not_work():
     setup = """
-    given is_kubelet_running log_effect describe_component_failure
+    given is_kubelet_running log_effect describe_component_failure was_modified_within
     without wait_for_new_pod; real_programs sha256sum
     files state/previous/1/kube-apiserver.yaml edited other; spy overwrite_site_file discard_pending_edit
     prints print_api_server_manifest_path edited; prints print_component_pid 8; checksum=$(sha256sum < edited)
@@ -98,6 +63,8 @@ def test_next_run_puts_back_only_its_own_edit_and_only_if_the_pod_does_not_work(
         f"{valid}; given wait_for_new_pod; prints print_api_server_manifest_path other": "warning discard_pending_edit",
         f"{parked}; given wait_for_new_pod": "overwrite_site_file discard_pending_edit",
         parked: "overwrite_site_file discard_pending_edit",
+        f"{valid}; without was_modified_within is_component_working": "warning discard_pending_edit",
+        f"{valid}; without was_modified_within is_kubelet_running; given is_component_working": "discard_pending_edit",
         "record 7 ${checksum%% *} 2": "warning discard_pending_edit",
         "record 7 ${checksum%% *} ../previous/1": "warning discard_pending_edit",
     }
@@ -106,28 +73,24 @@ def test_next_run_puts_back_only_its_own_edit_and_only_if_the_pod_does_not_work(
 
 def test_next_run_settles_the_edit_of_every_component():
     setup = """
-    given is_kubelet_running; without load_pending_edit; spy_arguments revert_edit_and_wait
+    given is_kubelet_running was_modified_within; without load_pending_edit; spy_arguments revert_edit_and_wait
     files state/pending-kube-{controller-manager,scheduler}
     """
     assert_control_plane("settle_pending_edits", setup, {"": "kube-controller-manager kube-scheduler"})
 
 
+def test_record_of_an_edit_expires_after_a_day():
+    setup = """
+    given is_kubelet_running; without load_pending_edit; spy revert_edit_and_wait; real_programs stat touch
+    age() { touch -d "$1 hours ago" state/pending-kube-scheduler; }
+    """
+    table = {"age 23": "revert_edit_and_wait", "age 25": "discard_pending_edit"}
+    assert_control_plane("settle_pending_edits", setup, table)
+
+
 def test_record_of_a_working_manifest_is_gone_for_good_or_the_run_fails():
     table = {"": "rm flush_paths", "rm() { false; }": "unhealthy", "without flush_paths": "rm unhealthy"}
     assert_control_plane("discard_pending_edit pod", "spy_programs rm; spy flush_paths", table, real_effects=True)
-
-
-def test_component_is_asked_at_the_address_on_which_it_listens():
-    setup = """
-    prints print_component_pid 7; stub connect_with_credentials 'echo $1:$2'; real_programs awk sed tail
-    stub read_http_response 'read -r; show ${REPLY}; HTTP_STATUS=200'
-    """
-    table = {
-        "prints list_process_flags --bind-address=10.0.0.1": "10.0.0.1:10259",
-        "prints list_process_flags --bind-address=0.0.0.0": "127.0.0.1:10259",
-        "prints list_process_flags --secure-port=1": "127.0.0.1:1",
-    }
-    assert_control_plane("is_component_healthy kube-scheduler", setup, table)
 
 
 def test_exit_puts_back_only_a_manifest_whose_pod_has_not_worked_yet():
@@ -177,16 +140,16 @@ def test_settings_are_not_compared_unless_the_live_and_the_wanted_ones_are_known
 def test_config_map_is_not_replaced_after_someone_else_has_changed_it():
     setup = """
     isolate store_settings try_storing_settings; given has_other_settings is_config_linked; STORED_CONFIG=old
-    files wanted/stored.yaml state/${WANTED_CONFIG}; PRIVATE_TMP_DIR=.; spy replace_stored_config write_state_file
+    files wanted/stored.yaml state/${WANTED_CONFIG}; PRIVATE_TMP_DIR=.; spy replace_stored_config write_record
     """
     table = {
-        "": "replace_stored_config write_state_file",
-        "without has_other_settings": "write_state_file",
-        "without has_other_settings is_config_linked": "replace_stored_config write_state_file",
+        "": "replace_stored_config write_record",
+        "without has_other_settings": "write_record",
+        "without has_other_settings is_config_linked": "replace_stored_config write_record",
         "stub load_stored_config STORED_CONFIG=other": "unhealthy",
-        "stub load_stored_config STORED_CONFIG=wanted/stored.yaml": "write_state_file",
+        "stub load_stored_config STORED_CONFIG=wanted/stored.yaml": "write_record",
         **{f"without {step}": "unhealthy" for step in ("load_stored_config", "replace_stored_config")},
-        "without write_state_file": "replace_stored_config unhealthy",
+        "refusing write_record": "replace_stored_config refused",
     }
     assert_control_plane("store_settings", setup, table)
 
@@ -194,14 +157,14 @@ def test_config_map_is_not_replaced_after_someone_else_has_changed_it():
 def test_success_is_reported_only_for_components_that_were_seen_to_work():
     setup = """
     isolate upgrade_kubernetes require_working_components finish_step warn_unconfirmed; prints list_components 'a b'
-    given is_kubelet_running is_component_healthy; prints print_component_version v1.34.0
+    given is_kubelet_running wait_for_component; prints print_component_version v1.34.0
     prints print_stored_version v1.33.0; spy_arguments run_kubeadm_upgrade
     """
     table = {
         "": "apply v1.34.0 --yes done",
         "prints print_stored_version v1.34.0": "node done",
         "without run_kubeadm_upgrade": "unhealthy",
-        "given run_kubeadm_upgrade; only_for a is_component_healthy": "unhealthy",
+        "given run_kubeadm_upgrade; only_for a wait_for_component": "unhealthy",
         "given run_kubeadm_upgrade; without is_kubelet_running": "warning unconfirmed",
         "given run_kubeadm_upgrade; prints print_component_version v1.33.0": "warning warning unconfirmed",
     }
@@ -250,3 +213,59 @@ def test_serving_certificate_is_replaced_only_by_one_from_the_same_ca():
         "without write_private_file": "unhealthy",
     }
     assert_control_plane("update_serving_certificate", setup, table)
+
+
+def test_records_of_live_settings_survive_a_rollback_while_a_bundle_and_a_control_plane_remain():
+    setup = """
+    isolate roll_back_journals is_record_of_live_settings; given has_api_server_manifest
+    stub restore_original_file 'show ${1##*/}'; state=${CONF[STATE_DIR]}
+    UNDO_LINES=("absent ${state}/"{${WANTED_CONFIG},${APPLIED_CONFIG},${WRITTEN_DIR}/stored.yaml})
+    """
+    everything = "kubeadm-wanted.yaml kubeadm-applied.yaml stored.yaml"
+    table = {
+        "": "kubeadm-wanted.yaml",
+        "without has_api_server_manifest; given is_api_server_parked": "kubeadm-wanted.yaml",
+        "without has_api_server_manifest": everything,
+        "ORIGINAL_FILES[${state}/bundle/bundle.conf]=absent": everything,
+    }
+    assert_control_plane("roll_back_journals journal", setup, table)
+
+
+def test_file_of_an_unfinished_run_counts_as_written_only_if_it_is_live():
+    setup = """
+    given list_generated_settings; prints list_components pod; PRIVATE_TMP_DIR=.
+    stub write_private_file '[[ $1 != written/* ]] || show $1'; files state/${ATTEMPTED_DIR}/{pod,stored}.yaml
+    files {live,attempted}/{pod,stored}.settings
+    echo same > live/stored.settings; echo same > attempted/stored.settings
+    """
+    assert_control_plane("adopt_attempted_files", setup, {"": "written/stored.yaml", "HOST_STATE_DIR=done": "ok"})
+
+
+def test_next_line_names_each_step_for_which_the_workstation_needs_a_receipt():
+    setup = """
+    given is_same_setting_installed has_link_flags; without is_api_server_restart_needed is_upgrade_due
+    without has_unapplied_settings; spy_arguments print_verb_step; CONF[AFTER_CHANGE]=create verb=install
+    stub list_edited_config_fields 'echo ${edits-}'; declare -gA outcomes=()
+    stub print_step_outcome 'echo ${outcomes[$1]-}'
+    """
+    table = {
+        "": "link",
+        "outcomes[link]=parked": "link",
+        "outcomes[link]=linked": "ok",
+        "CONF[OPERATION]=renew": "ok",
+        "CONF[OPERATION]=renew; given is_api_server_restart_needed": "link",
+        "CONF[CA_ROUND]=1": "ok",
+        "CONF[AFTER_CHANGE]=''": "ok",
+        "CONF+=([AFTER_CHANGE]='' [OPERATION]=adopt)": "link",
+        "verb=link": "ok",
+        "verb=link edits=dns": "apply-config",
+        "verb=link edits=dns outcomes[apply-config]=failed": "apply-config",
+        "verb=link edits=dns outcomes[apply-config]=applied": "ok",
+        "verb=link; given has_unapplied_settings": "apply-config",
+        "verb=link edits=kubernetesVersion outcomes[apply-config]=applied": "apply-config --upgrade",
+        "verb=link edits=kubernetesVersion outcomes[apply-config]=upgraded": "ok",
+        "verb=apply-config edits=dns": "link",
+        "verb=apply-config edits=dns outcomes[link]=linked": "ok",
+        "without is_same_setting_installed": "ok",
+    }
+    assert_control_plane("print_step_after ${verb}", setup, table)

@@ -83,5 +83,8 @@ def test_every_other_control_plane_is_probed():
     CONF[HOST]=cp1 CONTROL_PLANES=(cp1 cp2 cp3) CONTROL_PLANE_ADDRESS=([cp1]=10.0.0.1 [cp2]=10.0.0.2 [cp3]=10.0.0.3)
     prints print_api_server_port 6443
     """
-    table = {"given is_port_open": "cp2 cp3", "only_for 10.0.0.3 is_port_open": "cp3"}
+    table = {
+        "prints identify_listener api-server": "cp2 cp3",
+        "stub identify_listener '[[ $1 == 10.0.0.3 ]] && echo silent || echo none'": "cp3",
+    }
     assert_decisions("show $(list_running_control_planes)", setup, table, control_plane=True)

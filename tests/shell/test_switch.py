@@ -169,7 +169,10 @@ def test_expired_kubernetes_certificate_stops_only_a_move(host, site, payload):
 
 @variant
 def test_health_authenticates_if_the_api_server_refuses_anonymous_requests(host, site, payload):
+    # A site that refuses anonymous requests must replace kubeadm's probes.
+    host.write(API_MANIFEST, host.path(API_MANIFEST).read_text().replace("httpGet:", "tcpSocket:"))
     host.set_stub("api-needs-login", "")
+    host.wait_until(lambda: len(site.list_api_server_starts()) == 2 and host.is_listening(host.address, 6443))
     stop_and_restore(site, payload)
     host.expect_exit(0, payload)
     host.expect_exit(14, payload, "health")

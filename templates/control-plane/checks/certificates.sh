@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # The check of the certificates that Kubernetes itself keeps on a control plane.
 
-# Checks that the certificates of the Kubernetes components on this host have not expired. Before a move, it also warns
-# about those that may expire before the change window.
+# Checks that the certificates of the Kubernetes components on this host have not expired, and that clients accept the
+# API server's. Before a move, it also warns about those that may expire before the change window.
 check_kubernetes_certs() {
   local FAILURE_VERDICT=warning name file expiry now
   if ((EUID != 0)); then
@@ -33,7 +33,24 @@ check_kubernetes_certs() {
         "$(print_kubernetes_renewal_hint "${name}" "${file}")"
     fi
   done < <(list_kubernetes_certs)
+  report_refused_certificate
   pass_check_by_default kubernetes-certs "no certificate of the Kubernetes components has expired"
+}
+
+# Records a verdict if the administrator or kubelet refuses the certificate of the API server on this host.
+report_refused_certificate() {
+  local FAILURE_VERDICT=warning kubeconfig reason hint
+  has_api_server_manifest || return 0
+  if [[ ${VERB} == health ]]; then
+    FAILURE_VERDICT=failed
+  fi
+  for kubeconfig in "${ADMIN_KUBECONFIG}" "${KUBELET_KUBECONFIG}"; do
+    if reason=$(explain_refused_certificate "${kubeconfig}"); then
+      hint="If that file is right, move ${CONF[PKI_DIR]}/apiserver.crt and its key away, and issue a new certificate: "
+      fail_check "${reason}" "${hint}kubeadm init phase certs apiserver --config ${CONF[KUBEADM_CONFIG]}"
+      return 0
+    fi
+  done
 }
 
 # Prints the certificates that the components use, one per line: the name for `kubeadm certs renew`, and the file.

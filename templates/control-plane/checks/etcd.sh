@@ -4,7 +4,7 @@
 # Checks that an existing API server uses this etcd cluster, or that this bundle can switch it. The new certificates
 # would cut it off from any other cluster.
 check_api_server() {
-  local problem hint="Only the bundle of a cluster's first change, built with \`bundlegen restore\`, switches it."
+  local hint
   if [[ -d ${STATIC_POD_DIR} && ! -x ${STATIC_POD_DIR} ]]; then
     record_needs_root api-server "read the manifests"
     return 0
@@ -16,19 +16,36 @@ check_api_server() {
       hint="If it is a static Pod, see the static-pods check."
       hint+=" Otherwise, remove this host from controlPlane.hosts, and connect it manually."
       record_verdict api-server failed \
-        "an API server on this host uses another etcd cluster, and does not run from ${API_SERVER_MANIFEST}" "${hint}"
+        "an API server on this host does not run from ${API_SERVER_MANIFEST}, and lists no member's address" "${hint}"
     else
       record_verdict api-server ok "this host has no API server yet"
     fi
     return 0
   fi
-  problem="the API server on this host uses a different etcd cluster: $(read_api_server_flag etcd-servers)"
-  if is_enrolling; then
-    record_verdict api-server warning "${problem}" "${hint}"
-  elif is_moving_in; then
+  if is_moving_in && ! is_enrolling; then
     report_unswitchable_api_server
   else
-    record_verdict api-server failed "${problem}" "Check that this is the right host. ${hint}"
+    report_other_etcd
+  fi
+}
+
+# Records the `api-server` verdict for an API server that is not known to use this cluster, and will not be switched.
+report_other_etcd() {
+  local severity=failed urls hint
+  urls=$(read_api_server_flag etcd-servers)
+  if is_enrolling; then
+    severity=warning
+  fi
+  if [[ $(classify_configured_etcd) == other ]]; then
+    hint="Only the bundle of a cluster's first change, built with \`bundlegen restore\`, switches it."
+    record_verdict api-server "${severity}" "the API server on this host uses a different etcd cluster: ${urls}" \
+      "Check that this is the right host. ${hint}"
+  else
+    hint="Unless you are moving it from another etcd cluster, check that this host reaches those URLs and the members."
+    hint+=$'\n'"If they are the same cluster, you can also set this in ${API_SERVER_MANIFEST}: "
+    record_verdict api-server "${severity}" \
+      "cannot tell whether the API server's etcd at ${urls} is ${CONF[CLUSTER]}, because one reports no cluster ID" \
+      "${hint}--etcd-servers=$(list_member_client_urls | tr '\n' , | sed -E 's/,$//')"
   fi
 }
 
@@ -107,7 +124,7 @@ is_api_server_about_to_be_cut_off() {
 # Warns before `kubeadm init` if etcd already has the data of a Kubernetes cluster, under any key prefix.
 check_kubernetes_data() {
   local problem
-  if is_control_plane || [[ -n $(list_running_control_planes) ]]; then
+  if is_control_plane || [[ -n $(list_answering_control_planes) ]]; then
     record_not_applicable kubernetes-data "Kubernetes already has a control plane"
   elif has_check_problem etcd || ! find_kubernetes_prefix; then
     record_not_checked kubernetes-data "the members do not all serve reads" "Start them, and check again."

@@ -1,28 +1,45 @@
 # shellcheck shell=bash
-# The commands that the operator must run after an install. They depend on the host's state, not on the type of change.
+# The commands that the operator must run after an install.
 
 readonly ENCRYPTION_HINT="If Secrets are encrypted, the API server also needs its previous encryption configuration."
 
 IS_UPDATE=no # Whether a bundle of this cluster was installed on this host before this run.
 
-# Prints the commands that make Kubernetes use the installed files, or nothing if it already uses them.
+# Prints the next command that this change needs on this host, or nothing if there is none. That command prints the one
+# after it.
 print_next_step() {
-  local introduction='Next, run this command on this host (one control plane at a time):'
   if is_api_server_parked; then
     log_info "The API server on this host was stopped for a restore. Start it when the steps of that restore say so."
-    return 0
+    if has_link_step && [[ -z $(print_step_outcome link) ]]; then
+      print_verb_step link
+    fi
   elif ! has_api_server_manifest; then
     print_bootstrap_step
-    return 0
+  else
+    print_step_after install
   fi
-  if ! has_link_flags "${API_SERVER_MANIFEST}" || is_api_server_restart_needed; then
-    log_info "${introduction} $(print_step_command link)"
+}
+
+# Prints the first of `link` and `apply-config` that is due.
+# Arguments:
+#   The verb that has just finished, and has yet to write its receipt.
+print_step_after() {
+  local verb=$1 step
+  # Any other bundle knows nothing about the steps of the installed change.
+  is_same_setting_installed CHANGE || return 0
+  if [[ ${verb} != link ]] && is_link_due; then
+    print_verb_step link
+  elif [[ ${verb} != apply-config ]] && step=$(print_due_config_step) && [[ -n ${step} ]]; then
+    print_verb_step "${step}"
   fi
-  if is_upgrade_due; then
-    log_info "${introduction} $(print_step_command apply-config --upgrade)"
-  elif has_unapplied_settings; then
-    log_info "${introduction} $(print_step_command apply-config)"
-  fi
+}
+
+# Prints the line that names a later step of this change.
+# Arguments:
+#   The verb with its options.
+print_verb_step() {
+  local step=$1
+  log_info "Next, run this command on this host (one control plane at a time): $(print_step_command "${step}")"
 }
 
 # Prints the command that runs a later step of this change. If this run leaves its receipts on a drive, so does that.
@@ -46,7 +63,7 @@ print_bootstrap_step() {
   local running_host first_host=${CONTROL_PLANES[0]} init_command problem
   local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
   init_command=$(print_init_command)
-  capture_first_line running_host list_running_control_planes
+  capture_first_line running_host list_answering_control_planes
   if [[ -n ${running_host} ]]; then
     log_info "Next, to get this host's join command, run this on ${running_host}: ${join_command}"
     return 0

@@ -3,6 +3,15 @@
 #
 # They are not journaled like the bundle's own files, because restoring a backup would undo the site's later edits.
 
+# Exits with EXIT_FAILED unless the installer may edit a file of the site.
+require_site_file() {
+  local path=$1
+  if ! is_allowed_site_file "${path}"; then
+    log_refused_effect "write '${path}', which is not an allowed destination"
+    exit "${EXIT_FAILED}"
+  fi
+}
+
 # Saves a copy of a file that this run is about to replace. Exits on failure.
 save_previous_version() {
   local file=$1 dir
@@ -20,6 +29,7 @@ save_previous_version() {
 #   The file; the file with the new content.
 overwrite_site_file() {
   local file source=$2 staged_file
+  require_site_file "$1"
   file=$(readlink -f -- "$1")
   # kubelet ignores hidden files in its manifest directory.
   staged_file=${file%/*}/.${file##*/}.bundlegen
@@ -39,13 +49,4 @@ replace_site_file() {
   save_previous_version "${file}"
   overwrite_site_file "${file}" "${source}"
   log_effect "updated ${file}; its previous version is in $(print_previous_versions_dir)"
-}
-
-# Deletes the record of a component's edit, so that no later run reverts it. Exits on failure.
-discard_pending_edit() {
-  local component=$1 record
-  record=$(print_pending_edit_path "${component}")
-  if ! rm -f -- "${record}" || ! flush_paths "${record%/*}"; then
-    die "${EXIT_UNHEALTHY}" "cannot remove ${record}" "Make its file system writable, then run this command again."
-  fi
 }

@@ -18,6 +18,8 @@ signal_host_processes() {
 #   The current path and the new path.
 move_api_server_manifest() {
   local source=$1 destination=$2
+  require_site_file "${source}"
+  require_site_file "${destination}"
   if ! mv -fT -- "${source}" "${destination}" || ! flush_paths "${source%/*}" "${destination%/*}"; then
     die "${EXIT_UNHEALTHY}" "cannot move ${source} to ${destination}" \
       "Make the file system writable, then run this command again."
@@ -30,11 +32,13 @@ move_api_server_manifest() {
 #   1 on failure.
 remove_stacked_etcd_manifest() {
   local manifest=${CONF[STATIC_POD_MANIFEST]}
+  require_site_file "${manifest}"
   rm -f -- "${manifest}" && flush_paths "${manifest%/*}" || return 1
   log_effect "removed ${manifest}, which stops the previous etcd; its data stays in place"
 }
 
 # Sets the modification time of the etcd CA file to the present.
 touch_ca_file() {
+  require_site_file "${CA_FILE}"
   touch -c -- "${CA_FILE}"
 }

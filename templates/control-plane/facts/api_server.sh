@@ -171,18 +171,6 @@ has_member_url() {
   return 1
 }
 
-# Returns 0 if this host has an API server that is not configured for this etcd cluster.
-uses_other_etcd() {
-  # If a bundle of this cluster is installed, the API server may still list only former members.
-  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
-    return 1
-  fi
-  if ! has_api_server_manifest && ! { is_moving_in && is_api_server_parked; }; then
-    return 1
-  fi
-  ! has_member_url "$(read_api_server_flag etcd-servers)"
-}
-
 # Sends a GET request to the API server on this host. If it refuses anonymous requests, the request is repeated with
 # the client certificates on this host, because every authenticated user may read the health endpoints.
 # Arguments:
@@ -252,20 +240,11 @@ get_api_server_etcd_endpoints() {
 # Returns 0 if the etcd CA file has changed since the running API server started. The API server reads that file only
 # at startup, but reads its client certificate for every connection.
 has_outdated_ca() {
-  local pid process_stat='' uptime uptime_ticks now start_ticks modified_at
-  local -a stat_fields
-  pid=$(get_api_server_pid)
-  [[ -n ${pid} && -f ${CA_FILE} ]] || return 1
-  read_text "/proc/${pid}/stat" process_stat 2> /dev/null
-  # Of the fields after the process name, the one at index 19 is the start time, in hundredths of a second since boot.
-  read -r -a stat_fields <<< "${process_stat##*) }"
-  parse_number start_ticks "${stat_fields[19]-}" || return 1
+  local started_at modified_at
+  [[ -f ${CA_FILE} ]] || return 1
+  parse_number started_at "$(print_process_start_time "$(get_api_server_pid)")" || return 1
   parse_number modified_at "$(stat -L -c %Y -- "${CA_FILE}")" || return 1
-  read -r uptime _ < /proc/uptime
-  parse_padded_number uptime_ticks "${uptime/./}" || return 1
-  get_epoch_seconds now
-  # The age is rounded down, so a process that started right after the change never counts as older.
-  ((modified_at > now - (uptime_ticks - start_ticks) / 100))
+  ((modified_at > started_at))
 }
 
 # Returns 0 if the running API server must be restarted to load the etcd CA file. That can wait while the file contains

@@ -9,14 +9,16 @@ declare -rA COMPONENT_SECTIONS=(
   ['kube-scheduler']=scheduler
 )
 
-# The default ports of the components that answer health checks without credentials.
-declare -rA COMPONENT_PORTS=(['kube-controller-manager']=10257 ['kube-scheduler']=10259)
-
 readonly API_SERVER_STOP_SECONDS=120
 readonly API_SERVER_START_SECONDS=420 # After repeated crashes, kubelet delays the start by up to 300 seconds.
 readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
+# A component that runs beside a serving API server passes its probes and takes over its lease well within this time.
+readonly COMPONENT_GRACE_SECONDS=60
 
 HEALTH_REASON='' # What a wait is waiting for. `retry` prints it.
+
+COMPONENT_FAULT=''      # What was last observed of a component that runs but does not work.
+COMPONENT_FAULT_KIND='' # What it has failed at: its `process`, a `probe`, `access` to the API, or its `work`.
 
 # Prints the components that have a manifest on this host, one per line.
 list_components() {
@@ -49,10 +51,14 @@ has_api_server_ended() {
   [[ -z $(list_host_processes kube-apiserver) ]]
 }
 
-# Returns 0 if the API server on this host is ready, or serves but accepts none of this host's credentials.
+# Returns 0 if the API server on this host is ready. If it accepts none of this host's credentials, its probes decide.
 is_api_server_ready() {
   api_server_request /readyz || return 1
-  [[ ${HTTP_STATUS} == 200 ]] || is_access_denied
+  if is_access_denied; then
+    passes_probes kube-apiserver
+  else
+    [[ ${HTTP_STATUS} == 200 ]]
+  fi
 }
 
 # Prints the ID of a component's process, or nothing if it is not running.
@@ -62,27 +68,46 @@ print_component_pid() {
   printf '%s' "${pids%%$'\n'*}"
 }
 
-# Returns 0 if a component is running and reports that it is healthy.
-is_component_healthy() {
-  local component=$1 pid flags address port
-  if [[ ${component} == kube-apiserver ]]; then
-    is_api_server_ready || return 1
-    return 0
+# Returns 0 if a component runs, and the API server has finished starting, even if it refuses every request.
+is_component_up() {
+  local component=$1
+  [[ -n $(print_component_pid "${component}") ]] && api_server_request /readyz && [[ ${HTTP_STATUS} != 5* ]]
+}
+
+# Returns 0 if both a component and the API server have been running for COMPONENT_GRACE_SECONDS.
+has_had_time_to_start() {
+  local component started_at now
+  get_epoch_seconds now
+  for component in "$1" kube-apiserver; do
+    parse_number started_at "$(print_process_start_time "$(print_component_pid "${component}")")" || return 1
+    ((now - started_at >= COMPONENT_GRACE_SECONDS)) || return 1
+  done
+}
+
+# Prints a manifest in block style, as far as this host can. kubeadm writes that style, and kubectl converts any other.
+print_block_manifest() {
+  local manifest=$1 text='' flow_style='\{[^}]|: \[[^]]'
+  [[ -r ${manifest} ]] || return 0
+  read_text "${manifest}" text
+  if [[ ! ${text} =~ ${flow_style} ]] || ! has_command kubectl || ! convert_manifest "${manifest}" 2> /dev/null; then
+    printf '%s' "${text}"
   fi
-  pid=$(print_component_pid "${component}")
-  [[ -n ${pid} ]] || return 1
-  flags=$(list_process_flags "${pid}")
-  parse_number port "$(select_flag_value secure-port <<< "${flags}")" "${COMPONENT_PORTS[${component}]}" || true
-  address=$(select_flag_value bind-address <<< "${flags}")
-  if ((port == 0)); then
-    return 0
-  elif [[ ${address} == @(0.0.0.0|::) || ! ${address} =~ ^[0-9a-fA-F.:]+$ ]]; then
-    address=127.0.0.1
-  fi
-  # These components sign their own certificates, so there is nothing to verify.
-  read_http_response < <(connect_with_credentials "${address}" "${port}" '' '' '' -quiet "${LOCAL_TLS_OPTIONS[@]}" \
-    2> /dev/null <<< $'GET /healthz HTTP/1.0\r\n\r') || return 1
-  [[ ${HTTP_STATUS} == 200 ]] || is_access_denied
+}
+
+# Prints a manifest in any YAML or JSON in block style. With --local, kubectl contacts no server.
+# Returns:
+#   Nonzero if kubectl cannot parse it.
+convert_manifest() {
+  local manifest=$1
+  run_with_time_limit "${COMMAND_TIME_LIMIT}" kubectl patch --local --type merge --patch '{}' --output yaml \
+    --kubeconfig /dev/null --filename - < "${manifest}"
+}
+
+# Prints the flags in a component's manifest, one per line.
+list_component_flags() {
+  local component=$1
+  print_block_manifest "${STATIC_POD_DIR}/${component}.yaml" | flatten_yaml \
+    | sed -nE 's/^spec\.containers\.[0-9]+\.(command|args)\.[0-9]+\t--/--/p'
 }
 
 # Returns 0 if kubelet is running. Otherwise, no edit of a manifest has any effect.
@@ -123,27 +148,18 @@ has_crashed_twice_since() {
   find_exit_cause_in_log "${previous}" > /dev/null && find_exit_cause_in_log "${newest}" > /dev/null
 }
 
-# Prints why a component does not work, or else where to look.
+# Prints why a component does not work, or else where to look. Call is_component_working first.
 describe_component_failure() {
   local component=$1 error
   if error=$(find_component_exit_cause "${component}"); then
     printf 'It has exited with: %s' "${error}"
+  elif [[ -n ${COMPONENT_FAULT} ]]; then
+    printf '%s' "${COMPONENT_FAULT}"
   elif error=$(find_pod_start_error "${component}" 400); then
     printf 'kubelet has failed to start its Pod: %s' "${error}"
   else
     printf '%s' "${API_SERVER_LOG_HINT/kube-apiserver/${component}}"
   fi
-}
-
-# Prints the names of the other control planes whose API server port is open, one per line.
-list_running_control_planes() {
-  local name port
-  port=$(print_api_server_port)
-  for name in "${CONTROL_PLANES[@]}"; do
-    if [[ ${name} != "${CONF[HOST]}" ]] && is_port_open "${CONTROL_PLANE_ADDRESS[${name}]}" "${port}"; then
-      printf '%s\n' "${name}"
-    fi
-  done
 }
 
 # Returns 0 if this bundle upgrades Kubernetes, and the API server on this host is older.

@@ -6,6 +6,8 @@ readonly WANTED_CONFIG=kubeadm-wanted.yaml   # That of the installed bundle.
 readonly APPLIED_CONFIG=kubeadm-applied.yaml # That which was last applied to this control plane, if it is known.
 # This directory has the manifests and the stored configuration as kubeadm has written them, without the site's edits.
 readonly WRITTEN_DIR=kubeadm-written
+# While `apply-config` has not finished, this one has the same files as it has set out to write them.
+readonly ATTEMPTED_DIR=kubeadm-attempted
 readonly WRITTEN_FILES=(kube-{apiserver,controller-manager,scheduler}.yaml stored.yaml)
 
 IS_KUBEADM_FILE_EDITED=no # Whether the site has edited kubeadm's configuration file on this control plane.
@@ -15,13 +17,17 @@ print_previous_versions_dir() {
   printf '%s/previous/%(%Y%m%dT%H%M%SZ)T-%d' "${HOST_STATE_DIR}" "${RUN_STARTED_AT}" "$$"
 }
 
-# Returns 0 if a configuration has other Kubernetes settings than those last applied, apart from the version.
+# Returns 0 if a configuration has other Kubernetes settings than those last applied, apart from the version, or
+# if an unfinished `apply-config` may have replaced a manifest.
 # Arguments:
 #   Optionally, another configuration file than that of the installed bundle.
 has_unapplied_settings() {
   local wanted=${1:-${HOST_STATE_DIR}/${WANTED_CONFIG}} applied
   applied=$(print_applied_config_path)
   [[ -f ${wanted} && -f ${applied} ]] || return 1
+  if compgen -G "${HOST_STATE_DIR}/${ATTEMPTED_DIR}/kube-*.yaml" > /dev/null; then
+    return 0
+  fi
   [[ $(list_config_settings < "${wanted}") != "$(list_config_settings < "${applied}")" ]]
 }
 

@@ -20,9 +20,7 @@ send_old_etcd_request() {
   host=$(address_of_url "${OLD_ETCD_URL}")
   format_http_request request "${host}" "${port}" "${method}" "${url_path}" "${body}"
   if [[ ${OLD_ETCD_URL} == http://* ]]; then
-    # shellcheck disable=SC2016 # The inner shell expands its own arguments.
-    exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2" && cat >&3 && exec cat <&3' \
-      _ "${host}" "${port}" <<< "${request}" 2> /dev/null 9>&-
+    connect_without_tls "${host}" "${port}" <<< "${request}"
   fi
   if [[ ${host} == *:* || ${host} != *[!0-9.]* ]]; then
     name_option=-verify_ip

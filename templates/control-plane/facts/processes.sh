@@ -20,6 +20,23 @@ list_host_processes() {
   done
 }
 
+# Prints when a process has started, in seconds since 1970. Its age is rounded down, so that a process that started
+# right after a change never counts as older.
+# Arguments:
+#   The process ID. Nothing is printed if it is empty, or if the process has ended.
+print_process_start_time() {
+  local pid=$1 process_stat='' uptime uptime_ticks now start_ticks
+  local -a stat_fields
+  read_text "/proc/${pid:-none}/stat" process_stat 2> /dev/null
+  # Of the fields after the process name, the one at index 19 is the start time, in hundredths of a second since boot.
+  read -r -a stat_fields <<< "${process_stat##*) }"
+  parse_number start_ticks "${stat_fields[19]-}" || return 0
+  read -r uptime _ < /proc/uptime
+  parse_padded_number uptime_ticks "${uptime/./}" || return 0
+  get_epoch_seconds now
+  printf '%d' "$((now - (uptime_ticks - start_ticks) / 100))"
+}
+
 # Prints the flags on the command line of a process as --NAME=VALUE, one per line, however they were written.
 # Arguments:
 #   The process ID. Nothing is printed if it is empty, or if the process has ended.

@@ -46,9 +46,7 @@ list_config_settings() {
 #   1 if kubectl cannot parse the manifest.
 list_pod_settings() {
   local component=$1 manifest=$2
-  # kubectl prints any YAML or JSON in block style. With --local, it contacts no server.
-  run_with_time_limit "${COMMAND_TIME_LIMIT}" kubectl patch --local --type merge --patch '{}' --output yaml \
-    --kubeconfig /dev/null --filename - < "${manifest}" | list_named_fields \
+  convert_manifest "${manifest}" | list_named_fields \
     | awk -F '\t' -v component="${component}" -v section="${COMPONENT_SECTIONS[${component}]}" '
       { path = $1; value = substr($0, length($1) + 2) }
       { sub("^spec\\.containers\\[" component "\\]", "container", path) }

@@ -117,15 +117,15 @@ report_member_list() {
   pass_check_by_default member-list "the installed bundle has the members that etcd lists"
 }
 
-# Records the "components" verdict: whether the controller manager and the scheduler work. They exit when they lose the
-# API server for a while, so it is a failure only if a log shows another cause.
+# Records the "components" verdict: whether each component passes its own probes, whether the controller manager and
+# the scheduler can reach the API server and renew or follow their leases, and whether kubelet's server answers.
 # Globals:
 #   Sets HAS_PENDING_STEP.
 report_components() {
-  local component cause
+  local component endpoint host
   for component in $(list_pending_edits); do
     warn_check "an interrupted run has replaced the manifest of ${component}, and has not seen the new Pod work" \
-      "To keep the edit if it works, and otherwise undo it, run that command again, or this host's bundle."
+      "To settle that edit, run that command again, or this host's bundle."
   done
   if ! has_api_server_manifest; then
     record_not_applicable components "no API server runs on this host"
@@ -135,18 +135,34 @@ report_components() {
     return 0
   fi
   for component in $(list_components); do
-    if [[ ${component} == kube-apiserver ]] || is_component_healthy "${component}"; then
-      continue
-    fi
-    HAS_PENDING_STEP=yes
-    cause=$(describe_component_failure "${component}")
-    if find_component_exit_cause "${component}" > /dev/null; then
-      fail_check "${component} does not work" "${cause}"$'\n'"Its settings are in ${STATIC_POD_DIR}/${component}.yaml."
-    else
-      warn_check "${component} does not work, although kubelet may be about to restart it" "${cause}"
+    if ! is_component_working "${component}"; then
+      HAS_PENDING_STEP=yes
+      report_component_fault "${component}"
     fi
   done
+  endpoint=$(print_kubeconfig_endpoint "${KUBELET_KUBECONFIG}")
+  host=$(address_of_url "${endpoint}")
+  if [[ -n ${endpoint} && $(identify_listener "${host}" "${endpoint##*:}") != api-server ]]; then
+    warn_check "${KUBELET_KUBECONFIG} names ${endpoint}, where no API server answers this host" \
+      "$(print_kubeconfig_hint "${KUBELET_KUBECONFIG}")"
+  fi
+  if ! has_verdict components && ! has_command kubectl; then
+    record_not_checked components "the components pass their probes, but their leases cannot be read" "Install kubectl."
+  fi
   pass_check_by_default components "the components that have a manifest on this host work"
+}
+
+# Records the verdict for a component that does not work beside a ready API server. The others exit when they lose the
+# API server for a while, so it is only a warning while a restart can explain it. Call is_component_working first.
+report_component_fault() {
+  local component=$1 cause
+  cause=$(describe_component_failure "${component}")
+  if [[ ${COMPONENT_FAULT_KIND} == access || (${component} == kube-apiserver && ${COMPONENT_FAULT_KIND} == probe) ]] \
+    || has_had_time_to_start "${component}" || find_component_exit_cause "${component}" > /dev/null; then
+    fail_check "${component} does not work" "${cause}"$'\n'"Its settings are in ${STATIC_POD_DIR}/${component}.yaml."
+  else
+    warn_check "${component} does not work, although kubelet may be about to restart it" "${cause}"
+  fi
 }
 
 # Checks the containerd that the bundles provide, if they do.

@@ -26,7 +26,7 @@ print_move_phase() {
     printf switched
   elif has_journal_entry "${HOST_STATE_DIR}/transaction" switched; then
     printf stopped
-  elif [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] || has_member_url "$(read_api_server_flag etcd-servers)"; then
+  elif [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf || $(classify_configured_etcd) == same ]]; then
     return 1
   elif has_api_server_manifest; then
     printf pending

@@ -44,7 +44,7 @@ repeat_preflight_with_keys() {
 # Returns:
 #   1 if a journal is damaged or any step failed.
 roll_back_journals() {
-  local entry details
+  local entry details has_newer_ca=no
   ROLLBACK_ERROR_COUNT=0
   load_rollback_state "$@"
   if [[ -n ${DAMAGED_JOURNAL} ]]; then
@@ -57,10 +57,13 @@ roll_back_journals() {
     keep_stacked_etcd_stopped || return 1
   fi
   keep_edits_since_switch
+  if has_loaded_newer_ca "$@"; then
+    has_newer_ca=yes
+  fi
   for entry in "${UNDO_LINES[@]}"; do
     details=${entry#* }
     case ${entry%% *} in
-      file | absent) restore_original_file "${details##* }" ;;
+      file | absent) is_record_of_live_settings "${details##* }" || restore_original_file "${details##* }" ;;
       folder) remove_empty_dir "${details}" ;;
       runtime) clear_runtime_state_dir "${details}" ;;
       image) undo_import "${details}" ;;
@@ -68,6 +71,10 @@ roll_back_journals() {
       *) ;; # Other entries are informational.
     esac
   done
+  if [[ ${has_newer_ca} == yes ]]; then
+    # The backup has its old time, which would hide from has_outdated_ca that the file has changed.
+    touch_ca_file
+  fi
   roll_back_link_files "$@" || true
   reload_systemd || warn "systemctl daemon-reload failed"
   remove_unpacked_binaries
@@ -83,6 +90,9 @@ roll_back_journals() {
 wait_for_etcd_after_rollback() {
   finish_link_rollback
   start_api_server_after_rollback
+  if has_api_server_manifest && has_unapplied_settings; then
+    log_info "Next, run this command on this host to apply the previous settings: ${INSTALLED_COMMAND} apply-config"
+  fi
 }
 
 # Exits with EXIT_WRONG_HOST if another host's bundle is installed here. Runs before every rollback and uninstall.
@@ -109,14 +119,15 @@ require_safe_rollback() {
   fi
   load_rollback_state "$@"
   for path in "${CONF[PKI_DIR]}/etcd/ca.crt" "${ETCD_CLIENT_CERT_PREFIX}".{crt,key}; do
-    if [[ ${ORIGINAL_FILES[${path}]-} == absent ]]; then
+    if [[ ${ORIGINAL_FILES[${path}]-} == absent ]] && is_needed_after_rollback "${path}" "$@"; then
       refuse "the API server on this host needs ${path}, which would be removed" \
         "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
         "$(print_reset_hint)"
     fi
   done
   previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
-  if [[ -n ${previous_cert} ]] && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
+  if [[ ${previous_cert:-absent} != absent ]] \
+    && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
     refuse "the previous client certificate has expired, so the API server would lose access to etcd" \
       "Renew the certificate instead. On the workstation, run: bundlegen renew cluster.yaml ${CONF[HOST]}"
   fi

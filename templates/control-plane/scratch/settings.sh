@@ -172,7 +172,25 @@ collect_written_settings() {
       write_private_file "written/${name}.yaml" cat -- "${dir}/${name}.yaml"
     fi
   done
+  adopt_attempted_files
   list_generated_settings written 2> /dev/null || true
+}
+
+# Copies to the directory `written` each file that an unfinished `apply-config` has put in place, because that run may
+# have ended before it could record that. Call list_live_settings first.
+adopt_attempted_files() {
+  local file name dir=${PRIVATE_TMP_DIR}
+  for file in "${HOST_STATE_DIR}/${ATTEMPTED_DIR}"/*.yaml; do
+    [[ -f ${file} ]] || return 0
+    write_private_file "attempted/${file##*/}" cat -- "${file}"
+  done
+  list_generated_settings attempted 2> /dev/null || return 0
+  for name in $(list_components) stored; do
+    file=${dir}/attempted/${name}.settings
+    if [[ -f ${file} && $(< "${file}") == "$(< "${dir}/live/${name}.settings")" ]]; then
+      write_private_file "written/${name}.yaml" cat -- "${dir}/attempted/${name}.yaml"
+    fi
+  done
 }
 
 # Writes the four versions to the private directory. Call load_stored_config first.

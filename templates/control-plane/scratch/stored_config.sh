@@ -34,26 +34,20 @@ print_cluster_access_hint() {
     printf 'Install kubectl.'
   elif [[ ! -f ${ADMIN_KUBECONFIG} ]]; then
     printf 'Create the file: kubeadm init phase kubeconfig admin --config %s' "${CONF[KUBEADM_CONFIG]}"
+  elif [[ ${HEALTH_REASON} == *Forbidden* ]]; then
+    printf 'Check that the authorization settings in %s include RBAC. ' "${API_SERVER_MANIFEST}"
+    printf 'Any manifests that bundlegen has replaced are in %s/previous.' "${HOST_STATE_DIR}"
   else
     printf 'If %s has expired, run: kubeadm certs renew admin.conf' "${ADMIN_KUBECONFIG}"
   fi
 }
 
-# Runs kubectl on the ConfigMap, and writes its output to kubectl.out in the private directory.
+# Does the same as run_kubectl for the ConfigMap.
 # Arguments:
 #   The verb; its options.
-# Globals:
-#   Sets HEALTH_REASON on failure.
-# Returns:
-#   1 on failure.
 run_kubectl_on_config() {
-  local verb=$1 errors
-  if ! errors=$(write_private_file kubectl.out run_with_time_limit "${COMMAND_TIME_LIMIT}" kubectl "${verb}" \
-    configmap kubeadm-config "${@:2}" --namespace kube-system --request-timeout 10s \
-    --kubeconfig "${WORKING_KUBECONFIG}" --cache-dir "${PRIVATE_TMP_DIR}/cache" 2>&1); then
-    HEALTH_REASON=${errors##*$'\n'}
-    return 1
-  fi
+  local verb=$1
+  run_kubectl "${WORKING_KUBECONFIG}" kube-system "${verb}" configmap kubeadm-config "${@:2}"
 }
 
 # Reads the ConfigMap through the API server on this host or, because its certificate may lack this host's address,
@@ -70,6 +64,8 @@ load_stored_config() {
       STORED_CONFIG_VERSION=${output%% *} STORED_CONFIG=${output#* }
       return 0
     fi
+    # Another control plane would hide that this one refuses the administrator.
+    [[ ${HEALTH_REASON} != *@(Forbidden|Unauthorized|'must be logged in')* ]] || break
   done
   return 1
 }

@@ -7,13 +7,20 @@
 # This file in the directory of a journal makes its rollback include the link. An entry would do, but the installers
 # of earlier releases call a journal with an unknown entry damaged.
 readonly LINK_MARKER=linked
+# These files next to it have the flags and the stored configuration that `link` has first replaced.
+readonly UNLINKED_FLAGS=unlinked-flags
+readonly UNLINKED_CONFIG=unlinked-config
 
 # Records that the `link` verb is about to change something for the newest change. Exits on failure.
+# Arguments:
+#   Optionally, UNLINKED_FLAGS or UNLINKED_CONFIG, and the text that is about to be replaced.
 journal_link() {
-  local dir
+  local name=${1-} text=${2-} dir
   capture_first_line dir list_generations
-  if [[ ${VERB} == link && -n ${dir} ]] && ! write_state_file "${dir}/${LINK_MARKER}" ''; then
-    die "${EXIT_UNHEALTHY}" "cannot write to ${dir}" "Free up disk space, then run this command again."
+  [[ ${VERB} == link && -n ${dir} ]] || return 0
+  write_record "${dir}/${LINK_MARKER}" ''
+  if [[ -n ${name} && ! -e ${dir}/${name} ]]; then
+    write_record "${dir}/${name}" "${text}"$'\n'
   fi
 }
 
@@ -33,12 +40,17 @@ require_current_members() {
   fi
 }
 
-# Replaces the manifest of a working API server, and puts the previous one back unless the new one works.
+# Replaces the manifest of an API server that is ready, and puts the previous one back unless the new one works.
 # Arguments:
 #   The file with the new manifest.
 replace_api_server_manifest() {
   local source=$1
-  replace_manifest kube-apiserver "${source}"
+  if passes_probes kube-apiserver; then
+    replace_manifest kube-apiserver "${source}"
+  else
+    warn "the API server already fails its probes, so they cannot judge its new link" "${COMPONENT_FAULT}"
+    replace_idle_manifest "${source}"
+  fi
 }
 
 # Replaces the manifest of an API server that is stopped, is failing or is being rolled back. Its previous link is no
@@ -62,7 +74,7 @@ link_files() {
       die "${EXIT_PREFLIGHT}" "cannot edit the etcd flags in ${manifest} safely, so it was not changed" \
         "$(print_manifest_edit_hint "${manifest}")"
     fi
-    journal_link
+    journal_link "${UNLINKED_FLAGS}" "$(list_api_server_flags "${manifest}" | sed -nE 's/^--etcd-/&/p')"
     "${replace}" "${PRIVATE_TMP_DIR}/linked.yaml"
   fi
   if [[ ! -f ${config} ]] || is_config_linked < "${config}"; then
@@ -128,6 +140,6 @@ try_linking_stored_config() {
   elif [[ ${VERB} == link ]]; then
     require_current_members "$(list_config_endpoints <<< "${STORED_CONFIG}")"
   fi
-  journal_link
+  journal_link "${UNLINKED_CONFIG}" "${STORED_CONFIG}"
   replace_stored_config "${config}"
 }

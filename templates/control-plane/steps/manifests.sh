@@ -6,14 +6,16 @@
 readonly KUBELET_RESTART_SECONDS=30 # systemd restarts a failed kubelet after 10 seconds.
 readonly INTERRUPTED_POD_SECONDS=60 # The Pod of an earlier run has had time to start already.
 readonly SETTLE_SECONDS=5           # Some settings make a component exit just after it has begun to serve.
+readonly PENDING_EDIT_SECONDS=86400 # After that, the failure of a Pod is no evidence against the edit.
 
 COMPONENT_IN_PROGRESS='' # The component whose manifest this run has replaced, until its Pod works.
+WAS_ADMIN_LOCKED_OUT=no  # Whether the administrator could not use the API server even before its manifest was replaced.
 
 # Replaces the manifest of a component, and waits until its new Pod works. Exits with EXIT_FAILED if it does not.
 # Arguments:
 #   The component; the file with the new manifest.
 # Globals:
-#   Sets COMPONENT_IN_PROGRESS.
+#   Sets COMPONENT_IN_PROGRESS and WAS_ADMIN_LOCKED_OUT.
 replace_manifest() {
   local component=$1 source=$2 manifest=${STATIC_POD_DIR}/$1.yaml pid checksum copies cause
   pid=$(print_component_pid "${component}")
@@ -22,11 +24,12 @@ replace_manifest() {
     die "${EXIT_PREFLIGHT}" "kubelet is not running, so nothing would restart ${component} with a new manifest" \
       "Start it, and then run this command again: systemctl start kubelet"
   fi
+  if [[ ${component} == kube-apiserver ]] && is_admin_locked_out; then
+    WAS_ADMIN_LOCKED_OUT=yes
+  fi
   save_previous_version "${manifest}"
   checksum=$(sha256sum < "${source}") copies=$(print_previous_versions_dir)
-  if ! write_state_file "$(print_pending_edit_path "${component}")" "${pid:-none} ${checksum%% *} ${copies##*/}"; then
-    die "${EXIT_UNHEALTHY}" "cannot write to ${HOST_STATE_DIR}" "Free up disk space, then run this command again."
-  fi
+  write_record "$(print_pending_edit_path "${component}")" "${pid:-none} ${checksum%% *} ${copies##*/}"
   COMPONENT_IN_PROGRESS=${component}
   at_exit revert_edit_in_progress
   overwrite_site_file "${manifest}" "${source}"
@@ -51,13 +54,23 @@ replace_manifest() {
 # Arguments:
 #   The component; the ID of the previous process, or `none`; the time limit in seconds.
 # Returns:
-#   Nonzero if that does not happen in time, or if the new Pod keeps crashing.
+#   Nonzero if that does not happen in time, or if the new Pod keeps failing.
 wait_for_new_pod() {
   local component=$1 previous_pid=$2 seconds=$3
-  HEALTH_REASON="waiting for kubelet to stop ${component}"
+  HEALTH_REASON="waiting for kubelet to stop ${component}" COMPONENT_FAULT=''
   retry "${API_SERVER_STOP_SECONDS}" 1 has_process_ended "${component}" "${previous_pid}" || return 1
+  wait_for_component "${component}" "${seconds}"
+}
+
+# Waits until a component works.
+# Arguments:
+#   The component; the time limit in seconds.
+# Returns:
+#   Nonzero if that does not happen in time, or if it keeps failing.
+wait_for_component() {
+  local component=$1 seconds=$2 FAULTY_SECONDS=0 LAST_ATTEMPT_SECONDS=0
   HEALTH_REASON="waiting for ${component} to become healthy"
-  retry "${seconds}" 1 judge_new_pod "${component}"
+  retry "${seconds}" 1 judge_component "${component}"
 }
 
 # Returns 0 unless a component runs as a given process.
@@ -68,19 +81,38 @@ has_process_ended() {
   [[ $'\n'$(list_host_processes "${component}")$'\n' != *$'\n'"${pid}"$'\n'* ]]
 }
 
-# Returns 0 if a component works, 1 if it may still do so, and 2 if it has kept crashing since its record was written.
-judge_new_pod() {
-  local component=$1 pid record
+# Makes one attempt for wait_for_component.
+# Globals:
+#   Changes FAULTY_SECONDS, which is how long the component has been up without working, and LAST_ATTEMPT_SECONDS.
+# Returns:
+#   0 if the component works, 1 if it may still do so, and 2 if waiting is of no use.
+judge_component() {
+  local component=$1 pid record interval=$((RETRY_ELAPSED_SECONDS - LAST_ATTEMPT_SECONDS))
+  LAST_ATTEMPT_SECONDS=$((RETRY_ELAPSED_SECONDS))
   pid=$(print_component_pid "${component}") record=$(print_pending_edit_path "${component}")
-  if is_component_healthy "${component}"; then
+  if is_component_working "${component}" && ! has_locked_out_admin "${component}"; then
     # The API server is ready only after it has started completely.
-    [[ ${component} != kube-apiserver ]] || return 0
+    if [[ ${component} == kube-apiserver || ! -f ${record} ]]; then
+      return 0
+    fi
     sleep "${SETTLE_SECONDS}"
     has_process_ended "${component}" "${pid}" || return 0
+  elif [[ ${COMPONENT_FAULT_KIND} == probe && ${HTTP_STATUS} == 401 ]]; then
+    # Unlike 403, this status does not depend on the RBAC rules, which are loaded after the start.
+    return 2
   elif [[ -f ${record} ]] && has_crashed_twice_since "${component}" "${record}"; then
     return 2
+  elif is_component_up "${component}"; then
+    FAULTY_SECONDS=$((FAULTY_SECONDS + interval))
+    ((FAULTY_SECONDS < COMPONENT_GRACE_SECONDS)) || return 2
   fi
   return 1
+}
+
+# Returns 0 if a component is the API server, and the administrator can no longer use it.
+has_locked_out_admin() {
+  local component=$1
+  [[ ${component} == kube-apiserver && ${WAS_ADMIN_LOCKED_OUT} == no ]] && is_admin_locked_out
 }
 
 # Puts a component's previous manifest back, unless someone else has edited the new one. Exits if it cannot be written.
@@ -135,7 +167,11 @@ revert_edit_in_progress() {
 settle_pending_edits() {
   local component
   for component in $(list_pending_edits); do
-    is_kubelet_running || return 0
+    if ! was_modified_within "$(print_pending_edit_path "${component}")" "${PENDING_EDIT_SECONDS}"; then
+      expire_pending_edit "${component}"
+      continue
+    fi
+    is_kubelet_running || continue
     log_info "An earlier run did not see ${component} work with its new manifest. Checking that first."
     if load_pending_edit "${component}" && is_pending_edit_in_place \
       && [[ ${EDITED_MANIFEST} != "${PARKED_API_SERVER_MANIFEST}" ]] \
@@ -145,4 +181,14 @@ settle_pending_edits() {
       revert_edit_and_wait "${component}"
     fi
   done
+}
+
+# Deletes the record of an old edit, and leaves it to the operator to revert the edit if the component does not work.
+expire_pending_edit() {
+  local component=$1
+  if load_pending_edit "${component}" && is_pending_edit_in_place && ! is_component_working "${component}"; then
+    warn "${component} does not work, and has the manifest of a run that was interrupted more than a day ago" \
+      "If that edit is the cause, put the previous manifest back: cp ${PREVIOUS_MANIFEST} ${EDITED_MANIFEST}"
+  fi
+  discard_pending_edit "${component}"
 }

@@ -22,6 +22,9 @@ update_serving_certificate() {
   elif [[ ! -f ${CONF[PKI_DIR]}/ca.key ]] || ! is_signed_by_ca "${CONF[PKI_DIR]}/ca.crt" "${cert_file}"; then
     warn "these names have no effect, because this host lacks the CA key for the API server's certificate: ${missing}" \
       "Have its CA add them to ${cert_file:-that certificate}."
+  elif ! is_allowed_site_file "${cert_file}"; then
+    warn "these names have no effect, because the API server's certificate is outside ${CONF[PKI_DIR]}: ${missing}" \
+      "Add them to ${cert_file} with the tool that issued it."
   elif write_private_file serving.crt print_serving_certificate "${cert_file}" "${key_file}" "${missing}"; then
     replace_site_file "${cert_file}" "${PRIVATE_TMP_DIR}/serving.crt"
   else

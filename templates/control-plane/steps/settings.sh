@@ -64,6 +64,33 @@ exclude_edited_kubeadm_file() {
   fi
 }
 
+# Records the files that this run is about to write, so that no later run takes their settings for the site's own.
+# Call collect_settings first. Exits on failure.
+# Arguments:
+#   Components, or `stored` for the ConfigMap.
+record_attempted_files() {
+  local name dir=${PRIVATE_TMP_DIR}
+  for name in "$@"; do
+    [[ -f ${dir}/live/${name}.settings ]] || continue
+    # This keeps what adopt_attempted_files has found out from the record that is replaced next.
+    if [[ -f ${dir}/attempted/${name}.yaml && -f ${dir}/written/${name}.yaml ]]; then
+      keep_written_file "${dir}/written/${name}.yaml"
+    fi
+    if has_other_settings "${name}"; then
+      write_record "${HOST_STATE_DIR}/${ATTEMPTED_DIR}/${name}.yaml" "$(< "${dir}/wanted/${name}.yaml")"$'\n'
+    fi
+  done
+}
+
+# Returns 0 if a rollback must leave a file as it is, because it records settings that stay live until `apply-config`
+# runs again. Call load_rollback_state first.
+is_record_of_live_settings() {
+  local path=$1
+  [[ ${path} == "${CONF[STATE_DIR]}"/@("${WRITTEN_DIR}"/*|"${APPLIED_CONFIG}") ]] || return 1
+  [[ ${ORIGINAL_FILES["${CONF[STATE_DIR]}/bundle/bundle.conf"]-} != absent ]] || return 1
+  has_api_server_manifest || is_api_server_parked
+}
+
 # Replaces the manifests whose settings change, one at a time. Exits with EXIT_FAILED if a new one does not work.
 replace_manifests() {
   local component names
@@ -90,9 +117,8 @@ store_settings() {
     fi
     keep_written_file "${stored}"
   fi
-  if ! write_state_file "${HOST_STATE_DIR}/${APPLIED_CONFIG}" "$(< "${HOST_STATE_DIR}/${WANTED_CONFIG}")"$'\n'; then
-    die "${EXIT_UNHEALTHY}" "cannot write to ${HOST_STATE_DIR}" "Free up disk space, then run this command again."
-  fi
+  write_record "${HOST_STATE_DIR}/${APPLIED_CONFIG}" "$(< "${HOST_STATE_DIR}/${WANTED_CONFIG}")"$'\n'
+  discard_attempted_files
 }
 
 # Makes one attempt to replace the ConfigMap's configuration.
@@ -121,8 +147,7 @@ require_working_components() {
     return 0
   fi
   for component in $(list_components); do
-    HEALTH_REASON="waiting for ${component} to become healthy"
-    if ! retry "${API_SERVER_START_SECONDS}" 1 is_component_healthy "${component}"; then
+    if ! wait_for_component "${component}" "${API_SERVER_START_SECONDS}"; then
       die "${EXIT_UNHEALTHY}" "${component} does not work" "$(describe_component_failure "${component}")" \
         "Remove the cause, and then run this command again."
     fi

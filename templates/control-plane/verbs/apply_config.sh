@@ -19,6 +19,7 @@ do_apply_config() {
     if [[ -f ${HOST_STATE_DIR}/${APPLIED_CONFIG} ]] && ! has_unapplied_settings; then
       require_working_components
       finish_step "${outcome}" "The control plane on this host is healthy."
+      print_step_after apply-config
       return 0
     fi
   fi
@@ -29,8 +30,10 @@ do_apply_config() {
   require_accepted_loss
   # An upgrade writes every manifest anyway. Before it, the newer kubeadm's defaults may not suit the older components.
   if [[ ${UPGRADES_KUBERNETES} == no ]] || has_unapplied_settings; then
+    record_attempted_files "${COMPONENTS[@]}"
     replace_manifests
   fi
+  record_attempted_files stored
   update_serving_certificate
   store_settings
   if [[ ${UPGRADES_KUBERNETES} == yes ]]; then
@@ -42,6 +45,7 @@ do_apply_config() {
       "Before you use it with kubeadm, compare it with ${wanted}."
   fi
   finish_step "${outcome}" "${result}"
+  print_step_after apply-config
 }
 
 # Exits unless the API server is ready, and the ConfigMap and the installed bundle's configuration can be read.

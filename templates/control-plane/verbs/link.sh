@@ -30,6 +30,7 @@ do_link() {
   link_running_api_server
   link_stored_config
   finish_step linked "The API server and kubeadm use the current members of ${CONF[CLUSTER]}."
+  print_step_after link
 }
 
 # Exits if a working API server would restart, although it could reach no member with the installed certificates.

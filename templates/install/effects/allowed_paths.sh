@@ -64,6 +64,9 @@ readonly ALLOWED_DESTINATIONS=(
   '/usr/local/lib/bundlegen/.+'
 )
 
+# On a control plane, `link` and `apply-config` may also edit these files of the site.
+readonly ALLOWED_SITE_FILES='/etc/kubernetes/manifests/kube-(apiserver|controller-manager|scheduler)\.yaml'
+
 # Tests whether the installer may write or remove a file at the given absolute path.
 is_allowed_destination() {
   local path=$1 pattern
@@ -74,6 +77,27 @@ is_allowed_destination() {
     fi
   done
   return 1
+}
+
+# Tests whether a control plane's installer may edit or move the file at the given absolute path.
+is_allowed_site_file() {
+  local path=$1
+  [[ ${path} =~ ^${ALLOWED_SITE_FILES}$ ]] || is_allowed_destination "${path}"
+}
+
+# Tests whether a rollback may return a path to its state in ORIGINAL_FILES. Outside the allowed destinations, it may
+# change only a kubelet configuration, which releases 0.1 and 0.2 could install anywhere.
+is_allowed_rollback_path() {
+  local path=$1 file=${ROOT}$1 backup=${ORIGINAL_FILES[$1]-}
+  if is_allowed_destination "${path}"; then
+    return 0
+  elif [[ ${backup} == absent && ! -e ${file} && ! -L ${file} ]]; then
+    return 0
+  elif [[ -f ${file} ]]; then
+    is_same_file "${file}" "${backup}" || grep -qx 'kind: KubeletConfiguration' -- "${file}"
+  else
+    grep -qsx 'kind: KubeletConfiguration' -- "${backup}"
+  fi
 }
 
 # etcd data is never moved from or to these directories. The first pattern also covers their subdirectories.

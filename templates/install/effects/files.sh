@@ -95,13 +95,15 @@ remove_files() {
 }
 
 # Returns a path to the state recorded in ORIGINAL_FILES: restores the backup, or deletes a file that did not exist.
-# The allowed destinations are not checked, because older bundles may have installed files elsewhere.
 # Returns: 1, after printing an error, on failure.
 restore_original_file() {
   local path=$1
   local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
     report_rollback_error "no journal records the previous state of '${path}'"
+    return 1
+  elif ! is_allowed_rollback_path "${path}"; then
+    report_rollback_error "refusing to restore '${path}', which is not an allowed destination"
     return 1
   fi
   rm -rf -- "${staged_file}"
@@ -151,7 +153,7 @@ save_edited_copy() {
 write_state_file() {
   local file=$1 content=$2 dir=${1%/*} leftover
   local staged_file=${dir}/.bundlegen-note.$$
-  if [[ ${file} != "${HOST_STATE_DIR}"/?* && ${file} != /?*.prom ]]; then
+  if [[ (${file} != "${HOST_STATE_DIR}"/?* || ${file#"${HOST_STATE_DIR}"} == */../*) && ${file} != /?*.prom ]]; then
     log_refused_effect "write ${file}, which is neither a state file nor a metrics file"
     return 1
   fi

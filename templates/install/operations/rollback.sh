@@ -10,10 +10,15 @@ PENDING_VERB=none      # The verb that was interrupted: rollback or uninstall.
 ROLLBACK_TARGET=''     # --to: the newest change to keep.
 ASSUME_YES=no          # --yes: do not ask for confirmation.
 
-# Asks on the terminal whether to continue, and exits with EXIT_USAGE unless the answer is "yes".
+# Asks on the terminal whether to do what the verb does, and exits with EXIT_USAGE unless the answer is "yes".
 ask_for_confirmation() {
-  local answer=''
-  printf 'Type yes to continue: ' > /dev/tty
+  local answer='' action
+  case ${VERB} in
+    stop) action='stop etcd on' ;;
+    rollback) action='roll back' ;;
+    *) action='stop etcd and uninstall' ;;
+  esac
+  printf 'Type yes to %s %s: ' "${action}" "${CONF[HOST]}" > /dev/tty
   IFS= read -r answer < /dev/tty || true
   [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "the ${VERB} was not confirmed; nothing was changed"
 }
@@ -70,6 +75,7 @@ run_rollback() {
     return 0
   fi
   require_intact_journals "$@"
+  require_allowed_rollback_paths
   keep_open_database
   # When only repairs are rolled back, their change remains installed.
   if [[ ${outcome} != repair-undone ]]; then
@@ -95,6 +101,18 @@ run_rollback() {
     log_info "Done: this host is as it was before."
   fi
   report_kept_host_keys
+}
+
+# Exits if the rollback would change a file outside the allowed destinations. Call load_rollback_state first.
+require_allowed_rollback_paths() {
+  local path
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    if ! is_allowed_rollback_path "${path}"; then
+      refuse "a journal names ${path}, which this installer is not allowed to change" \
+        "If a later release has installed that file, run: ${INSTALLED_COMMAND} ${VERB/#install/uninstall}" \
+        "Otherwise, restore the journals in ${HOST_STATE_DIR} from a backup."
+    fi
+  done
 }
 
 # Saves manually edited files, then adds an "undo" entry to the given journals, oldest first. Exits on failure.

@@ -17,9 +17,16 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI, 
 ANCHOR = "    - kube-apiserver\n"
 
 
+def add_flags(component, *flags, settings=SETTINGS):
+    """Return the settings with other ``extraArgs`` for a component. Each flag is written as NAME=VALUE."""
+    arguments = [dict(zip(("name", "value"), flag.split("="), strict=True)) for flag in flags]
+    return settings | {component: settings.get(component, {}) | {"extraArgs": arguments}}
+
+
 def make_change(number, operation, settings=SETTINGS, **conf):
     """Return the control plane's payload of a change that does not move a cluster in."""
-    name = f"{number}-{operation}" if number > 1 else operation
+    name = f"{number}-{operation}" if number > 1 or operation != "create" else operation
+    conf.setdefault("AFTER_CHANGE", "create" if number > 1 else "")
     return make_move_in_payload(settings, OPERATION=operation, CHANGE=name, CHANGE_NUMBER=str(number), **conf)
 
 
@@ -73,9 +80,6 @@ class LinkedControlPlane(OldControlPlane):
 
     def add_flag(self, flag):
         self.write_manifest(self.read_manifest().replace(ANCHOR, f"{ANCHOR}    - {flag}\n"))
-
-    def read_stored(self):
-        return yaml.safe_load(self.host.read_stub("stored-config"))
 
     def edit_stored(self, **fields):
         self.host.set_stub("stored-config", yaml.safe_dump(self.read_stored() | fields, allow_unicode=True))

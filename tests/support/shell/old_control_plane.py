@@ -127,6 +127,20 @@ class OldControlPlane:
         self.run("/tmp/etcdutl", "snapshot", "restore", snapshot, "--data-dir=/tmp/new/data", *bump)
         self._start_etcd("new", NEW_URL, "/tmp/new/data", 2390)
 
+    def start_empty_cluster(self) -> None:
+        """Start the new cluster without a snapshot."""
+        self._start_etcd("new", NEW_URL, "/tmp/new/data", 2390)
+
+    def connect_to_new_cluster(self, url: str) -> None:
+        """Connect the API server and kubeadm to the new cluster by hand, with files of the site's own."""
+        pki = f"{PKI}/site"
+        self._write_key_pair("one", f"{pki}/api", ADDRESS)
+        files = {"caFile": f"{pki}/ca.crt", "certFile": f"{pki}/api.crt", "keyFile": f"{pki}/api.key"}
+        starts = len(self.list_api_server_starts())
+        self._run_kubeadm({"external": {"endpoints": [url], **files}})
+        self.host.wait_until(lambda: len(self.list_api_server_starts()) > starts)
+        self.host.wait_until(lambda: self.host.is_listening(ADDRESS, 6443))
+
     def remove_new_cluster(self) -> None:
         self.run("/bin/bash", "-c", "kill -9 $(< /tmp/new/pid); rm -r /tmp/new/data")
         self.host.wait_until(lambda: not self.host.is_listening(MEMBER_ADDRESS, 2379))
@@ -142,8 +156,11 @@ class OldControlPlane:
         """Write a key pair of the Kubernetes CA to the PKI directory. A negative number of days makes it expired."""
         self._write_key_pair("kubernetes", f"{PKI}/{name}", ADDRESS, days)
 
+    def write_kubeconfig(self, name: str, endpoint: str) -> None:
+        self.host.write(f"/etc/kubernetes/{name}.conf", f"clusters:\n- cluster:\n    server: https://{endpoint}\n")
+
     def start_peer(self) -> None:
-        """Open the API server's port on the other control plane."""
+        """Open the API server's port on the other control plane, as one that is starting does."""
         code = f"import socket, time; s = socket.create_server(('{PEER_ADDRESS}', 6443)); time.sleep(600)"
         self.host.spawn("peer", "-c", code)
         self.host.wait_until(lambda: self.host.is_listening(PEER_ADDRESS, 6443))
@@ -151,6 +168,13 @@ class OldControlPlane:
     def list_api_server_starts(self) -> list[str]:
         """Return the etcd endpoints with which the API server has started, oldest first."""
         return self.host.read_stub("api-starts").split()
+
+    def read_manifests(self) -> dict[str, str]:
+        """Return the manifests that kubelet reads, which are those whose names do not start with a dot."""
+        return {path.name: path.read_text() for path in self.host.path(API_MANIFEST).parent.glob("[!.]*")}
+
+    def read_stored(self) -> Any:
+        return yaml.safe_load(self.host.read_stub("stored-config"))
 
     def read_files(self) -> dict[str, tuple[str, ...]]:
         return {path: entry for path, entry in self.host.tree().items() if path.startswith("etc/kubernetes")}
@@ -168,7 +192,8 @@ class OldControlPlane:
             shutil.copy(binary, self.host.path("/tmp"))
         self.host.write("/var/stub/bin/kubeadm", _KUBEADM)
         self.host.write("/var/stub/bin/kubectl", _KUBECTL).chmod(0o755)
-        self.host.write("/etc/kubernetes/admin.conf", "    server: https://k8s.example.com:6443\n")
+        for name in ("admin", "controller-manager", "scheduler"):
+            self.write_kubeconfig(name, f"{ADDRESS}:6443")
         self.host.write("/etc/hosts", "127.0.0.1 localhost\n")
         for address in (MEMBER_ADDRESS, PEER_ADDRESS):
             self.run("/bin/ip", "address", "add", f"{address}/24", "dev", "lo")
@@ -187,6 +212,7 @@ class OldControlPlane:
         pki = f"/tmp/{cluster}"
         flags += f" --data-dir={data_dir} --listen-client-urls={url} --advertise-client-urls={url}"
         flags += f" --listen-peer-urls=http://127.0.0.1:{peer_port} --heartbeat-interval=20 --election-timeout=100"
+        flags += f" --initial-cluster-token={cluster}"
         if url.startswith("https"):
             flags += f" --cert-file={pki}/server.crt --key-file={pki}/server.key"
             flags += f" --client-cert-auth --trusted-ca-file={pki}/ca.crt"
