@@ -11,6 +11,7 @@ from typing import Final, Unpack
 
 from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
+from bundlegen.procedure import address_change
 from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.procedure.steps import StepOptions, do_on_hosts, expect_line, run_bundles
 from bundlegen.record.blocks import WILDCARD
@@ -58,8 +59,12 @@ def check_before_removal(change: Outline) -> list[Step]:
 
 
 def install_files(change: Outline) -> list[Step]:
-    """Return the step that runs the control planes' bundles."""
-    return run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles.")
+    """Return the step that runs the control planes' bundles, and those by hand on the ones with a new address."""
+    return [
+        *address_change.set_addresses(change),
+        *run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles."),
+        *address_change.move_kubernetes(change),
+    ]
 
 
 def link(change: Outline, kind: StepKind, description: str = LINK_DESCRIPTION) -> list[Step]:
@@ -117,7 +122,19 @@ def apply_config(change: Outline) -> list[Step]:
     return _run_after_install(change, hosts, description, *words, kind="apply-config", note=" ".join(notes))
 
 
-def reapply_previous_config(change: Outline) -> list[Step]:
+def finish_rollback(change: Outline) -> list[Step]:
+    """Return the steps that make Kubernetes use the previous state after all bundles have been rolled back."""
+    return [*address_change.move_back(change), *_load_previous_ca(change), *_reapply_previous_config(change)]
+
+
+def _load_previous_ca(change: Outline) -> list[Step]:
+    """Return the step that a bundle's rollback cannot do, because the members still had the new CA at that time."""
+    hosts = [host for host in change.control_plane_hosts if host.after and change.ca_round == "now"]
+    command = format_installed_command(change.cluster, "link")
+    return do_on_hosts(hosts, "Make the API servers load the previous CA.", command, kind="restart-api-server")
+
+
+def _reapply_previous_config(change: Outline) -> list[Step]:
     """Return the step that reverts :func:`apply_config` after the bundles have been rolled back."""
     note = (
         "Kubernetes keeps its version. If the host's installer is now too old for this command, put back the files in "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bundlegen import layout
-from bundlegen.procedure.control_planes import reapply_previous_config
+from bundlegen.procedure.control_planes import finish_rollback
 from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_on_hosts, run_bundles
 from bundlegen.record.blocks import WILDCARD
@@ -39,5 +39,5 @@ def roll_back(change: Outline) -> list[Step]:
             note=" ".join(sorted(notes)),
             expected_output=(WILDCARD, ROLLED_BACK_LINE),
         ),
-        *reapply_previous_config(change),
+        *finish_rollback(change),
     ]

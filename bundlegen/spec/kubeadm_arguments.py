@@ -16,6 +16,18 @@ def get_extra_args(configuration: Mapping[str, Any], component: str) -> Any:
     return section.get("extraArgs") if isinstance(section, dict) else None
 
 
+def get_flag_values(configuration: Mapping[str, Any], component: str) -> dict[str, str]:
+    """Return the value of each flag in a component's ``extraArgs``. Those of a repeated flag are joined by commas."""
+    arguments = get_extra_args(configuration, component)
+    if isinstance(arguments, dict):
+        return {str(name): str(value) for name, value in arguments.items()}
+    values: dict[str, list[str]] = {}
+    for item in arguments if isinstance(arguments, list) else ():
+        if isinstance(item, dict):
+            values.setdefault(str(item.get("name")), []).append(str(item.get("value", "")))
+    return {name: ",".join(items) for name, items in values.items()}
+
+
 def list_link_flags(configuration: Mapping[str, Any]) -> list[str]:
     """Return the flags of the link to etcd that the API server's ``extraArgs`` name."""
     arguments = get_extra_args(configuration, "apiServer")

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
+from bundlegen import layout
 from bundlegen.addresses import InvalidValueError, invalid_value_error
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding, did_you_mean
-from bundlegen.spec.kubeadm_arguments import COMPONENTS, get_extra_args, list_link_flags
+from bundlegen.spec.kubeadm_arguments import COMPONENTS, get_extra_args, get_flag_values, list_link_flags
 from bundlegen.spec.types import validate_image_repository, validate_image_tag
 
 if TYPE_CHECKING:
@@ -43,6 +44,9 @@ _FIELDS_SINCE_V1BETA4: Final = (
 PASSED_FIELDS: Final = (*_FIELDS, *_FIELDS_SINCE_V1BETA4)
 """The ClusterConfiguration fields that ``clusterConfiguration`` passes to kubeadm."""
 _MAPPING_FIELDS: Final = (*COMPONENTS, "dns", "networking")
+_PROBED_PORTS: Final = {"apiServer": "6443", "controllerManager": "10257", "scheduler": "10259"}
+"""The ports in kubeadm's probes (kubernetes cmd/kubeadm/app/phases/controlplane/manifests.go)."""
+_ENDS_POD: Final = "so kubelet would end the Pod every few minutes"
 
 
 def check_endpoint(cluster: Cluster) -> Iterator[SpecFinding]:
@@ -101,6 +105,43 @@ def check_link_flags(cluster: Cluster) -> Iterator[SpecFinding]:
         yield SpecFinding((*_CONFIGURATION, "apiServer", "extraArgs"), message, hint, is_warning=True)
 
 
+def check_harmful_flags(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Warn about flags with which a component fails kubeadm's probes, or the administrator cannot use the API.
+
+    They are no errors, because a site may have patched its probes, or may authorize requests in another way.
+    """
+    if cluster.control_plane is None:
+        return
+    addresses = {host.address for host in cluster.control_planes}
+    for component in COMPONENTS:
+        flags = get_flag_values(cluster.control_plane.cluster_configuration, component)
+        problems = [*_list_api_server_problems(flags, addresses)] if component == "apiServer" else []
+        if flags.get("secure-port", port := _PROBED_PORTS[component]) != port:
+            problems.append((f"sets secure-port, but kubeadm's probes use port {port}, {_ENDS_POD}", "remove it"))
+        for message, remedy in problems:
+            hint = f"{remedy}; apply-config puts the previous manifest back if the new one does not work"
+            yield SpecFinding((*_CONFIGURATION, component, "extraArgs"), message, hint, is_warning=True)
+
+
+def _list_api_server_problems(flags: Mapping[str, str], addresses: set[str]) -> Iterator[tuple[str, str]]:
+    """Yield the message and the remedy for each harmful flag that only the API server has."""
+    if flags.get("anonymous-auth", "").lower() in ("false", "f", "0"):
+        remedy = "remove it, and allow anonymous requests only for /livez and /readyz with authentication-config"
+        yield f"turns off anonymous-auth, but kubeadm's probes are anonymous, {_ENDS_POD}", remedy
+    modes = flags.get("authorization-mode", "RBAC").split(",")
+    if "AlwaysAllow" in modes:
+        message = f"has the authorization-mode AlwaysAllow, which refuses kubeadm's anonymous probes, {_ENDS_POD}"
+        yield message, "use Node,RBAC"
+    elif "RBAC" not in modes:
+        yield "has no RBAC in authorization-mode, which locks out the administrator and the probes", "use Node,RBAC"
+    # These are the wildcard addresses, not a socket of this program.
+    if (address := flags.get("bind-address", "::")) not in ("0.0.0.0", "::") and addresses != {address}:  # noqa: S104
+        yield f"sets bind-address, but kubeadm's probes use each host's own address, {_ENDS_POD}", "remove it"
+    if flags.get("client-ca-file", ca_file := f"{layout.PKI_DIR}/ca.crt") != ca_file:
+        message = f"sets client-ca-file, which locks out the administrator unless that file includes {ca_file}"
+        yield message, "check the file on every control plane"
+
+
 def check_image_names(cluster: Cluster) -> Iterator[SpecFinding]:
     """Report invalid image repositories and tags. kubeadm accepts them, but the container runtime does not."""
     configuration = cluster.control_plane.cluster_configuration if cluster.control_plane else {}
@@ -140,6 +181,7 @@ RULES: Final[tuple[Rule, ...]] = (
     check_endpoint,
     check_cluster_configuration,
     check_link_flags,
+    check_harmful_flags,
     check_image_names,
     check_service_subnet_family,
 )

@@ -15,17 +15,20 @@ from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
+from bundlegen.record.address_change import describe_address_change
 from bundlegen.record.blocks import parse_blocks
 from bundlegen.record.difference_subject import CertificateField, parse_subject
 from bundlegen.record.formatting import join_with_and, quorum_size
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.record.snapshot_section import format_time
 from bundlegen.system.jinja import get_jinja_environment
 from bundlegen.system.text import format_timestamp, pluralize
 
 _TEMPLATE_GLOBALS: Final = {
     "client_base_name": API_SERVER_CLIENT_BASE_NAME,
     "effect_descriptions": EFFECT_DESCRIPTIONS,
+    "format_snapshot_time": format_time,
     "format_timestamp": format_timestamp,
     "join_with_and": join_with_and,
     "layout": layout,
@@ -36,6 +39,14 @@ _TEMPLATE_GLOBALS: Final = {
 
 def render_operation_narrative(change: ChangeRecord) -> Narrative:
     """Render the narrative of a change, covering both its members and its control planes."""
+    narrative = _combine_roles(change)
+    if not (effects := describe_address_change(change)):
+        return narrative
+    risk, downtime = effects
+    return narrative._replace(risk=risk, downtime=f"{downtime} For etcd: {narrative.downtime}")
+
+
+def _combine_roles(change: ChangeRecord) -> Narrative:
     if change.moves_in:
         return Narrative(**_render_fields("move-in", change))
     template_name = "-".join(filter(None, (change.operation, change.ca_round)))
