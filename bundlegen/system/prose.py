@@ -5,7 +5,7 @@ how it is shown:
 
 * A line that starts with a space is a command, and is never changed. :class:`Remark` marks indented prose.
 * A line that starts with a number and a period begins a step, and gets a blank line before it.
-* A line with a gap of two spaces is a row of a table, and only its last cell is wrapped.
+* A line with a gap of two spaces is a row of a table, which breaks between its cells or inside the last one.
 * Any other line is a paragraph. It is wrapped, but never inside a command or between backticks.
 """
 
@@ -30,6 +30,8 @@ _COMMAND_START: Final = re.compile(
 _SHELL_TOKEN: Final = re.compile(r"""'[^']*'|"[^"]*"|\s+|\S""")
 _PROSE_AFTER_COMMAND: Final = re.compile(r"(?:and|does|first|has|if|instead|is|needs|or|prints|takes|to|would)\b(?!\S)")
 _CODE_SPAN: Final = re.compile(r"`[^`]+`")
+_OPEN_PARENTHESIS: Final = re.compile(r" \((?=(?:[^()]|\([^()]*\))*$)")
+_CELL: Final = re.compile(r" *\S.*?  +")
 _LAST_CELL: Final = re.compile(r".*\S {2,}(?=\S)")
 _LIST_MARKER: Final = re.compile(r" *(?:\* |\d+\. )?")
 _MIN_CELL_WIDTH: Final = 24
@@ -51,7 +53,7 @@ def render_lines(lines: Iterable[str], width: int) -> list[str]:
             rendered.append("")
         if line.startswith(" ") and not isinstance(line, Remark):
             rendered.append(line)
-        elif (cells := _LAST_CELL.match(line)) and _measure(cells[0].rstrip()) <= width:
+        elif (cells := _LAST_CELL.match(line)) and _is_row(cells[0], width):
             rendered += _wrap_row(cells[0], line[cells.end() :], width)
         elif (isinstance(line, Remark) or line.startswith("* ")) and (marker := _LIST_MARKER.match(line)):
             rendered += wrap_prose(line[marker.end() :], width, marker[0], " " * marker.end())
@@ -83,6 +85,9 @@ def wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> lis
     text = _CODE_SPAN.sub(lambda span: span[0].replace(" ", _GLUE), text)
     for start, end in list(_find_commands(text)):
         text = text[:start] + text[start:end].replace(" ", _GLUE) + text[end:]
+        if text[end:] == ")" and (opening := _OPEN_PARENTHESIS.search(text, endpos=start)):
+            # The closing parenthesis would be copied with the command.
+            text = f"{text[: opening.start()]}; {text[opening.end() : end]}"
     words = text.split(" ")
     ends_with_command = len(words) > 1 and words[-2].endswith(":") and _GLUE in words[-1] and words[-1][0] != "`"
     command = words.pop() if ends_with_command else ""
@@ -97,9 +102,22 @@ def wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> lis
     return [line.replace(_GLUE, " ") for line in lines]
 
 
+def _is_row(first_cells: str, width: int) -> bool:
+    """Return whether a line is part of a table, as opposed to a long paragraph that happens to have one gap."""
+    return _measure(first_cells) <= width or "  " in first_cells.strip()
+
+
 def _wrap_row(first_cells: str, last_cell: str, width: int) -> list[str]:
-    """Wrap the last cell of a row within its column, or put it below the row if that column is too narrow."""
+    """Wrap the last cell of a row within its column, or continue the row on indented lines if that is too narrow."""
     column = _measure(first_cells)
+    if column > width:
+        lines = [""]
+        for cell in _CELL.findall(first_cells):
+            if lines[-1] and _measure(lines[-1] + cell) > width:
+                lines.append("    ")
+            lines[-1] += cell
+        if len(lines) > 1:
+            return [*map(str.rstrip, lines[:-1]), *_wrap_row(lines[-1], last_cell, width)]
     if column + _measure(last_cell) <= width or column + _MIN_CELL_WIDTH <= width:
         return wrap_prose(last_cell, width, first_cells, " " * column)
     return [first_cells.rstrip(), *wrap_prose(last_cell, width, "    ", "    ")]

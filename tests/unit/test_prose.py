@@ -52,6 +52,24 @@ def test_last_cell_is_wrapped_in_its_column_or_moves_below_the_row():
     assert render_lines([f"a  failed  {FILLER}"], 34) == ["a  failed", f"    {FILLER}"]
 
 
+def test_table_that_cannot_fit_breaks_between_its_cells():
+    rows = ["KEY          PATH           A  B", "fingerprint  /etc/peer.key  x  -"]
+    assert render_lines(rows, 24) == ["KEY", "    PATH           A  B", "fingerprint", "    /etc/peer.key  x  -"]
+
+
+@pytest.mark.parametrize("width", [1, 5, 12])
+def test_cell_that_is_wider_than_the_terminal_loses_nothing(width):
+    row = "a-long-first-cell  a-long-second-cell  a-third  the last one"
+    assert " ".join(render_lines([row], width)).split() == row.split()
+
+
+def test_command_on_its_own_line_has_no_parenthesis_of_the_hint():
+    assert render_lines([f"{FILLER} (mode 0755) (then (as root) run: chmod -R go-rwx pki)"], 62) == [
+        f"{FILLER} (mode 0755); then (as root) run:",
+        "  chmod -R go-rwx pki",
+    ]
+
+
 def test_wide_characters_take_two_columns():
     assert render_lines(["変更 変更 変更"], 10) == ["変更 変更", "変更"]
 
