@@ -72,7 +72,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     ownership = control_planes.summarize_ownership(change)
     rows = (
         ("Risk", root_code.extend_risk(change, narrative.risk)),
-        ("Downtime", narrative.downtime),
+        ("Downtime", control_planes.extend_downtime(change, narrative.downtime)),
         ("Restarts", f"{narrative.restarts} {control_planes.summarize_restarts(change)}".strip()),
         ("LESS PROTECTED", summarize_lapsed_protections(change.lapsed_protections)),
         *snapshot_section.list_summary_rows(change),
