@@ -5,6 +5,7 @@ import time
 from dataclasses import replace
 
 import pytest
+import yaml
 
 from bundlegen import layout
 from bundlegen.procedure.outline import OutlineHost, outline_record
@@ -67,6 +68,9 @@ class Change:
 
     def roll_back(self):
         """Follow the rollback plan, and assert that the manifests and the ConfigMap are as they were."""
+        if self.payload.conf["OPERATION"] == "restore":
+            # The members' rollback brings the old data back, and the ConfigMap with it.
+            self.host.set_stub("stored-config", yaml.safe_dump(self.before[1]))
         output = "".join(map(self.run, self.rollback))
         assert self.read_state() == self.before
         return output
