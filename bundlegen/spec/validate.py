@@ -20,6 +20,7 @@ from bundlegen.spec import (
     rules_binaries,
     rules_control_plane,
     rules_etcd,
+    rules_flag_combinations,
     rules_hosts,
     rules_kubelet,
     rules_paths,
@@ -35,6 +36,7 @@ _RULES: Final = (
     *rules_control_plane.RULES,
     *rules_kubelet.RULES,
     *rules_etcd.RULES,
+    *rules_flag_combinations.RULES,
 )
 _PLACEHOLDER_VERSION: Final = "v1.31.0"
 

@@ -14,8 +14,8 @@ from tests.support.builds import call_main, make_environment, make_spec_data, re
 from tests.support.builds import run_cli_in_process as run
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.spec_changes import (
+    HEARTBEAT_150,
     HEARTBEAT_200,
-    HEARTBEAT_300,
     edit_spec,
     hosts_with_extra_san,
     import_fake_receipts,
@@ -79,7 +79,7 @@ def test_any_change_rebuilds_identically(workdir: Path, change: str) -> None:
     """The time, the time zone, later changes and edits to the specification have no effect."""
     expected = read_tree(workdir / "out/prod" / change)
     shutil.rmtree(workdir / "out")
-    edit_spec(workdir, **HEARTBEAT_300)
+    edit_spec(workdir, **HEARTBEAT_150)
     env = make_environment(TZ="Pacific/Auckland", SOURCE_DATE_EPOCH="2000000000")
     for _ in range(2):
         repeated = build(workdir, "--change", change, "--source-date", env=env)
@@ -89,7 +89,7 @@ def test_any_change_rebuilds_identically(workdir: Path, change: str) -> None:
 
 
 def test_plan_and_build_json_describe_same_change(workdir: Path) -> None:
-    edit_spec(workdir, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(workdir, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     planned = json.loads(run(workdir, "plan", "cluster.yaml", "--json").stdout)
     built = json.loads(run(workdir, "build", "cluster.yaml", "--json").stdout)
     differences = [{"field": "etcd.extraArgs.heartbeat-interval", "old": "200", "new": "300"}]
@@ -102,7 +102,7 @@ def test_plan_and_build_json_describe_same_change(workdir: Path) -> None:
 
 
 def test_plan_writes_nothing(workdir: Path) -> None:
-    edit_spec(workdir, **HEARTBEAT_300)
+    edit_spec(workdir, **HEARTBEAT_150)
     before = read_tree(workdir)
     result = run(workdir, "plan", "cluster.yaml")
     assert "4-configure" in result.stdout
@@ -177,7 +177,7 @@ def test_rebuild_refuses_when_original_keys_are_missing(run_refused: Callable[..
 
 def test_outdated_store_accepts_only_identical_rebuild(run_refused: Callable[..., str], cwd: Path) -> None:
     shutil.copytree(cwd / "pki", cwd / "backup")
-    edit_spec(cwd, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(cwd, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert call_main(["build", "cluster.yaml"]) == 0
     assert call_main(["renew", "cluster.yaml"]) == 0
     shutil.rmtree(cwd / "pki")
@@ -187,7 +187,7 @@ def test_outdated_store_accepts_only_identical_rebuild(run_refused: Callable[...
     shutil.rmtree(cwd / "out/prod/5-renew")
     edit_spec(cwd, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert "4-configure" in run_refused(4, "build", "cluster.yaml", "--replace")
-    edit_spec(cwd, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(cwd, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert call_main(["build", "cluster.yaml"]) == 0
     assert [entry["name"] for entry in read_history_entries(cwd)] == [
         "create",

@@ -17,8 +17,8 @@ from tests.support.builds import build_cluster_in_process as build
 from tests.support.builds import call_main, clear_history, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.spec_changes import (
+    HEARTBEAT_150,
     HEARTBEAT_200,
-    HEARTBEAT_300,
     edit_spec,
     import_fake_receipts,
     read_history_entries,
@@ -35,7 +35,7 @@ def test_reverting_unconfirmed_change_requires_withdrawal(run_refused: Callable[
     assert call_main(["withdraw", "cluster.yaml"]) == 0
     assert sorted(path.name for path in (cwd / "out/prod").iterdir()) == ["2-configure", "create"]
     assert call_main(["build", "cluster.yaml"]) == 0
-    edit_spec(cwd, **HEARTBEAT_300)
+    edit_spec(cwd, **HEARTBEAT_150)
     assert call_main(["build", "cluster.yaml"]) == 0
     assert sorted(path.name for path in (cwd / "out/prod").iterdir()) == ["2-configure", "4-configure", "create"]
     assert read_host_bundle(cwd / "out/prod/4-configure").conf["AFTER_CHANGE"] == "2-configure"
@@ -148,7 +148,7 @@ def test_receipt_for_superseded_withdrawn_change_advises_rollback(
 ) -> None:
     shutil.copytree(cwd / "out/prod/3-configure", cwd / "ticket")
     assert call_main(["withdraw", "cluster.yaml"]) == 0
-    edit_spec(cwd, **HEARTBEAT_300)
+    edit_spec(cwd, **HEARTBEAT_150)
     build(cwd)
     record = json.loads((cwd / "ticket/change.json").read_text())
     (cwd / "ran.json").write_bytes(records.make_receipt_json(record, 0, startedAt=LATE, endedAt=LATE))

@@ -12,7 +12,7 @@ import pytest
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.company_pki import write_private_file
-from tests.support.spec_changes import HEARTBEAT_200, HEARTBEAT_300
+from tests.support.spec_changes import HEARTBEAT_150, HEARTBEAT_200
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_round_1_is_not_offered_for_rebuilding_after_another_change(site: Path) 
 
 
 def test_withdraw_hint_works_after_an_earlier_withdrawal(site: Path) -> None:
-    for edit in (HEARTBEAT_200, HEARTBEAT_300):
+    for edit in (HEARTBEAT_200, HEARTBEAT_150):
         write_spec(site, make_spec_data(1, **edit))
         build(site, "build")
     run_bundlegen(site, "withdraw", "cluster.yaml")

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support import records
 from tests.support.cli import run_bundlegen
-from tests.support.spec_changes import HEARTBEAT_200, HEARTBEAT_300, edit_spec, read_history_entries
+from tests.support.spec_changes import HEARTBEAT_150, HEARTBEAT_200, edit_spec, read_history_entries
 
 
 @pytest.fixture
@@ -105,7 +105,7 @@ def test_unusable_path_is_reported_with_exit_status(
 
 def test_receipts_of_many_changes_are_checked_and_imported_in_one_call(tmp_path: Path) -> None:
     (tmp_path / "receipts").mkdir()
-    edits = {"create": {}, "2-configure": HEARTBEAT_200, "3-configure": HEARTBEAT_300}
+    edits = {"create": {}, "2-configure": HEARTBEAT_200, "3-configure": HEARTBEAT_150}
     for day, (name, fields) in enumerate(edits.items(), start=1):
         edit_spec(tmp_path, **fields)
         run_bundlegen(tmp_path, "build", "cluster.yaml")

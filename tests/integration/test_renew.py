@@ -23,8 +23,8 @@ from tests.support.builds import (
 )
 from tests.support.builds import run_cli_in_process as run
 from tests.support.spec_changes import (
+    HEARTBEAT_150,
     HEARTBEAT_200,
-    HEARTBEAT_300,
     edit_spec,
     hosts_with_extra_san,
     import_fake_receipts,
@@ -81,7 +81,7 @@ def test_renew_does_not_require_pending_upgrade(workdir: Path) -> None:
     build(workdir)
     run_renew(workdir)
     assert read_host_bundle(workdir / "out/prod/5-renew", "infra0").conf["REQUIRED_CHANGE"] == "create"
-    edit_spec(workdir, kubernetesVersion="v1.31.5", **HEARTBEAT_300)
+    edit_spec(workdir, kubernetesVersion="v1.31.5", **HEARTBEAT_150)
     build(workdir)
     assert read_host_bundle(workdir / "out/prod/6-configure", "infra0").conf["REQUIRED_CHANGE"] == "4-upgrade"
 
@@ -92,7 +92,7 @@ def test_renew_affects_only_named_hosts(workdir: Path) -> None:
     assert "5-renew" in run_renew(workdir, "infra1")
     assert read_cert_generations(workdir) == {"infra0": 1, "infra1": 1, "infra2": 1}
     # Later changes use the renewed key pairs.
-    edit_spec(workdir, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(workdir, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     build(workdir)
     assert read_key_pairs(workdir, "6-configure", "infra0") == read_key_pairs(workdir, "4-renew", "infra0")
     assert read_key_pairs(workdir, "6-configure", "infra1") == read_key_pairs(workdir, "5-renew", "infra1")
@@ -120,7 +120,7 @@ def test_repeated_renew_reuses_change_until_it_is_run_or_old(workdir: Path) -> N
 def test_any_change_rebuilds_identically_after_renewal(workdir: Path, change: str) -> None:
     run_renew(workdir, "--seal")
     expected = read_tree(workdir / "out/prod" / change)
-    edit_spec(workdir, **HEARTBEAT_300)
+    edit_spec(workdir, **HEARTBEAT_150)
     build(workdir)
     shutil.rmtree(workdir / "out")
     rebuilt = build(workdir, "--change", change)
@@ -163,7 +163,7 @@ def test_renew_works_after_certificates_have_expired(workdir: Path) -> None:
 def test_edit_can_be_built_after_renewing_expired_certificates(workdir: Path) -> None:
     """Neither command can do both, so there must be an order in which both succeed."""
     approved = (workdir / "cluster.yaml").read_bytes()
-    edit_spec(workdir, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(workdir, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     edited = (workdir / "cluster.yaml").read_bytes()
     env = make_environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 3600 * 24 * 400))
     import_fake_receipts(workdir, "3-configure", 0)

@@ -17,7 +17,7 @@ from tests.support.builds import call_main, read_host_bundle, read_tree
 from tests.support.builds import run_cli_in_process as run
 from tests.support.etcd_database import make_database, make_snapshot
 from tests.support.spec_changes import (
-    HEARTBEAT_300,
+    HEARTBEAT_150,
     edit_spec,
     hosts_with_extra_san,
     import_fake_receipts,
@@ -81,7 +81,7 @@ def test_restore_uses_new_token_that_later_changes_keep(snapshot_dir: Path) -> N
     assert read_conf(snapshot_dir, "5-renew", "infra0")["INITIAL_CLUSTER_TOKEN"] == token
     assert read_conf(snapshot_dir, "5-renew", "infra0")["REQUIRED_CHANGE"] == "4-restore"
     assert_valid_and_reproducible(snapshot_dir, "5-renew")
-    edit_spec(snapshot_dir, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(snapshot_dir, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert run(snapshot_dir, "build", "cluster.yaml").returncode == 0
     assert read_conf(snapshot_dir, "6-configure", "infra0")["INITIAL_CLUSTER_TOKEN"] == token
 

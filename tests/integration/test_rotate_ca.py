@@ -16,7 +16,7 @@ from tests.support.builds import call_main, read_host_bundle
 from tests.support.builds import run_cli_in_process as run
 from tests.support.reproducibility import assert_valid_and_reproducible
 from tests.support.spec_changes import (
-    HEARTBEAT_300,
+    HEARTBEAT_150,
     edit_spec,
     hosts_with_extra_san,
     import_fake_receipts,
@@ -154,7 +154,7 @@ def test_changes_between_rounds_keep_cross_certificate(workdir: Path) -> None:
     leaf.verify_directly_issued_by(new)
     cross.verify_directly_issued_by(old)
     assert_valid_and_reproducible(workdir, "5-renew")
-    edit_spec(workdir, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    edit_spec(workdir, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert run(workdir, "build", "cluster.yaml").returncode == 0
     assert read_certificates(workdir, "6-configure", "infra1", "etcd/peer") == [leaf, cross]
     assert_valid_and_reproducible(workdir, "6-configure")

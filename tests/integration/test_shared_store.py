@@ -12,7 +12,7 @@ import pytest
 from bundlegen.store.unlock_codes import load_unlock_codes
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support.builds import read_tree
-from tests.support.spec_changes import HEARTBEAT_200, HEARTBEAT_300
+from tests.support.spec_changes import HEARTBEAT_150, HEARTBEAT_200
 from tests.support.team import Host, Workstation
 
 
@@ -115,7 +115,7 @@ def test_receipt_of_amended_change_stops_builds_until_one_side_is_chosen(mine, h
     mine.edit(**HEARTBEAT_200)
     mine.run("build")
     host.install(mine.output / "2-configure")
-    mine.edit(**HEARTBEAT_300)
+    mine.edit(**HEARTBEAT_150)
     mine.run("build --amend 2-configure")
     assert "infra0 ran 2-configure, which was withdrawn" in reconcile(mine, host, 6)
     message = mine.run("renew", 4)
@@ -184,7 +184,7 @@ def test_changes_of_a_release_are_recognized_also_after_regeneration(version, tm
     mine.edit()
     release.run(["build", "cluster.yaml"], mine.path)
     theirs = mine.clone(tmp_path / "b/site")
-    for station, fields in ((mine, HEARTBEAT_200), (theirs, HEARTBEAT_300)):
+    for station, fields in ((mine, HEARTBEAT_200), (theirs, HEARTBEAT_150)):
         station.edit(**fields)
         release.run(["build", "cluster.yaml"], station.path)
     merged = mine.clone(tmp_path / "c/site")

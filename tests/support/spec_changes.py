@@ -12,7 +12,7 @@ from tests.support.builds import make_environment, make_spec_data, read_tree, wr
 from tests.support.builds import run_cli_in_process as run
 
 HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
-HEARTBEAT_300 = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
+HEARTBEAT_150 = {"etcd": {"extraArgs": {"heartbeat-interval": "150"}}}
 
 
 def edit_spec(directory: Path, **fields: Any) -> None:

@@ -24,7 +24,7 @@ numbers = st.integers(0, 2**31).map(str)
 free_flags = {
     "snapshot-count": numbers,
     "quota-backend-bytes": numbers,
-    "heartbeat-interval": numbers,
+    "heartbeat-interval": st.integers(1, 200).map(str),
     "pre-vote": st.sampled_from(["true", "false"]),
     "cors": flag_values,
     "host-whitelist": flag_values,

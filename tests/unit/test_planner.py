@@ -21,7 +21,7 @@ from tests.support.change_planning import (
 from tests.support.histories import make_history_receipt, make_withdrawal
 
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
-OTHER_FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
+OTHER_FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "150"}}}
 
 
 def make_recorded_cluster(**fields: Any) -> Cluster:
