@@ -11,7 +11,7 @@ check_destinations() {
   for path in "${ENTRY_PATH[@]}" "${CONF[STATE_DIR]}/bundle/install.sh" "${POD_MANIFEST}" "${CA_FILE}" \
     "${CONF[DATA_DIR]}/member"; do
     [[ ${path} == /* ]] || continue
-    if [[ -f ${ROOT}${path} && ! -w ${ROOT}${path} ]]; then
+    if [[ -f ${ROOT}${path} && ! -w ${ROOT}${path} ]] && would_replace_file "${path}"; then
       unwritable[${path}]=yes
     fi
     find_nearest_existing_dir "${ROOT}${path%/*}" existing_dir
@@ -26,6 +26,15 @@ check_destinations() {
   else
     pass_check_by_default destinations "all destination paths are writable"
   fi
+}
+
+# Tests whether this run may write to the given existing file. A site can lock the others, as with chattr +i.
+would_replace_file() {
+  local path=$1 index=${ENTRY_INDEX[$1]-}
+  is_installed_by_task "${path}" || return 1
+  [[ -n ${index} ]] || return 0
+  cache_file_attributes "${ROOT}${path}"
+  ! is_file_up_to_date "${path}" "${ENTRY_MODE[${index}]}" "${ENTRY_OWNER[${index}]}" "${ENTRY_SHA[${index}]}"
 }
 
 # Prints how to make the given paths writable. No field can move the files in /usr/local, which is read-only on systems

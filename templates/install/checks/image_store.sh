@@ -21,9 +21,15 @@ check_image_store() {
   elif [[ -d ${root}/io.containerd.content.v1.content/blobs ]]; then
     pass_check_by_default image-store "containerd already keeps images in ${root}"
   elif ! reason=$(can_hold_image_store); then
-    hint="Mount an ext4 or XFS file system on ${root}. For a new cluster, you can instead set"
-    hint+=" containerd.root or \`containerd.snapshotter: native\` in the specification."
-    fail_check "containerd cannot keep images on the file system of ${root}: ${reason}" "${hint}"
+    hint="Mount an ext4 or XFS file system on ${root}."
+    reason="containerd cannot keep images on the file system of ${root}: ${reason}"
+    # The trial has made the kernel load the module, unless that is blocked.
+    if [[ ${reason} == *overlayfs* ]] && ! grep -q -s -w overlay /proc/filesystems; then
+      reason='containerd needs the kernel module overlay, which cannot be loaded'
+      hint='Remove the rule that blocks it. To find that, run: grep -rw overlay /etc/modprobe.d'
+    fi
+    hint+=$'\n'"For a new cluster, you can instead set containerd.root or \`containerd.snapshotter: native\`."
+    fail_check "${reason}" "${hint}"
   fi
   pass_check_by_default image-store "the ${CONF[CONTAINERD_SNAPSHOTTER]} snapshotter works in ${root}"
 }

@@ -186,7 +186,9 @@ append_database_checksum() {
   local file=$1 size checksum
   size=$(print_database_size "${file}") && truncate --size "<${size}" -- "${file}" || return 1
   checksum=$(print_stream_checksum < "${file}" | sed -E 's/../\\x&/g') || return 1
-  printf '%b' "${checksum}" >> "${file}" && chmod 0600 -- "${file}"
+  printf '%b' "${checksum}" >> "${file}" || return 1
+  # A share with fixed modes refuses chmod.
+  chmod 0600 -- "${file}" 2> /dev/null || true
 }
 
 # Saves a database that a running etcd may be changing as a snapshot.

@@ -58,7 +58,9 @@ write_snapshot_with_etcdctl() {
 
 # Creates a private directory under the temporary name that name_partial_snapshot has chosen.
 create_partial_snapshot_dir() {
-  mkdir -m 700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null
+  mkdir -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || return 1
+  # A default ACL overrides the umask. A share with fixed modes refuses chmod, and decides about access by itself.
+  chmod 0700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || true
 }
 
 # Chooses the temporary name for a snapshot, and arranges for it to be deleted on exit.
