@@ -85,9 +85,9 @@ mutate-installer: ## do the same for the installers (takes minutes): make mutate
 	@.ci/setup test
 	.venv/bin/python -m tests.mutation.installer $(FILES) -- $(TESTS)
 
-bench: ## run the benchmarks
+bench: ## run the benchmarks; PARTS limits them, and RELEASE=0.8.0 measures that release instead
 	@.ci/setup dev
-	.venv/bin/python -m tests.bench
+	.venv/bin/python -m tests.bench $(if $(RELEASE),--release $(RELEASE)) $(PARTS)
 
 lint: ## run ruff, mypy, shellcheck, shfmt and the project's own lint tests
 	@.ci/setup dev

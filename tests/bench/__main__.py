@@ -1,7 +1,15 @@
 """Benchmarks that compare bundlegen with doing the same work manually: ``make bench``.
 
-Each comparison is the median of several alternating runs, so that a busy machine slows both sides. Ratios are given for
-wall-clock time and for CPU time, which is more reliable on a busy machine. Nothing is asserted.
+Usage:
+  tests.bench [--release VERSION] [PART...]
+
+Options:
+  --release VERSION  Measure an earlier release, such as 0.8.0, with today's benchmarks.
+
+Without a PART, all parts run. Arguments of a part follow a colon, as in kubernetes:power-cut,reboot or move-in:200,1.
+
+Most comparisons are the median of several alternating runs, so that a busy machine slows both sides. Ratios are given
+for wall-clock time and for CPU time, which is more reliable on a busy machine. Nothing is asserted.
 """
 
 from __future__ import annotations
@@ -10,13 +18,19 @@ import os
 import platform
 import shutil
 import statistics
+import subprocess
 import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
+from docopt import docopt
+
 from bundlegen.verify import reader
+from tests import older
 from tests.bench import (
     bare_host,
     binaries,
@@ -24,55 +38,85 @@ from tests.bench import (
     growth,
     hosts,
     images,
-    leader_stops,
+    kubernetes,
     move_in,
     one_file,
     playbook,
     reports,
+    restarts,
     restores,
     sites,
     snapshots,
     stores,
 )
 from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
-from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
+from tests.support.builds import BUNDLEGEN_ARGV, ROOT, make_spec_data, write_spec
 
 BY_HAND = Path(__file__).parent / "byhand.sh"
 
 
 def main() -> int:
-    """Run all benchmarks and print their results. Return 1 if one of them has failed."""
-    benchmarks = (
-        lambda work: compare(work, hosts=3, algorithm="RSA-2048", runs=3, goal=0.30),
-        lambda work: compare(work, hosts=40, algorithm="ECDSA-P256", runs=3, goal=0.20),
-        measure_startup,
-        stores.main,
-        growth.main,
-        sites.main,
-        enrolled_sites.main,
-        one_file.main,
-        lambda work: measure_memory(work, hosts=300),
-        images.main,
-        binaries.main,
-        hosts.main,
-        bare_host.main,
-        snapshots.main,
-        leader_stops.main,
-        reports.main,
-        move_in.main,
-        restores.main,
-        playbook.main,
-    )
-    print(f"{platform.python_implementation()} {platform.python_version()}, {os.cpu_count()} CPUs")
+    """Run the requested benchmarks and print their results. Return 1 if one of them has failed."""
+    arguments = docopt(__doc__)
+    if arguments["--release"]:
+        return measure_release(arguments["--release"], arguments["PART"])
+    parts = list_parts()
+    requested = [part.partition(":") for part in arguments["PART"] or parts]
+    if unknown := [name for name, _, _ in requested if name not in parts]:
+        sys.exit(f"unknown part {', '.join(unknown)}; choose from {', '.join(parts)}")
+    version = run([*BUNDLEGEN_ARGV, "--version"], ROOT).strip()
+    python = f"{platform.python_implementation()} {platform.python_version()}"
+    print(f"{version}, {python}, {os.cpu_count()} CPUs, load {os.getloadavg()[0]:.1f}", flush=True)
     status = 0
-    for benchmark in benchmarks:
-        with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
+    for name, _, words in requested:
+        part_arguments = [int(word) if word.isdecimal() else word for word in words.split(",") if word]
+        with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as directory:
             try:
-                benchmark(Path(name))
+                parts[name](Path(directory), *part_arguments)
             except Exception:  # A run takes long, so the other benchmarks go on.
                 traceback.print_exc()
                 status = 1
     return status
+
+
+def list_parts() -> dict[str, Callable[..., None]]:
+    """Return the benchmarks by name. Each takes an empty directory."""
+    return {
+        "kubernetes": kubernetes.main,
+        "restarts": restarts.main,
+        "build-3": partial(compare, hosts=3, algorithm="RSA-2048", runs=3, goal=0.30),
+        "build-40": partial(compare, hosts=40, algorithm="ECDSA-P256", runs=3, goal=0.20),
+        "startup": measure_startup,
+        "stores": stores.main,
+        "growth": growth.main,
+        "sites": sites.main,
+        "enrolled-sites": enrolled_sites.main,
+        "one-file": one_file.main,
+        "memory": partial(measure_memory, hosts=300),
+        "images": images.main,
+        "binaries": binaries.main,
+        "install": hosts.main,
+        "bare-host": bare_host.main,
+        "snapshots": snapshots.main,
+        "reports": reports.main,
+        "move-in": move_in.main,
+        "restores": restores.main,
+        "playbook": playbook.main,
+    }
+
+
+def measure_release(version: str, parts: Sequence[str]) -> int:
+    """Run the benchmarks again, with a release from the Git history as BUNDLEGEN_PROGRAM."""
+    if version not in older.RELEASE_COMMITS:
+        sys.exit(f"unknown release {version}; choose from {', '.join(older.RELEASE_COMMITS)}")
+    with tempfile.TemporaryDirectory(prefix="bundlegen-release.") as directory:
+        older.extract_release(version, Path(directory), *older.PARTS)
+        program = Path(directory, "program")
+        # Python puts the directory of a script first on its path.
+        program.write_text(f"#!{sys.executable}\nfrom bundlegen.cli import main\nraise SystemExit(main())\n")
+        program.chmod(0o755)
+        environment = os.environ | {"BUNDLEGEN_PROGRAM": str(program)}
+        return subprocess.run([sys.executable, "-m", __package__, *parts], env=environment, check=False).returncode
 
 
 def compare(work: Path, *, hosts: int, algorithm: str, runs: int, goal: float) -> None:

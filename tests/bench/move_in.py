@@ -6,11 +6,13 @@ server acknowledges no write. Between the moves, the cluster returns to its stac
 
 from __future__ import annotations
 
+import re
 import statistics
 import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from datetime import datetime
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -43,12 +45,14 @@ STOP = f"""mv {MANIFEST} /root/
 while ss -Hltn sport = 6443 | grep -q .; do sleep 0.2; done
 pkill -KILL -x kube-apiserver || true
 """
-RESTORE = f"""{SERVES}
-/root/etcdutl snapshot restore /root/manual.db --data-dir /var/lib/etcd --name "$1" \\
+RESTORE = f"""/root/etcdutl snapshot restore /root/manual.db --data-dir /var/lib/etcd --name "$1" \\
   --initial-advertise-peer-urls "https://$2:2380" --bump-revision 1000000000 --mark-compacted \\
   --initial-cluster {",".join(f"{name}=https://{address}:2380" for name, address in MEMBERS.items())}
-{BINARY_DIR}/kubeadm init phase etcd local --config {layout.KUBEADM_CONFIG}
-until serves; do sleep 0.2; done
+"""
+# etcd answers its peers, and opens its metrics port, only after its initial corruption check has asked them. Members
+# that start together therefore wait 7 seconds for each other. This operator knows that, and starts them in turn.
+START = f"""{BINARY_DIR}/kubeadm init phase etcd local --config {layout.KUBEADM_CONFIG}
+until (: <> /dev/tcp/127.0.0.1/2381) 2> /dev/null; do sleep 0.1; done
 """
 SWITCH = f"""sed -E -e '/--etcd-(ca|cert|key)file=/s|{PKI}|{PKI}/new|' \\
   -e 's|(--etcd-servers=).*|\\1{",".join(f"https://{address}:2379" for address in MEMBERS.values())}|' \\
@@ -123,8 +127,24 @@ def measure_outage(move: Move, steps: Sequence[Callable[[], None]]) -> list[floa
         move.kubectl("get --raw /readyz")
         # The outage ends with a write.
         time.sleep(3)
+    print_member_starts(move)
     start = report["gapStart"]
     return [later - earlier for earlier, later in pairwise([start, *ends[:-1], start + report["longestGap"]])]
+
+
+def print_member_starts(move: Move) -> None:
+    """Print how long each member has waited for kubelet and for its peers. These waits vary most between runs."""
+    for name, member in move.members.items():
+        log = max(member.path("/var/log/pods").glob("*/etcd/*.log"), key=lambda file: file.stat().st_mtime).read_text()
+        started, checking, checked = (
+            datetime.fromisoformat(re.findall(rf'"ts":"([^"]+)".*"msg":"{message}', log)[0]).timestamp()
+            for message in ("Running: ", "starting initial corruption check", "initial corruption checking passed")
+        )
+        written = member.path(layout.STATIC_POD_MANIFEST).stat().st_mtime
+        print(
+            f"  {name}: etcd started {started - written:.1f} s after its manifest was written, opened its data in "
+            f"{checking - started:.1f} s, and spent {checked - checking:.1f} s in the initial corruption check"
+        )
 
 
 def prepare_manual_move(move: Move) -> None:
@@ -145,13 +165,16 @@ def stop_by_hand(move: Move) -> None:
 
 
 def restore_by_hand(move: Move) -> None:
-    """Restore the snapshot and wait until etcd serves, on all members at the same time."""
+    """Restore the snapshot on all members at the same time, start them in turn, and wait until they serve."""
     at_once(
         [
             partial(move.members[name].exec, ["bash", "-euc", RESTORE, "restore", name, address], timeout=400)
             for name, address in MEMBERS.items()
         ]
     )
+    for script in (START, f"{SERVES}until serves; do sleep 0.1; done"):
+        for member in move.members.values():
+            member.exec(["bash", "-euc", script], timeout=400)
 
 
 def switch_by_hand(move: Move) -> None:

@@ -121,6 +121,7 @@ class Writer:
         tick: float = TICK,
         *,
         may_lose_writes: bool = False,
+        watches: bool = True,
     ) -> None:
         """Start the writer.
 
@@ -130,9 +131,10 @@ class Writer:
             credentials: A directory with the CREDENTIALS files.
             tick: The seconds between two writes through an endpoint.
             may_lose_writes: Whether the test destroys data on purpose, and judges the report itself.
+            watches: Whether to keep the watches open. Only a comparison needs a client without them.
         """
         self._session, self._may_lose_writes = session, may_lose_writes
-        etcdctl = images.etcd_programs() / "usr/bin/etcdctl"
+        etcdctl = images.etcd_programs() / "usr/bin/etcdctl" if watches else ""
         argv = [sys.executable, "-m", __name__, str(etcdctl), str(credentials), str(tick), *endpoints]
         self._process = subprocess.Popen(
             session.entering(argv),
@@ -233,9 +235,9 @@ class Client:
 
 
 class Diary:
-    """A record of the writes, their results and their events."""
+    """A record of the writes, their results and their events. With an empty ``etcdctl``, it does not watch."""
 
-    def __init__(self, etcdctl: Path, credentials: Path, endpoints: Sequence[str]) -> None:
+    def __init__(self, etcdctl: str, credentials: Path, endpoints: Sequence[str]) -> None:
         self.endpoints = list(endpoints)
         self._client = Client(credentials)
         self._etcdctl, self._credentials = etcdctl, credentials
@@ -272,7 +274,7 @@ class Diary:
                 self._revisions[key] = int(response["header"]["revision"])
                 self._latencies.setdefault(number, time.monotonic() - start)
                 self._is_serving[endpoint] = True
-                if endpoint not in self._event_logs:
+                if self._etcdctl and endpoint not in self._event_logs:
                     self._start_watch(endpoint, self._revisions[key])
 
         await asyncio.gather(*(put(index, endpoint) for index, endpoint in enumerate(self.endpoints)))
@@ -282,7 +284,7 @@ class Diary:
             return [candidate for candidate in self.endpoints if self._is_serving.get(candidate)]
 
         def watch_argv(target: str) -> list[str]:
-            return [*etcdctl_argv(self._etcdctl, target, self._credentials), "watch", "--prefix", self._prefix]
+            return [*etcdctl_argv(Path(self._etcdctl), target, self._credentials), "watch", "--prefix", self._prefix]
 
         log = self._event_logs[endpoint] = EventLog(revision)
         self._watches.append(asyncio.create_task(keep_watching(log, endpoint, list_serving, watch_argv)))
@@ -362,7 +364,7 @@ def _message(answer: str) -> str:
         return answer[:100]
 
 
-async def _write(etcdctl: Path, credentials: Path, tick: float, endpoints: Sequence[str]) -> None:
+async def _write(etcdctl: str, credentials: Path, tick: float, endpoints: Sequence[str]) -> None:
     """Write until standard input is closed. Each line of input replaces the list of endpoints."""
     diary = Diary(etcdctl, credentials, endpoints)
     await diary.tick(time.monotonic())
@@ -387,4 +389,4 @@ async def _write(etcdctl: Path, credentials: Path, tick: float, endpoints: Seque
 
 
 if __name__ == "__main__":
-    asyncio.run(_write(Path(sys.argv[1]), Path(sys.argv[2]), float(sys.argv[3]), sys.argv[4:]))
+    asyncio.run(_write(sys.argv[1], Path(sys.argv[2]), float(sys.argv[3]), sys.argv[4:]))
