@@ -92,7 +92,7 @@ def test_plan_and_build_json_describe_same_change(workdir: Path) -> None:
     edit_spec(workdir, **HEARTBEAT_150, **hosts_with_extra_san(1, "etcd1.example.net"))
     planned = json.loads(run(workdir, "plan", "cluster.yaml", "--json").stdout)
     built = json.loads(run(workdir, "build", "cluster.yaml", "--json").stdout)
-    differences = [{"field": "etcd.extraArgs.heartbeat-interval", "old": "200", "new": "300"}]
+    differences = [{"field": "etcd.extraArgs.heartbeat-interval", "old": "200", "new": "150"}]
     assert planned["differences"] == built["differences"] == built["change"]["differences"] == differences
     assert (planned["change"], planned["operation"], planned["new"]) == ("4-configure", "configure", True)
     assert (built["folder"], built["operation"], built["written"]) == ("out/prod/4-configure", "configure", True)

@@ -1,6 +1,9 @@
 """Hardening that must neither block a run without need, nor be mistaken for another fault."""
 
+import hashlib
+
 from bundlegen.bundle.install_script import build_install_script
+from tests.support.etcd_database import make_database
 from tests.support.shell.change_payloads import renew_payload
 from tests.support.shell.decision_tables import NEEDS_ROOT, assert_decisions
 from tests.support.shell.functions import run_with_functions
@@ -20,11 +23,13 @@ def test_snapshot_can_be_prepared_on_a_share_that_refuses_chmod(tmp_path):
     chmod() { return 1; }; mkdir() { command mkdir "$@" && [[ $1 != -m ]]; }
     PARTIAL_SNAPSHOT=$1/partial
     create_partial_snapshot_dir
-    echo pages > "${PARTIAL_SNAPSHOT}/db"
+    cp "$1/db" "${PARTIAL_SNAPSHOT}/db"
     append_database_checksum "${PARTIAL_SNAPSHOT}/db"
     """
+    database = make_database()
+    (tmp_path / "db").write_bytes(database)
     run_with_functions(build_install_script(), script, tmp_path)
-    assert (tmp_path / "partial/db").stat().st_size == len("pages\n") + 32
+    assert (tmp_path / "partial/db").read_bytes() == database + hashlib.sha256(database).digest()
 
 
 @NEEDS_ROOT
