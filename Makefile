@@ -32,7 +32,7 @@ test: ## run the linters, the unit tests, and the main paths of the commands, th
 fmt: ## format the Python and shell code
 	@.ci/setup dev
 	.venv/bin/ruff check --fix-only --quiet . && .venv/bin/ruff format .
-	shfmt -l -w .ci templates/install templates/control-plane tests
+	shfmt -l -w .ci templates/install templates/shared templates/control-plane tests
 
 test-rest: ## run the other tests that are not marked long; CI runs them after make test
 	@.ci/setup test

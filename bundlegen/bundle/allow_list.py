@@ -18,7 +18,7 @@ from bundlegen.system.resources import read_template
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
 
-ALLOW_LIST_TEMPLATE: Final = "install/effects/allowed_paths.sh"
+ALLOW_LIST_TEMPLATE: Final = "shared/effects/allowed_paths.sh"
 ALLOW_LIST_ARRAY: Final = "ALLOWED_DESTINATIONS"
 
 

@@ -1,7 +1,7 @@
 """The files that bundles install, each with its restart effect.
 
 ``plan``, ``build``, ``verify``, ``diff``, the change record and the installer all derive from these declarations. To
-add a file, add it to ``FILES`` and make sure that the allow-list in ``templates/install/effects/allowed_paths.sh``
+add a file, add it to ``FILES`` and make sure that the allow-list in ``templates/shared/effects/allowed_paths.sh``
 covers its destination.
 
 The restart effects rest on these facts:

@@ -2,10 +2,12 @@
 
 There are three scripts:
 
-* ``install.sh`` for etcd members consists of the generated tables and every shell file in ``templates/install`` that
-  does not have ``golden`` in its path.
+* ``install.sh`` for etcd members consists of the generated tables and every shell file in ``templates/install`` and
+  ``templates/shared`` that does not have ``golden`` in its path.
 * ``image.sh`` consists of the files that do. ``install.sh`` sources it for the golden-image verbs.
-* ``install.sh`` for control planes consists of the shell files in ``templates/control-plane`` and :data:`SHARED_PARTS`.
+* ``install.sh`` for control planes consists of the shell files in ``templates/control-plane`` and ``templates/shared``.
+
+Shared files may call only each other, and on a control plane the functions in the files named ``role.sh``.
 
 The scripts contain no host-specific data, so each one is identical in every bundle of a bundlegen version.
 """
@@ -27,116 +29,6 @@ GENERATED_TABLES: Final[Mapping[str, Callable[[], str]]] = {
     "gates": etcd_flags.render_feature_gate_table,
 }
 """The parts that are generated from Python tables: bundle.conf keys, restart effects, and etcd feature gates."""
-
-SHARED_PARTS: Final = (
-    "bundle/binaries.sh",
-    "bundle/commands.sh",
-    "bundle/items.sh",
-    "bundle/members.sh",
-    "bundle/payload.sh",
-    "bundle/restart_effects.sh",
-    "checks/binaries.sh",
-    "checks/crio.sh",
-    "checks/edits.sh",
-    "checks/host_keys.sh",
-    "checks/image_file.sh",
-    "checks/image_store.sh",
-    "checks/lineage.sh",
-    "checks/mounts.sh",
-    "checks/payload.sh",
-    "checks/platform.sh",
-    "checks/prerequisites.sh",
-    "checks/properties.sh",
-    "checks/runtime.sh",
-    "checks/signature.sh",
-    "checks/sources.sh",
-    "core/addresses.sh",
-    "core/files.sh",
-    "core/hints.sh",
-    "core/log.sh",
-    "core/numbers.sh",
-    "core/patterns.sh",
-    "core/problems.sh",
-    "core/retry.sh",
-    "core/run.sh",
-    "core/time_limits.sh",
-    "core/verdicts.sh",
-    "effects/allowed_paths.sh",
-    "effects/binaries.sh",
-    "effects/carried_files.sh",
-    "effects/etcd_tools.sh",
-    "effects/failed_runs.sh",
-    "effects/files.sh",
-    "effects/flush.sh",
-    "effects/host_keys.sh",
-    "effects/image_store.sh",
-    "effects/images.sh",
-    "effects/journal.sh",
-    "effects/run.sh",
-    "effects/snapshot_file.sh",
-    "effects/support_report.sh",
-    "effects/units.sh",
-    "effects/verifier.sh",
-    "facts/certificates.sh",
-    "facts/client.sh",
-    "facts/crio.sh",
-    "facts/data_comparison.sh",
-    "facts/desired_files.sh",
-    "facts/diff.sh",
-    "facts/disk_search.sh",
-    "facts/failed_runs.sh",
-    "facts/fstab.sh",
-    "facts/host_keys.sh",
-    "facts/image_manifests.sh",
-    "facts/images.sh",
-    "facts/installed.sh",
-    "facts/journal.sh",
-    "facts/json.sh",
-    "facts/member_status.sh",
-    "facts/network.sh",
-    "facts/open_files.sh",
-    "facts/path_safety.sh",
-    "facts/pod_logs.sh",
-    "facts/receipts.sh",
-    "facts/rollback_state.sh",
-    "facts/runtime.sh",
-    "facts/snapshot_format.sh",
-    "facts/support_report.sh",
-    "facts/tool_versions.sh",
-    "facts/yaml.sh",
-    "health/files.sh",
-    "health/report_facts.sh",
-    "health/runner.sh",
-    "health/support_report.sh",
-    "operations/preflight.sh",
-    "operations/rollback.sh",
-    "scratch/binaries.sh",
-    "scratch/containers.sh",
-    "scratch/image_store.sh",
-    "scratch/private_dir.sh",
-    "scratch/unseal.sh",
-    "steps/containerd.sh",
-    "steps/files.sh",
-    "steps/image_import.sh",
-    "steps/image_store.sh",
-    "steps/key_offer.sh",
-    "steps/metrics.sh",
-    "steps/payload.sh",
-    "steps/receipt.sh",
-    "steps/transaction.sh",
-    "steps/write_back.sh",
-    "verbs/enroll.sh",
-    "verbs/identify.sh",
-    "verbs/options.sh",
-    "verbs/preflight.sh",
-    "verbs/report.sh",
-    "verbs/requirements.sh",
-    "verbs/rollback.sh",
-)
-"""The files in ``templates/install`` that the control plane's installer also includes.
-
-These files may call only each other, and the functions in the control plane's files named ``role.sh``.
-"""
 
 CALL: Final = 'main "$@"\n'
 """The last line of an installer. All other code is in functions, so a truncated script does nothing."""
@@ -184,15 +76,15 @@ def read_shell_files(directory: str) -> dict[str, str]:
 def load_script_parts() -> Mapping[str, str]:
     """Return the text of every part of the members' install.sh and image.sh, by name and in script order."""
     tables = {name: f"{_SHELLCHECK_DIRECTIVE}{render()}" for name, render in GENERATED_TABLES.items()}
-    parts = read_shell_files("install") | tables
+    parts = read_shell_files("install") | read_shell_files("shared") | tables
     return {name: parts[name] for name in sort_parts(parts)}
 
 
 @cache
 def load_control_plane_parts() -> Mapping[str, str]:
     """Return the text of every part of the control planes' install.sh, by name and in script order."""
-    member_parts = load_script_parts()
-    parts = read_shell_files("control-plane") | {name: member_parts[name] for name in ("effects", *SHARED_PARTS)}
+    parts = read_shell_files("control-plane") | read_shell_files("shared")
+    parts["effects"] = load_script_parts()["effects"]
     parts["keys"] = _SHELLCHECK_DIRECTIVE + conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)
     return {name: parts[name] for name in sort_parts(parts)}
 

@@ -62,7 +62,7 @@ class Renderer:
         cluster, state_dir = self.cluster, layout.state_dir(self.cluster.name)
         # Drop the first line of each, which is a shellcheck directive.
         log_functions = "\n".join(
-            read_template(f"install/facts/{name}").partition("\n")[2] for name in ("wal.sh", "fstab.sh")
+            read_template(name).partition("\n")[2] for name in ("install/facts/wal.sh", "shared/facts/fstab.sh")
         )
         return {
             "cluster": cluster,

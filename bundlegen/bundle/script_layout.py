@@ -20,7 +20,7 @@ LAYERS: Final = (
     "bundle",
     "core",
 )
-"""The directories in ``templates/install`` and ``templates/control-plane``, from the top down."""
+"""The directories in ``templates/install``, ``templates/shared`` and ``templates/control-plane``, from the top down."""
 
 _LEADING_PARTS: Final = ("header.sh", "main.sh", "core/patterns.sh", "keys", "effects", "gates")
 """The entry point, and then the constants from which those of any later part may be built."""

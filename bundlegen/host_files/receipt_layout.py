@@ -24,7 +24,7 @@ def _remove_wraps(tokens: Sequence[str]) -> Iterator[str]:
 
 
 def _break_like_installer(tokens: Sequence[str]) -> Iterator[str]:
-    """Yield the tokens with the line breaks of templates/install/steps/receipt.sh, which all releases share."""
+    """Yield the tokens with the line breaks of templates/shared/steps/receipt.sh, which all releases share."""
     keys: list[str] = []  # The key of each open object or array.
     last_key = ""
     for token, following in pairwise([*(token for token in tokens if token != LINE_BREAK), ""]):

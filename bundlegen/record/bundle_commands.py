@@ -87,7 +87,7 @@ def format_signers_command(trust: Trust) -> str:
 def compute_verifier_checksum(trust: Trust) -> str:
     """Return the value with which a new host shows that it verifies signatures by ``trust``.
 
-    print_verifier_checksum in templates/install/bundle/commands.sh computes it on the host.
+    print_verifier_checksum in templates/shared/bundle/commands.sh computes it on the host.
     """
     return sha256("".join(f"{line}\n" for line in (trust.signer, *trust.signers)).encode())
 

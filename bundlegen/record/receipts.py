@@ -55,7 +55,7 @@ class NextKeys(JsonModel):
 
 
 class HostReceipt(JsonModel):
-    """A host's report of one installer run (written by templates/install/steps/receipt.sh)."""
+    """A host's report of one installer run (written by templates/shared/steps/receipt.sh)."""
 
     format: Literal[1]
     cluster: str

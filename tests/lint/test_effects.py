@@ -157,7 +157,8 @@ def calls() -> list[Call]:
 @pytest.fixture(scope="module")
 def control_plane_calls(calls: list[Call]) -> list[Call]:
     own_parts = install_script.read_shell_files("control-plane")
-    shared_calls = [call for call in calls if call.part in install_script.SHARED_PARTS]
+    shared_parts = install_script.read_shell_files("shared")
+    shared_calls = [call for call in calls if call.part in shared_parts]
     return shared_calls + [call for part, text in own_parts.items() for call in parse_calls(text, part)]
 
 

@@ -68,11 +68,12 @@ def test_preflight_checks_are_defined_in_checks(parts: Mapping[str, str]) -> Non
 
 def test_shared_code_reaches_a_control_plane_only_through_its_role_files() -> None:
     own_parts = install_script.read_shell_files("control-plane")
-    assert own_parts.keys().isdisjoint(install_script.SHARED_PARTS)
+    shared_parts = install_script.read_shell_files("shared")
+    assert shared_parts.keys().isdisjoint(own_parts | install_script.read_shell_files("install"))
     files = {name: part for part, text in own_parts.items() for name in list_functions(text)}
     called = {
         word
-        for part in install_script.SHARED_PARTS
+        for part in shared_parts
         for call in parse_calls(PARTS[part], part)
         for word in call.words
         if word in files and "_" in word

@@ -36,7 +36,9 @@ EXCLUDED_IN_PARTS = "SC2310,SC2311,SC2312,SC2004,SC2034,SC2119,SC2120,SC2153,SC2
 
 def list_installer_sources() -> list[str]:
     return [
-        f"templates/{name}" for name in resources.list_templates() if re.match(r"(install|control-plane)/.*\.sh$", name)
+        f"templates/{name}"
+        for name in resources.list_templates()
+        if re.match(r"(install|shared|control-plane)/.*\.sh$", name)
     ]
 
 
@@ -72,10 +74,11 @@ def test_every_shell_template_is_linted() -> None:
     shell = list_shell_templates()
     packer = {name for name in shell if name.startswith("packer/scripts/")}
     parts = {
-        f"install/{name}" for name in install_script.load_script_parts() if name not in install_script.GENERATED_TABLES
+        f"{directory}/{name}"
+        for directory in ("install", "shared", "control-plane")
+        for name in install_script.read_shell_files(directory)
     }
     commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
-    parts |= {f"control-plane/{name}" for name in install_script.read_shell_files("control-plane")}
     commands |= {"control-plane/join-command.sh.j2", "etcdctl-command.sh.j2", "maintain-command.sh.j2"}
     commands |= {"binaries/download.sh.j2", "binaries/wrapper.sh.j2"}
     assert shell == parts | commands | {"stub/first.sh", "enroll/select_host.sh"} | packer

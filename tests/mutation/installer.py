@@ -14,7 +14,7 @@ from tests.lint.tree import ROOT
 from tests.mutation import replay, rerun
 from tests.mutation.mutants import list_mutants
 
-SOURCES = ("templates/install/**/*.sh", "templates/control-plane/**/*.sh")
+SOURCES = ("templates/install/**/*.sh", "templates/shared/**/*.sh", "templates/control-plane/**/*.sh")
 TABLES = "tests/shell/test_*_tables.py"
 VERDICTS = ("caught", "survived", "not reached")
 

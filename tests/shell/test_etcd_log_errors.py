@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-FACTS = Path(__file__).parents[2] / "templates/install/facts"
+TEMPLATES = Path(__file__).parents[2] / "templates"
 HELP = ["Usage:", "", "  etcd [OPTIONS]", "    Start an etcd server.", "  etcd gateway"]
 PREFIX = "2026-11-26T02:38:48.862342123Z stderr F "
 INFO = '{"level":"info","ts":"2026-11-26T02:38:49.5Z","caller":"embed/etcd.go:117","msg":"configuring peer listeners"}'
@@ -50,9 +50,10 @@ CASES = {
 
 
 def last_etcd_error(log):
-    sources = "; ".join(f'source "$2/{name}"' for name in ("json.sh", "pod_logs.sh", "etcd_errors.sh"))
+    names = ("shared/facts/json.sh", "shared/facts/pod_logs.sh", "install/facts/etcd_errors.sh")
+    sources = "; ".join(f'source "$2/{name}"' for name in names)
     script = f'set -Eeuo pipefail; LC_ALL=C; {sources}; last_etcd_error "$1"'
-    result = subprocess.run(["/bin/bash", "-c", script, "_", str(log), str(FACTS)], capture_output=True, check=False)
+    result = subprocess.run(["/bin/bash", "-c", script, "_", log, TEMPLATES], capture_output=True, check=False)
     return result.stdout.decode()
 
 

@@ -68,7 +68,9 @@ def test_bundle_is_named_by_its_path_and_keeps_writing_back(hint, option, words)
 
 
 def test_every_program_that_a_hint_tells_root_to_run_is_known():
-    scripts = (read_template(name) for name in list_templates() if name.startswith(("install/", "control-plane/")))
+    scripts = (
+        read_template(name) for name in list_templates() if name.startswith(("install/", "shared/", "control-plane/"))
+    )
     programs = {name for script in scripts for name in re.findall(r"\b[Rr]un: ([a-z][a-z-]+) ", script)}
     # The first runs on the workstation, and the second with the user's own kubeconfig.
     hints = [f"Run: {program} x" for program in sorted(programs - {"bundlegen", "kubectl"})]

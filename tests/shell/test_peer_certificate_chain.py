@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-INSTALL = Path(__file__).parents[2] / "templates/install"
+TEMPLATES = Path(__file__).parents[2] / "templates"
 VERIFIED = "Verify return code: 0 (ok)"
 NOT_VERIFIED = "Verify return code: 20 (unable to get local issuer certificate)"
 SCRIPT = """set -Eeuo pipefail
 declare -A CONF=([PKI_DIR]=/pki [CLIENT_PORT]=2379 [PEER_PORT]=2380)
 OPENSSL_OUTPUT=$1
-source "$2/facts/client.sh"
-source "$2/checks/rotate-ca.sh"
+source "$2/shared/facts/client.sh"
+source "$2/install/checks/rotate-ca.sh"
 connect_tls() { printf '%b' "${OPENSSL_OUTPUT}"; }
 if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7 problem; then echo new; else echo "${problem}"; fi
 """
@@ -40,6 +40,6 @@ if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7 problem; then echo new; el
 )
 def test_chain_check_ignores_verdicts_in_peer_controlled_text(text, expected):
     result = subprocess.run(
-        ["/bin/bash", "-c", SCRIPT, "_", text, INSTALL], capture_output=True, text=True, check=False
+        ["/bin/bash", "-c", SCRIPT, "_", text, TEMPLATES], capture_output=True, text=True, check=False
     )
     assert (result.stdout, result.stderr) == (f"{expected}\n", "")

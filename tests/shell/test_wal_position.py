@@ -35,7 +35,7 @@ def read_summary(directory, *segments, numbers=range(9)):
         with (directory / f"{number:016x}-{0:016x}.wal").open("wb") as file:
             file.write(content)
             file.truncate(8_000_000)
-    script = "".join(read_template(f"install/{part}") for part in ("core/numbers.sh", "facts/wal_position.sh"))
+    script = "".join(map(read_template, ("shared/core/numbers.sh", "install/facts/wal_position.sh")))
     command = ["bash", "-euo", "pipefail", "-c", f'{script}\nprint_wal_summary "$0"', directory]
     return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
 

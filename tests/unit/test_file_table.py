@@ -98,7 +98,7 @@ def test_destination_outside_allow_list_is_rejected_by_planner_and_bundle(add_fi
     for step in (lambda: plan_next_change(History(), cluster), lambda: plan_member_bundle(cluster)):
         with pytest.raises(FileDeclarationError, match=NOT_ALLOWED) as caught:
             step()
-        assert r"add '/etc/etcd/extra\.conf' to ALLOWED_DESTINATIONS in templates/install/" in caught.value.hint
+        assert r"add '/etc/etcd/extra\.conf' to ALLOWED_DESTINATIONS in templates/shared/" in caught.value.hint
 
 
 def test_one_declaration_reaches_plan_bundle_diff_and_installer(add_file: Any) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 import jinja2
 import pytest
 
+from bundlegen.bundle.install_script import build_install_script
 from bundlegen.plan.operations import narrative as narrative_module
 from bundlegen.procedure import steps
 from bundlegen.record import blocks, document
@@ -172,8 +172,7 @@ def test_misspelled_template_field_is_an_error(monkeypatch: pytest.MonkeyPatch) 
 )
 def test_installer_contains_the_lines_that_every_record_quotes(line: str) -> None:
     """The end-to-end tests compare real output. This catches a reworded message without a test host."""
-    scripts = (Path(__file__).parents[2] / "templates/install").rglob("*.sh")
-    assert any(f'"{line}' in script.read_text() for script in scripts)
+    assert f'"{line}' in build_install_script().decode()
 
 
 def test_summary_states_the_new_expiry_and_the_signer() -> None:

@@ -1,7 +1,7 @@
 """The classification of problems that bundlegen 0.6 and earlier describe only in sentences.
 
 This is the only module that matches the text of a report. Those releases can no longer change, so it is frozen.
-Classify a new problem in ``templates/install/core/problems.sh`` instead.
+Classify a new problem in ``templates/shared/core/problems.sh`` instead.
 """
 
 from __future__ import annotations

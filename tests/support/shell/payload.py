@@ -60,7 +60,7 @@ def fast_install_script():
 def render_guard():
     """Return bundlegen-guard for the cluster named `test`."""
     text = (REPOSITORY / "templates" / "guard.sh.j2").read_text().replace("{{ state_dir }}", CLUSTER_STATE_DIR)
-    parts = (REPOSITORY / "templates/install/facts" / name for name in ("wal.sh", "fstab.sh"))
+    parts = (REPOSITORY / "templates" / name for name in ("install/facts/wal.sh", "shared/facts/fstab.sh"))
     functions = "\n".join(part.read_text().partition("\n")[2] for part in parts)
     return text.replace("{{ log_functions }}", functions).encode()
 
