@@ -47,11 +47,11 @@ _FORMER_STUBS: Final = {
 """The templates of earlier releases. Their bundles still verify, but the current installer needs a current stub."""
 
 _CURRENT_STUBS: Final = {
-    "0b622cb6800e14fcdac3eaf28b744be5879a31f6ef672830f9a162842ee15095": "2.4.5",
-    "e2c04e5f9f374cbfeeca731d209901bbbae5fb1e703130141f9359fc19ec5bd2": "2.5.0",
-    "711d6d4729d44cc95ea19e2cd74c840aaccd018914baeed45163b28facada11f": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
-    "edbd8eceb90944d730122f957d3345831a2e64830298e511cdb61a9c09962f88": "2.7.0",
-    "087e40c1baf4d8e763ea24b8f16f03301cbcb34e665888070bf5e7b114d7bdc5": "2.7.1",
+    "26316491e0920bbccf7a3336abdb7d39806af7438a9c2a160229943a48a6dff1": "2.4.5",
+    "73d15af04f5b932406f5255aa08157ed8b85cf0056533605f467eb1fab38bb94": "2.5.0",
+    "9bb43528303c202c2190edd63b1a4ad0ac1650d15fa02acf1c43661fb2024eb7": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
+    "989ea74d9026bc6713cb5c9830fdba9615a5372f8f4f15737855427f5b3c7896": "2.7.0",
+    "45f262fd2af8945d45427d7f04426d21b97f8ff834f136e034186f99666689f9": "2.7.1",
 }
 """The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces.
 

@@ -15,13 +15,11 @@ case ${MS_cr} in '') ;; *) echo "error: this bundle is damaged: ${MS_text}" >&2 
     echo "       Save it as a file, such as infra0.run, and run: sh infra0.run" >&2
     exit 2
   fi
-  MS_text="this bundle may not start other programs, as under sudo's noexec option. Ask for the sudoers tag EXEC."
-  /bin/sh -c : 2> /dev/null || { echo "error: ${MS_text}" >&2 && exit 11; }
+  /bin/sh -c : || { echo "error: cannot start programs. With sudo's noexec, ask for the tag EXEC." >&2 && exit 11; }
   case "${BASH_VERSION:+bash}$-" in bash*p*) ;; bash*) exec /bin/bash -p "$0" "$@" ;; *) ;; esac
   unset BASH_ENV BASH_XTRACEFD CDPATH ENV GUESS_MD5_PATH GZIP POSIXLY_CORRECT SETUP_NOCHECK SHA_ARG TAR_OPTIONS
   finish=: MS_error=error:
   test ! -t 2 || test -n "${NO_COLOR-}" || test "${TERM:-dumb}" = dumb || MS_error=$(printf '\033[1;31merror:\033[0m')
-
   # Reports that the bundle is damaged for the reason $1, removes any unpacked files, and exits with status 12.
   MS_damaged() {
     echo "${MS_error} this bundle is damaged: $1" >&2
