@@ -36,6 +36,7 @@ from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_
 from bundlegen.store.storage_states import StoreNotReadyError
 from bundlegen.store.store_json import StoreInfo
 from bundlegen.system import clock
+from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 
 ANY_FIRST_COMMAND: Final = "any"
@@ -77,7 +78,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         )
     warnings = (*contradictions.list_clock_warnings(history, clock.now()), *list_ledger_warnings(store, history))
     if contradiction is None:
-        warnings += (*list_missing_file_warnings(store, history), *list_cancellation_warnings(history))
+        warnings += (*list_missing_file_warnings(store, history), *map(UrgentWarning, list_cancellation_warnings(history)))
     if fork := ChangeGraph(history).find_fork():
         # Only the changes that both sides share are certain.
         history = history.before_change(min(change.entry.number for change in fork))

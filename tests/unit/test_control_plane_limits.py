@@ -73,7 +73,7 @@ def test_new_address_of_a_control_plane_needs_kubeadm_by_hand_before_the_link(cl
     assert re.search(r"install .*kubeadm init phase certs apiserver.*kubeconfig.* link apply-config", " ".join(steps))
     assert list_steps_by_hand(procedure.implementation) == [("cp1",), ("cp1",)]
     assert list_steps_by_hand(procedure.rollback) == [("cp1",)]
-    assert procedure.rollback[-1].kind == "apply-config"
+    assert [step.kind for step in procedure.rollback if step.hosts][-1] == "apply-config"
 
 
 def test_control_plane_can_follow_a_restore_onto_new_addresses(cluster: PlannedCluster) -> None:
@@ -88,5 +88,5 @@ def test_control_plane_can_follow_a_restore_onto_new_addresses(cluster: PlannedC
 def test_rollback_of_an_immediate_rotation_ends_with_a_link_to_the_previous_ca(cluster: PlannedCluster) -> None:
     outline = outline_plan(cluster.plan("rotate-ca"), {})
     assert not any("install.sh link" in str(step) for step in build_procedure(outline).rollback)
-    last_step = build_procedure(replace(outline, ca_round="now")).rollback[-1]
+    *_, last_step = (step for step in build_procedure(replace(outline, ca_round="now")).rollback if step.hosts)
     assert [action.command.split("/")[-1] for action in last_step.actions] == ["install.sh link"] * 2
