@@ -165,15 +165,17 @@ def test_unlisted_control_plane_gets_its_files_without_ssh_as_root(tmp_path: Pat
     )
     script = [
         "mkdir -p member plane/etcd; touch member/apiserver-etcd-client.{crt,key}; home=$PWD CONTROL_PLANE=me@cp0",
-        'sudo() { env "$@"; }; ssh() { [[ $1 == me@cp0 ]] && cd "$home" && sh -c "$2"; }',
+        "printf '#!/bin/sh\\n\"$@\" | tee -a %s/recording\\n' $PWD > sudo; chmod +x sudo; PATH=$PWD:$PATH",
+        'ssh() { [[ $1 == me@cp0 ]] && cd "$home" && sh -c "$2"; }',
         *(send.replace(layout.PKI_DIR, "member") for send in sends),
         install.replace(layout.PKI_DIR, "plane"),
     ]
-    assert all(send.startswith(("sudo tar ", "(cd ")) for send in sends)
+    assert all(send.startswith(("sh -c 'sudo tar ", "(cd ")) for send in sends)
     subprocess.run(["bash", "-ec", "\n".join(script)], cwd=tmp_path, check=True)
     assert len(list(tmp_path.glob("plane/apiserver-etcd-client.*"))) == 2
     assert (tmp_path / "plane/etcd/ca.crt").exists() == (words[0] == "rotate-ca")
     assert list(tmp_path.glob("*.tar")) == []
+    assert (tmp_path / "recording").read_bytes() == b""
 
 
 @pytest.mark.parametrize("options", [(), ("--seal",)])

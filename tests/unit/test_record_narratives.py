@@ -86,7 +86,7 @@ def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -
     assert narrative.restarts.startswith("None")
     assert narrative.downtime.startswith("None") != expired
     text = render_record_documents(record)["CHANGE.md"].decode()
-    assert "apiserver-etcd-client.key apiserver-etcd-client.crt | ssh " in text
+    assert "apiserver-etcd-client.key apiserver-etcd-client.crt' | ssh " in text
 
 
 @pytest.mark.parametrize("hosts", [(1,), (1, 0, 2)])
