@@ -134,6 +134,7 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
         for check in failures:
             is_repeated = check.name != "diagnosis" or bool(report.etcd.error_class)
             yield Finding(name, "check", _quote(name, check), is_down and is_repeated and check.kind == "symptom")
+    ports = survey.site.cluster.ports
     for index, subject in enumerate(survey.reports):
         observers = [
             survey.name_machine(observer)
@@ -145,7 +146,7 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
             message = (
                 f"{name} was serving when it wrote its report, but {', '.join(truncate_list(observers))} could not "
                 "reach it afterward. If it has stopped since, write new reports. Otherwise, check the firewalls, "
-                f"the address translation and the routes of all members for TCP port {survey.site.cluster.ports.peer}."
+                f"the address translation and the routes of all members for TCP ports {ports.client} and {ports.peer}."
             )
             yield Finding(survey.find_target(subject).name, "unreachable", message)
 

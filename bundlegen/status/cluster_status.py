@@ -78,7 +78,10 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         )
     warnings = (*contradictions.list_clock_warnings(history, clock.now()), *list_ledger_warnings(store, history))
     if contradiction is None:
-        warnings += (*list_missing_file_warnings(store, history), *map(UrgentWarning, list_cancellation_warnings(history)))
+        warnings += (
+            *list_missing_file_warnings(store, history),
+            *map(UrgentWarning, list_cancellation_warnings(history)),
+        )
     if fork := ChangeGraph(history).find_fork():
         # Only the changes that both sides share are certain.
         history = history.before_change(min(change.entry.number for change in fork))

@@ -41,6 +41,7 @@ OPTIONAL_COMMANDS = {
     "ctr": r".* (k8s\.io \$|version)",  # See READ_ONLY_CTR_COMMANDS.
     "dd": r"(?!.*\bof=).*",
     "find": r"(?!.*-(delete|exec|ok|fprint|fls)).*",
+    "firewall-cmd": "--list-all-zones",
     "gzip": "-dc",
     "journalctl": r"(?!.*--(vacuum|rotate|flush)).*",
     "kubeadm": r"(config (validate|images list)|version) .*",
@@ -51,6 +52,7 @@ OPTIONAL_COMMANDS = {
     "systemd-analyze": "calendar .*",
     "systemd-notify": NOTHING,
     "tar": r"(-xOi?f|-t[iv]f) -( \./.*)?",
+    "ufw": "status verbose",
 }
 """The read-only arguments of commands that only some hosts have or only some bundles need."""
 

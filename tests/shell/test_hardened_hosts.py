@@ -40,3 +40,46 @@ def test_blocked_overlay_module_is_not_blamed_on_the_disk():
     table = {"grep() { return 1; }": "module", "grep() { return 0; }": "disk"}
     call = "run_checks image-store; if [[ ${CHECK_TEXT[0]} == *module* ]]; then show module; else show disk; fi"
     assert_decisions(call, setup, table)
+
+
+def test_blocked_overlay_module_forbids_a_reboot_only_if_it_is_in_use():
+    setup = """
+    real_programs grep mkdir; NEXT_START_VERDICT=failed CURRENT_CHECK=boot
+    host() {
+      ROOT=${PWD}/${BASHPID}; mkdir -p "${ROOT}"/{sys/module/overlay,etc/modprobe.d}
+      echo "$1" > "${ROOT}/etc/modprobe.d/cis.conf"; [[ -z $2 ]] || echo "$2" > "${ROOT}/sys/module/overlay/refcnt"
+    }
+    """
+    table = {
+        "host 'install overlay /bin/false' 2": "yes",
+        "host 'install overlay /usr/bin/true' 2": "yes",
+        "host 'install overlay /bin/false' 0": "no",
+        "host 'install overlay /bin/false' ''": "no",
+        "host '# install overlay /bin/false' 2": "no",
+        "host 'install cramfs /bin/false' 2": "no",
+    }
+    assert_decisions("report_blocked_overlay_module; ask has_check_problem boot", setup, table)
+
+
+def test_healthy_member_is_stopped_only_if_it_would_start_again():
+    setup = """
+    VERB=install; given is_etcd_restart_needed probe_local_member has_managed_binaries has_installed_runtime_binaries
+    given report_disk_space report_containers health_data check_source
+    broken() { stub "$1" 'warn_about_next_start broken remedy'; }
+    """
+    table = {
+        "": "ok",
+        "broken report_disk_space": "refused",
+        "stub report_disk_space 'warn_check low remedy'": "ok",
+        "broken report_containers": "refused",
+        "broken report_containers; without has_installed_runtime_binaries": "ok",
+        "broken report_containers; without has_installed_runtime_binaries has_managed_binaries": "refused",
+        "broken check_source": "refused",
+        "broken health_data": "refused",
+        "broken health_data; VERB=stop CONF[OPERATION]=restore": "ok",
+        "broken report_disk_space; without probe_local_member": "ok",
+        "broken report_disk_space; without is_etcd_restart_needed": "ok",
+        "broken report_disk_space; without is_etcd_restart_needed; VERB=stop": "refused",
+        "broken report_disk_space; without is_etcd_restart_needed; VERB=rollback": "refused",
+    }
+    assert_decisions("check restart", setup, table)

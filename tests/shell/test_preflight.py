@@ -49,7 +49,16 @@ def test_every_check_has_a_case(host):
     # These checks are covered by dedicated tests, in this file or in others.
     elsewhere = {"root", "newcomer", "history", "quorum", "quota", "kubelet-files", "openssl", "kubelet-host", "boot"}
     elsewhere |= {"restorer", "image-file", "backup", "trust", "ca", "other-members", "disk-sync"}
-    elsewhere |= {"edits", "certificate-names", "data-mount", "profile", "binaries", "image-store", "release"}
+    elsewhere |= {
+        "edits",
+        "certificate-names",
+        "data-mount",
+        "profile",
+        "binaries",
+        "image-store",
+        "release",
+        "restart",
+    }
     assert names - {case.check for case in CASES} == elsewhere
 
 

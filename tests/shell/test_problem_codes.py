@@ -48,6 +48,7 @@ CAUSES = {
     "runtime-error obstacle": "deny probe_runtime; say find_runtime_start_error x; check runtime",
     "slow-start obstacle": "mkdir -p $DIR/member/snap; exec 7> $DIR/member/snap/db; flock 7; ETCD_PIDS=($$)\n"
     "report_stalled_start 'db file is flocked by another process, or taking too long'",
+    "unreached obstacle": "pass stays_unreached_by_peers; HEALTH_LEVEL=cluster; report_reachability",
     "unusable-data-dir obstacle": "ln -s / $DIR/member; check data-dir",
     "damaged-binaries repairable": "entry a; pass is_binary_path; check files",
     "damaged-image-store repairable": f"{RUNTIME}; pass has_managed_binaries; IS_STORE_DAMAGED=yes; check containers",

@@ -352,7 +352,7 @@ def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_st
 def test_rollback_that_restarts_etcd_keeps_the_quorum():
     setup = f"""
     {RESTARTING}; given load_rollback_state prepare_rollback_wait take_restart_lock hand_over_leadership
-    given has_runtime_image import_command
+    given has_runtime_image import_command probe_local_member; without print_restart_obstacle; VERB=rollback
     without find_relocated_data_dir explain_rollback_version_conflict explain_rollback_trust_failure
     without is_kubelet_upgrade_pending
     prints manifest_image etcd:1
@@ -368,6 +368,8 @@ def test_rollback_that_restarts_etcd_keeps_the_quorum():
         "down m2; EXPECTED_RESTART=no UNITS_TOUCHED=yes; given is_kubelet_upgrade_pending": "refused",
         "down m2; CONF[CA_ROUND]=now": "ok",
         "down m2; JOURNALED_CHANGES=(2-restore)": "ok",
+        "prints print_restart_obstacle full": "refused",
+        "prints print_restart_obstacle full; IGNORED_CHECKS=(restart)": "warning",
         "given explain_rollback_version_conflict": "refused",
         "given explain_rollback_trust_failure": "refused",
         "without has_runtime_image": "refused",

@@ -152,8 +152,20 @@ report_transient_address() {
     "the address ${CONF[ADDRESS]} may be lost after a reboot: it is a DHCP lease or was assigned manually" "${hint}"
 }
 
-# Warns if the container runtime, the data directory's mount or the member's address would not survive a reboot.
-# Fails if the address is already missing.
+# Warns if the overlay module is in use, and modprobe would no longer load it. CIS Level 2 has such a rule.
+report_blocked_overlay_module() {
+  local rule_files pattern='^[[:space:]]*install[[:space:]]+overlay[[:space:]]+(/usr)?/bin/(true|false)'
+  # A module that is built into the kernel has no reference count.
+  grep -q -s '^[1-9]' "${ROOT}/sys/module/overlay/refcnt" || return 0
+  rule_files=$(grep -l -s -E -e "${pattern}" "${ROOT}"/{etc,usr/lib}/modprobe.d/*.conf) || true
+  if [[ -n ${rule_files} ]]; then
+    warn_about_next_start "no container could start after a reboot, because the kernel module overlay is blocked" \
+      "Remove the line that starts with \"install overlay\" from ${rule_files//$'\n'/ and }."
+  fi
+}
+
+# Warns if the container runtime, the overlay module, the data directory's mount or the member's address would not
+# survive a reboot. Fails if the address is already missing.
 check_boot() {
   local runtime_unit mount_point filesystem address_info hint clone address=${CONF[ADDRESS]}
   runtime_unit=$(print_runtime_unit)
@@ -161,6 +173,8 @@ check_boot() {
     warn_about_next_start "${runtime_unit} would not start at boot" \
       "Enable it: systemctl enable ${runtime_unit}"$'\n'"If it is masked, first run: systemctl unmask ${runtime_unit}"
   fi
+
+  report_blocked_overlay_module
 
   read -r mount_point filesystem < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
   if [[ ${mount_point:-/} != / && ${filesystem} != @(tmpfs|zfs) ]] && is_active_only_until_reboot "${mount_point}"; then

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Preflight checks of the network: local ports, and the routes to the other members.
 
-# Checks that no unrelated process listens on a port that etcd or kubelet needs.
+# Checks that no unrelated process listens on a port that etcd or kubelet needs. On a host without a running member, it
+# also warns if firewalld or ufw is active and has no rule for etcd's ports.
 check_ports() {
   local kubelet_port healthz_port loopback socket endpoint pid process_name conflicts=''
   local -a endpoints # Each entry is "ADDRESS PORT".
@@ -51,7 +52,31 @@ Also stop any other process in that list."
     fail_check "these ports are in use:${conflicts%;}" \
       "Stop those processes, or set other ports in the specification and rebuild the bundle."
   fi
+  if ((${#ETCD_PIDS[@]} == 0)) && [[ ${VERB} != health ]]; then
+    warn_about_missing_firewall_rules
+  fi
   pass_check_by_default ports "no other process is using the ports that etcd and kubelet need"
+}
+
+# Warns if the active firewall has no rule that names one of etcd's ports. Before etcd runs, no connection can show
+# whether they are open. A rule for a source or a range may admit the members too, so this is never a failure.
+warn_about_missing_firewall_rules() {
+  local firewall rules port unnamed=''
+  firewall=$(print_active_firewall)
+  rules=$(print_firewall_rules "${firewall}") || return 0
+  if [[ ${rules} == *'allow (incoming)'* ]]; then
+    return 0
+  fi
+  # These are firewalld's names for the default ports.
+  rules=${rules//etcd-client/2379} rules=${rules//etcd-server/2380}
+  for port in "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"; do
+    if ! grep -q -w -F -e "${port}" <<< "${rules}"; then
+      unnamed+="${unnamed:+ or }${port}"
+    fi
+  done
+  if [[ -n ${unnamed} ]]; then
+    warn_check "${firewall} is active, and none of its rules names port ${unnamed}" "$(print_firewall_hint)"
+  fi
 }
 
 # Gets the base name of the command that a process runs.
@@ -100,20 +125,23 @@ check_source() {
   pass_check_by_default source "the peer certificate covers the source addresses in this host's routes to the members"
 }
 
-# Warns if a connection to another member's peer port gets no response at all.
+# Warns if a connection to another member's peer port or client port gets no response at all.
 check_peers() {
-  local member port_status unreachable=''
+  local member port port_status unreachable=''
   for member in "${OTHER_MEMBERS[@]}"; do
-    port_status=0
-    is_peer_port_open "${MEMBER_ADDRESS[${member}]}" || port_status=$?
-    # Status 1 is a refused connection: the host is reachable, but its etcd is not running yet.
-    if ((port_status >= 2)); then
-      unreachable+=" $(format_member "${member}")"
-    fi
+    for port in "${CONF[PEER_PORT]}" "${CONF[CLIENT_PORT]}"; do
+      port_status=0
+      is_port_open "${MEMBER_ADDRESS[${member}]}" "${port}" || port_status=$?
+      # Status 1 is a refused connection: the host is reachable, but its etcd is not running yet.
+      if ((port_status >= 2)); then
+        unreachable+=" $(format_member "${member}") on port ${port};"
+        break
+      fi
+    done
   done
   if [[ -n ${unreachable} ]]; then
-    warn_check "these hosts do not respond:${unreachable}" \
-      "If they are up, open TCP port ${CONF[PEER_PORT]} in all firewalls."
+    warn_check "these hosts do not respond:${unreachable%;}" \
+      "If they are up, check the firewalls on both sides. $(print_firewall_hint)"
   elif ((${#OTHER_MEMBERS[@]} == 0)); then
     record_not_applicable peers "the cluster has no other members"
   else

@@ -57,6 +57,7 @@ release            -                           preflight tree needs:root
 unfinished         -                           preflight mandatory tree needs:root
 configuration      -                           preflight tree needs:root
 ca                 -                           preflight mandatory tree needs:root
+restart            -                           preflight
 peers              -                           preflight
 quorum             -                           preflight mandatory needs:root,openssl,ss
 other-members      -                           preflight

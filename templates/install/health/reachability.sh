@@ -1,11 +1,16 @@
 # shellcheck shell=bash
 # Diagnosis of the other members. A host sees only its own connections, so the verdicts name a cause as a possibility.
 
-# Records the "network" verdict, which reports how each unhealthy member reacts to connections from this host.
+# Records the "network" verdict, which reports how each unhealthy member reacts to connections from this host. It fails
+# if no other member has connected to this one.
 # Call probe_cluster_health first.
 report_reachability() {
   local member line fd connected_ids code findings='' hint=''
   local -a fds=()
+  if [[ ${HEALTH_LEVEL} != down ]] && stays_unreached_by_peers; then
+    PROBLEM_CODE=unreached record_verdict network failed "${UNREACHED_REASON}" "$(print_firewall_hint)"
+    return 0
+  fi
   if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
     record_verdict network failed "this member has no leader, but a majority of the members is serving" \
       "$(print_network_hint)"
@@ -39,8 +44,8 @@ report_reachability() {
     hint="For a TLS error, check the certificates and the clocks of both hosts."$'\n'
   fi
   if [[ -n ${findings} ]]; then
-    hint+="If etcd is running there, check that TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} are open "
-    hint+="between all members, in both directions."$'\n'"$(print_network_hint)"
+    hint+="If etcd is running there, check the firewalls on both sides. $(print_firewall_hint)"
+    hint+=$'\n'"$(print_network_hint)"
     PROBLEM_CODE=${code} record_verdict network warning "${findings%; }" "${hint}"
   fi
 }

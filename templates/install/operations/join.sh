@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Joining a running cluster. The new member starts as a learner and is promoted once it has caught up.
 
-readonly JOIN_SECONDS=40 # How long to keep retrying the request that adds the member.
+readonly JOIN_SECONDS=40      # How long to keep retrying the request that adds the member.
+readonly UNREACHED_SECONDS=15 # How long the other members may take to connect to a learner.
 
 # Succeeds if etcd's reason for refusing to add a member is temporary.
 # A member that has just started counts as unhealthy for 5 seconds. A member that is added within the same second as its
@@ -66,19 +67,30 @@ fail_to_add_member() {
 # Waits for the local learner to catch up and promotes it to a voting member. Exits with EXIT_FAILED on timeout.
 # Globals: sets HEALTH_REASON.
 promote_to_voter() {
+  local FIRST_UNREACHED_SECOND=''
   log_info "Waiting for this member to catch up with the cluster (at most ${SECONDS_TO_WAIT} s) ..."
   HEALTH_REASON='etcd has not started yet'
   if ! retry "${SECONDS_TO_WAIT}" 1 try_promote_learner; then
+    if [[ ${HEALTH_REASON} == "${UNREACHED_REASON}" ]]; then
+      PROBLEM_CODE=unreached fail "${UNREACHED_REASON}" "$(print_firewall_hint)"
+    fi
     fail_unhealthy "If the member only needs more time to catch up, run the same command with --wait 3600."
   fi
   log_info "  ${CONF[HOST]} is a voting member"
 }
 
 # Makes one attempt to promote the local member to a voting member.
-# Globals: sets HEALTH_REASON.
-# Returns: 0 if it is a voting member now, 1 if the caller should retry, 2 if etcd cannot start.
+# Globals: sets HEALTH_REASON and FIRST_UNREACHED_SECOND.
+# Returns: 0 if it is a voting member now, 1 if the caller should retry, 2 if etcd cannot start or cannot be reached.
 try_promote_learner() {
-  local member_id healthy_address request_status=0
+  local member_id healthy_address request_status=0 unreached_since
+  # In a small cluster, a learner catches up through its own connections. It must not count toward the quorum.
+  if is_unreached_by_peers; then
+    HEALTH_REASON=${UNREACHED_REASON}
+    FIRST_UNREACHED_SECOND=${FIRST_UNREACHED_SECOND:-${RETRY_ELAPSED_SECONDS}}
+    parse_number unreached_since "${FIRST_UNREACHED_SECOND}"
+    return $((RETRY_ELAPSED_SECONDS - unreached_since < UNREACHED_SECONDS ? 1 : 2))
+  fi
   if is_expected_etcd_running && probe_local_member \
     && read_member_list_from_any healthy_address "${MEMBERS[@]}" \
     && find_member_id "${LOCAL_PEER_URL}" member_id; then

@@ -28,6 +28,7 @@ require_safe_rollback() {
   prepare_rollback_wait "$@"
   if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
     require_previous_etcd_image
+    require_possible_restart
     if needs_rollback_quorum_check; then
       lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
     fi
@@ -51,6 +52,16 @@ require_previous_etcd_image() {
   has_runtime_image "${image}" || status=$?
   if ((status == 1)); then
     refuse "the previous etcd image, ${image}, is no longer in the container runtime" "Import it: $(import_command)"
+  fi
+}
+
+# Exits if the member is healthy, and might not start again.
+require_possible_restart() {
+  clear_verdicts
+  run_checks restart
+  print_check_problems
+  if ((FAILED_CHECK_COUNT > 0)); then
+    refuse "etcd was not stopped" "Fix that error, or run the same command with --ignore restart."
   fi
 }
 

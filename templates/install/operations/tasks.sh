@@ -23,18 +23,18 @@ readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname binaries kubelet 
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
 readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
   history data-dir data-mount profile ${DESTINATION_CHECKS}"
-readonly MEMBER_CHECKS="${HOST_CHECKS} member-data peers"
+readonly MEMBER_CHECKS="${HOST_CHECKS} member-data restart peers"
 
 # The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
 declare -rA CHECKS=(
-  [create]="${HOST_CHECKS} disk-sync ca restorer quorum other-members peers newcomer"
+  [create]="${HOST_CHECKS} disk-sync ca restorer quorum other-members restart peers newcomer"
   [configure]="${MEMBER_CHECKS} ca quorum other-members"
   [upgrade]="${MEMBER_CHECKS} ca quorum other-members versions v2-requests alarms leader"
   [trust]="${MEMBER_CHECKS} chains control-planes quorum other-members"
   [trust_now]="${MEMBER_CHECKS} downtime"
-  [join]="${HOST_CHECKS} disk-sync restorer joining"
-  [replace]="${HOST_CHECKS} disk-sync restorer replaceable"
-  [move]="${HOST_CHECKS} restorer replaceable"
+  [join]="${HOST_CHECKS} disk-sync restorer peers joining"
+  [replace]="${HOST_CHECKS} disk-sync restorer peers replaceable"
+  [move]="${HOST_CHECKS} restorer restart peers replaceable"
   [restore]="${HOST_CHECKS} disk-sync restorer snapshot stopped newcomer quorum"
   [adopt]="${MACHINE_CHECKS} boot history adoptable ${DESTINATION_CHECKS}"
   [renew]="${BASIC_CHECKS} disk quota trust history configuration ca data-dir member-data destinations leftovers

@@ -117,10 +117,20 @@ record_install() {
 report_new_install() {
   if is_live_system; then
     require_no_revision_regression
-    log_info "$(print_health_summary)"
+    report_installed_member
     log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
   else
     log_info "Installed the files under ${ROOT}. Nothing was started."
+  fi
+}
+
+# Prints the state of the cluster. That all members answer this host says nothing about the other direction.
+report_installed_member() {
+  if stays_unreached_by_peers; then
+    warn "${UNREACHED_REASON}" "$(print_firewall_hint)"
+    log_info "This member is running, but the others cannot reach it."
+  else
+    log_info "$(print_health_summary)"
   fi
 }
 
@@ -133,7 +143,7 @@ report_existing_install() {
       update_member_record
     fi
     require_no_revision_regression
-    log_info "$(print_health_summary)"
+    report_installed_member
     clear_verdicts
     check_kept_images
     # repair_member_image_store has already tried the containerd that a bundle provides.

@@ -78,7 +78,7 @@ stop_for_restore() {
     watch_run stop
     gather_payload
     clear_verdicts
-    run_checks host-keys release history unfinished binaries restorer images data-dir snapshot edits
+    run_checks host-keys release history unfinished binaries restorer images data-dir snapshot edits restart
     print_check_problems
     ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
     if is_local_member_serving; then

@@ -26,7 +26,7 @@ check_image_store() {
     # The trial has made the kernel load the module, unless that is blocked.
     if [[ ${reason} == *overlayfs* ]] && ! grep -q -s -w overlay /proc/filesystems; then
       reason='containerd needs the kernel module overlay, which cannot be loaded'
-      hint='Remove the rule that blocks it. To find that, run: grep -rw overlay /etc/modprobe.d'
+      hint='Remove the rule that blocks it. To find that: grep -rw overlay /etc/modprobe.d'
     fi
     hint+=$'\n'"For a new cluster, you can instead set containerd.root or \`containerd.snapshotter: native\`."
     fail_check "${reason}" "${hint}"

@@ -6,8 +6,9 @@
 
 # The programs that hints name and that need root.
 readonly ROOT_PROGRAMS=(
-  ausearch bash chmod chown cloud-init cp ctr df du echo groupadd hostnamectl journalctl kubeadm 'kubectl --kubeconfig'
-  mkdir mount mv nft podman printf rm sed sh ss swapoff sysctl systemctl systemd-analyze touch truncate
+  ausearch bash chmod chown cloud-init cp ctr df du echo firewall-cmd groupadd hostnamectl journalctl kubeadm
+  'kubectl --kubeconfig' mkdir mount mv nft podman printf rm sed sh ss swapoff sysctl systemctl systemd-analyze touch
+  truncate ufw
 )
 
 HINTS_NEED_SUDO=no   # whether the reader is not logged in as root

@@ -24,6 +24,7 @@ declare -rA PROBLEM_KINDS=(
   ['noexec']=obstacle
   ['runtime-error']=obstacle
   ['slow-start']=obstacle
+  ['unreached']=obstacle
   ['unusable-data-dir']=obstacle
 
   ['damaged-binaries']=repairable

@@ -1,0 +1,54 @@
+"""Whether the other members reach this host, and what a host says about its firewall."""
+
+from tests.support.shell.decision_tables import assert_decisions
+
+
+def test_member_is_unreached_only_if_it_has_peers_and_has_accepted_no_connection():
+    setup = """
+    real_programs grep; accepted='' peers=1 ss_status=0
+    ss() { printf %s "${accepted}"; return "${ss_status}"; }
+    stub print_local_metrics 'echo "etcd_network_active_peers{Local=1,Remote=2} ${peers}"'
+    """
+    table = {
+        "": "yes",
+        "accepted='0 0 10.0.0.1:2380 10.0.0.2:41234'": "no",
+        "peers=0": "no",
+        "ss_status=1": "no",
+        "members m1": "no",
+    }
+    assert_decisions("ask is_unreached_by_peers", setup, table)
+
+
+def test_silent_peers_and_a_late_connection_are_not_blamed_on_a_firewall():
+    setup = "given is_unreached_by_peers; stub print_received_byte_counters 'echo ${BASHPID}'"
+    table = {"": "yes", "prints print_received_byte_counters 7": "no", "returns is_unreached_by_peers 0 0 1": "no"}
+    assert_decisions("ask stays_unreached_by_peers", setup, table)
+
+
+def test_learner_that_nobody_reaches_is_not_promoted():
+    setup = """
+    given is_unreached_by_peers is_expected_etcd_running probe_local_member fetch_member_statuses compare_revisions
+    lists m1+learner m2 m3; RETRY_ELAPSED_SECONDS=20 FIRST_UNREACHED_SECOND=''
+    """
+    table = {
+        "": "status 1",
+        "FIRST_UNREACHED_SECOND=6": "status 1",
+        "FIRST_UNREACHED_SECOND=5": "usage",  # Status 2 ends the wait.
+        "without is_unreached_by_peers": "request_member_change",
+    }
+    assert_decisions("try_promote_learner", setup, table)
+
+
+def test_firewall_gets_a_warning_unless_its_rules_name_both_ports():
+    setup = "real_programs grep; CURRENT_CHECK=ports; prints print_active_firewall firewalld"
+    rules = {
+        "services: ssh": "yes",
+        "ports: 2380/tcp": "yes",
+        "ports: 12379/tcp 2380/tcp": "yes",
+        "ports: 2379-2380/tcp": "no",
+        "services: etcd-client etcd-server": "no",
+        "Default: allow (incoming)": "no",
+    }
+    table = {f"prints print_firewall_rules '{text}'": answer for text, answer in rules.items()}
+    table["without print_firewall_rules"] = "no"
+    assert_decisions("warn_about_missing_firewall_rules; ask has_check_problem ports", setup, table)
