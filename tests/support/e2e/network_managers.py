@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.e2e.rig import cache
 from tests.e2e.rig.host import Host
-from tests.e2e.rig.images import extracted
-from tests.e2e.rig.rootfs import rootfs
+from tests.support.e2e.package_layers import make_package_layer
 
 PACKAGES = "netplan-generator,network-manager,ifupdown,dhcpcd-base"
 DHCP_PREFIX = "192.0.2."
@@ -49,21 +45,7 @@ LAN_FILES = {
 
 def network_manager_layer() -> Path:
     """Return an overlay layer with Debian's netplan, NetworkManager and ifupdown. None of them is enabled."""
-    return cache.made_once("network-managers", [str(rootfs()), PACKAGES], _extract_packages)
-
-
-def _extract_packages(target: Path) -> None:
-    with extracted(target, "trixie", PACKAGES) as root:
-        shutil.rmtree(root / "usr/lib/udev")
-        for source in [path for path in (root / "usr").rglob("*") if path.is_symlink() or path.is_file()]:
-            if not os.path.lexists(rootfs() / source.relative_to(root)):
-                destination = target / source.relative_to(root)
-                destination.parent.mkdir(parents=True, exist_ok=True)
-                shutil.move(source, destination)
-        shutil.move(root / "etc/network", target / "network")
-    (target / "etc").mkdir()
-    (target / "network").rename(target / "etc/network")
-    target.chmod(0o755)
+    return make_package_layer("network-managers", PACKAGES, ["network"])
 
 
 def write_layer(target: Path, files: Mapping[str, str]) -> Path:
