@@ -46,6 +46,7 @@ from tests.bench import (
     restarts,
     restores,
     sites,
+    snapshot_description,
     snapshots,
     stores,
 )
@@ -98,6 +99,7 @@ def list_parts() -> dict[str, Callable[..., None]]:
         "install": hosts.main,
         "bare-host": bare_host.main,
         "snapshots": snapshots.main,
+        "snapshot-description": snapshot_description.main,
         "reports": reports.main,
         "move-in": move_in.main,
         "restores": restores.main,
