@@ -72,7 +72,7 @@ def test_killed_rollback_of_two_changes_resumes_to_its_original_target(member):
     member.ensure_installed(configure_payload("2-configure"))
     directory = member.unpack(configure_payload("3-configure"))
     assert member.run(directory, "install").returncode == 0
-    member.run_with_fault(directory, *ROLLBACK_TO_CREATE, "--yes", at=12)
+    member.run_with_fault(directory, *ROLLBACK_TO_CREATE, "--yes", at="mv ")
     # Both journals record that their rollback has begun, and neither has been discarded yet.
     journals = member.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal")
     assert sum("\nundo\n" in journal.read_text() for journal in journals) == 2

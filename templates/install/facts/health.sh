@@ -102,3 +102,10 @@ probe_cluster_health() {
     HEALTH_LEVEL=cluster
   fi
 }
+
+# Prints the HTTP response with the local member's metrics, or nothing if there is none.
+print_local_metrics() {
+  local url
+  get_metrics_url url
+  send_plain_request "$(address_of_url "${url}")" "${url##*:}" /metrics
+}

@@ -69,10 +69,3 @@ has_etcd_drained() {
     /^grpc_server_handled_total[{].*grpc_type="unary"/ { in_flight -= $NF }
     END { exit !(is_reported && in_flight == 0) }' < <(print_local_metrics)
 }
-
-# Prints the HTTP response with the local member's metrics, or nothing if there is none.
-print_local_metrics() {
-  local url
-  get_metrics_url url
-  send_plain_request "$(address_of_url "${url}")" "${url##*:}" /metrics
-}

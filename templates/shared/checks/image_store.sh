@@ -214,3 +214,14 @@ print_store_repair_hint() {
     printf 'If the bundle has no images and no registry provides them, import them first: %s' "$(import_command)"
   fi
 }
+
+# Tests whether the binaries that start containers are those that the installed bundle lists.
+has_installed_runtime_binaries() {
+  local expected path checksum
+  while read -r _ _ expected path; do
+    if [[ ${path} == "${BINARY_DIR}"/@(containerd*|ctr|runc) ]]; then
+      get_binary_checksum "${path}" checksum
+      [[ ${checksum} == "${expected}" && -x ${path} ]] || return 1
+    fi
+  done < "${HOST_STATE_DIR}/bundle/MANIFEST"
+}

@@ -62,17 +62,6 @@ finish_store_replacement() {
   log_info "The damaged store is in ${CONF[CONTAINERD_ROOT]}/${DAMAGED_STORE_DIR}. You can delete that directory."
 }
 
-# Tests whether the binaries that start containers are those that the installed bundle lists.
-has_installed_runtime_binaries() {
-  local expected path checksum
-  while read -r _ _ expected path; do
-    if [[ ${path} == "${BINARY_DIR}"/@(containerd*|ctr|runc) ]]; then
-      get_binary_checksum "${path}" checksum
-      [[ ${checksum} == "${expected}" && -x ${path} ]] || return 1
-    fi
-  done < "${HOST_STATE_DIR}/bundle/MANIFEST"
-}
-
 # Exits unless every image of this host's static Pods can be imported into an empty store. Nothing is stopped before.
 require_images_for_new_store() {
   local image archive size_bytes size_kib=0 shortage
