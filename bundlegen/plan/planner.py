@@ -340,6 +340,8 @@ def _plan_hosts(
         if host.role == layout.ROLE_MEMBER:
             position = position._replace(required=_find_required_change(decision, name), members_before=members_before)
             position = operation.adjust_position(position, transition, name, hosts)
+        else:
+            position = position._replace(restore_revision=transition.restore_revision)
         is_leaving = cluster is not transition.cluster
         host_plans[name] = HostPlan(host=host, is_leaving=is_leaving, position=position, files=files)
     return host_plans

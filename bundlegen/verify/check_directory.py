@@ -209,9 +209,9 @@ def _list_shared_values(result: BundleCheckResult) -> Iterator[tuple[str, Any]]:
     yield "CA", (bundle.content(CA_CERTIFICATE_PATH) or b"").partition(b"-----END")[0]
     member_keys = () if bundle.is_control_plane else ("INITIAL_CLUSTER_TOKEN", "MEMBERS_BEFORE", "SNAPSHOT_SHA256")
     yield from ((name, conf.get(name)) for name in ("SEALED", "CA_ROUND", "MOVES_IN", *member_keys))
-    # The control planes' bundles of 0.8 and earlier lack the revision.
-    if "RESTORE_REVISION" in conf:
-        yield "RESTORE_REVISION", conf["RESTORE_REVISION"]
+    # The control planes' bundles of 0.8 and earlier lack the revision, which then reads as 0.
+    if not bundle.is_control_plane or conf.get("RESTORE_REVISION", "0") != "0":
+        yield "RESTORE_REVISION", conf.get("RESTORE_REVISION")
     if not specification:
         return
     yield "trust", specification.get("trust")

@@ -179,7 +179,7 @@ def test_differing_change_is_overwritten_only_with_replace(tmp_path: Path) -> No
     )
     result = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
     assert result.returncode == 0, result.stderr
-    assert read_tree(change).keys() == before.keys()
+    assert read_tree(change).keys() - {"CHANGE-annex.md"} == before.keys()
     assert read_tree(change) != before
     assert [path.name for path in change.parent.iterdir()] == ["create"]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -240,7 +241,8 @@ def test_rebuild_uses_original_options_and_rejects_others(tmp_path: Path) -> Non
 def test_change_built_by_other_version_is_kept_without_replace(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
     history = cwd / "pki/prod/changes.jsonl"
     version = read_history_entries(cwd)[0]["bundlegen"]
-    history.write_text(history.read_text().replace(f'"bundlegen":"{version}"', '"bundlegen":"0.2.99"'))
+    earlier = re.sub(r'(?<="entry":"change",)"format":\d+,', "", history.read_text())
+    history.write_text(earlier.replace(f'"bundlegen":"{version}"', '"bundlegen":"0.2.99"'))
     record = cwd / "out/prod/3-configure/change.json"
     record.write_text(record.read_text().replace(f'"bundlegen": "{version}"', '"bundlegen": "0.2.99"'))
     before = read_stable_files(cwd)
