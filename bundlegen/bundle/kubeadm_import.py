@@ -23,7 +23,7 @@ from bundlegen.errors import UsageError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, get_release
 from bundlegen.spec.etcd_flags import FLAGS
 from bundlegen.spec.finding import FieldPath, SpecFinding, format_field_path
-from bundlegen.spec.flag_fields import LOOPBACK_HOSTS, split_url, translate_flag
+from bundlegen.spec.flag_fields import FLAG_FIELDS, LOOPBACK_HOSTS, split_url, translate_flag
 from bundlegen.spec.kubeadm_source import FIXED_SETTINGS, KubeadmSource, list_settings
 from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.spec.rules_etcd import explain_managed_flag
@@ -132,7 +132,7 @@ def _add_fields(result: ImportedSpec, source: KubeadmSource) -> None:
     for name, value in ((url_flag, ",".join(_list_member_urls(source).values())), *source.flags.items()):
         fields |= translate_flag(name, value)
     fields["etcd", "extraArgs"] = {
-        name: value for name, value in source.flags.items() if not explain_managed_flag(name)
+        name: value for name, value in source.flags.items() if not (explain_managed_flag(name) or name in FLAG_FIELDS)
     }
     defaults = validate_spec(result.data).cluster.model_dump(by_alias=True, mode="json")
     for (section, name), value in fields.items():

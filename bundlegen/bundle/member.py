@@ -62,7 +62,7 @@ def initial_cluster(cluster: Cluster, hosts: Iterable[HostSpec] | None = None) -
 
 def wal_dir(cluster: Cluster) -> str:
     """Return the directory set by the ``wal-dir`` flag, or an empty string if etcd's default location is used."""
-    configured = PurePosixPath(cluster.etcd.extra_args.get("wal-dir", ""))
+    configured = PurePosixPath(cluster.etcd.flags.get("wal-dir", ""))
     default = PurePosixPath(cluster.etcd.data_dir, "member/wal")
     return "" if configured in (PurePosixPath(), default) else str(configured)
 
@@ -87,7 +87,7 @@ def quota_bytes(cluster: Cluster) -> int:
     rejects).
     """
     try:
-        quota = int(cluster.etcd.extra_args.get("quota-backend-bytes", "0"), 0)
+        quota = int(cluster.etcd.flags.get("quota-backend-bytes", "0"), 0)
     except ValueError:
         return DEFAULT_QUOTA_BYTES
     if quota < 0:
@@ -173,7 +173,7 @@ def build_kubeadm_extra_args(
     args = build_managed_etcd_args(cluster, host, token, bootstrap)
     if cluster.profile is not None:
         args |= cis_profile.build_etcd_args(cluster)
-    return args | cluster.etcd.extra_args
+    return args | cluster.etcd.flags
 
 
 def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig) -> dict[str, str]:

@@ -40,7 +40,7 @@ def _save_data(runbook: Runbook, report: Report) -> None:
         return
     directories = [f"{site.cluster.etcd.data_dir}/member"]
     if report.data is not None:
-        wal_dir = "" if report.data.is_set_aside else site.cluster.etcd.extra_args.get("wal-dir", "")
+        wal_dir = "" if report.data.is_set_aside else site.cluster.etcd.flags.get("wal-dir", "")
         directories = [report.data.path or directories[0], *filter(None, [wal_dir])]
     elif report.database is not None and report.database.path.endswith("/snap/db"):
         directories = [str(PurePosixPath(report.database.path).parents[1])]

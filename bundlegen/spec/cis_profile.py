@@ -57,7 +57,7 @@ def build_etcd_args(cluster: Cluster) -> dict[str, str]:
     """Return the etcd flags that the profile adds."""
     args = {"auto-tls": "false", "peer-auto-tls": "false"}
     # etcd refuses to start with a list of cipher suites if only TLS 1.3 is enabled (server/embed/config.go).
-    if cluster.etcd.extra_args.get("tls-min-version") != "TLS1.3":
+    if cluster.etcd.flags.get("tls-min-version") != "TLS1.3":
         args["cipher-suites"] = ",".join(DEFAULT_CIPHER_SUITES)
     return args
 
@@ -87,9 +87,9 @@ def check_overrides(cluster: Cluster) -> Iterator[SpecFinding]:
 
 def _find_weakening_overrides(cluster: Cluster) -> Iterator[tuple[FieldPath, str]]:
     """Yield the path of each unacceptable override, with a description of the acceptable values."""
-    suites = cluster.etcd.extra_args.get("cipher-suites")
+    suites = cluster.etcd.flags.get("cipher-suites")
     if suites is not None and (expected := _describe_expected_value("tlsCipherSuites", suites.split(","))):
-        yield ("etcd", "extraArgs", "cipher-suites"), expected
+        yield cluster.etcd.locate_flag("cipher-suites"), expected
     for name, value in cluster.kubelet.extra_config.items():
         if expected := _describe_expected_value(name, value):
             yield ("kubelet", "extraConfig", name), expected

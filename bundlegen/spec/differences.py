@@ -12,6 +12,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.spec.finding import FieldPath, format_field_path
+from bundlegen.spec.flag_fields import FLAG_FIELDS
 from bundlegen.spec.kubeadm_arguments import convert_to_common_form, drop_link_flags
 from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
 from bundlegen.spec.sections import field_names_by_alias
@@ -44,6 +45,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("etcd", "metricsOn"), "setting"),
     (("etcd", "extraArgs", "wal-dir"), "fixed"),
     (("etcd", "extraArgs"), "setting"),
+    *((field.path, "setting") for field in FLAG_FIELDS.values() if not field.is_reserved),
     (("health",), "setting"),
     (("maintenance",), "setting"),
     (("backup",), "setting"),

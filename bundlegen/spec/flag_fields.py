@@ -1,8 +1,9 @@
-"""The translation of etcd flags, as kubeadm's files have them, to the fields of the specification."""
+"""The fields of the specification that stand for etcd flags, and the translation of kubeadm's flags to them."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from bundlegen.spec.finding import FieldPath, SpecFinding
@@ -10,7 +11,6 @@ from bundlegen.spec.finding import FieldPath, SpecFinding
 EXTRA_ARGS: Final[FieldPath] = ("etcd", "extraArgs")
 LOOPBACK_HOSTS: Final = frozenset({"127.0.0.1", "::1", "localhost"})
 _WILDCARD_HOSTS: Final = frozenset({"0.0.0.0", "::"})  # noqa: S104 - they are only recognized here
-_TEXT_FIELDS: Final = {"data-dir": "dataDir", "initial-cluster-token": "initialClusterToken"}
 _PORT_FIELDS: Final = {
     "advertise-client-urls": "client",
     "listen-client-urls": "client",
@@ -18,6 +18,35 @@ _PORT_FIELDS: Final = {
     "listen-peer-urls": "peer",
     "listen-metrics-urls": "metrics",
 }
+
+
+class FlagField(NamedTuple):
+    """A field of the ``etcd`` section whose value is that of one etcd flag.
+
+    Attributes:
+        name: The name of the field in the specification.
+        is_reserved: Whether bundlegen sets the flag even without the field, so that ``extraArgs`` can never set it.
+            Any other flag may be in either place, because existing clusters can have it in ``extraArgs``.
+    """
+
+    name: str
+    is_reserved: bool = False
+
+    @property
+    def path(self) -> FieldPath:
+        """The path of the field."""
+        return ("etcd", self.name)
+
+
+FLAG_FIELDS: Final[Mapping[str, FlagField]] = {
+    "data-dir": FlagField("dataDir", is_reserved=True),
+    "initial-cluster-token": FlagField("initialClusterToken", is_reserved=True),
+}
+"""The field of each flag that has one.
+
+A row is all that connects the two. etcd's arguments, the rules for flags, the conflict with ``extraArgs``, the kind of
+an edit and the import of kubeadm's files follow from it.
+"""
 
 
 def split_url(url: str) -> tuple[str, int | None]:
@@ -31,8 +60,8 @@ def split_url(url: str) -> tuple[str, int | None]:
 
 def translate_flag(name: str, value: str) -> dict[tuple[str, str], str | int]:
     """Return the field values that come closest to a flag, by section and field. It is empty if there are none."""
-    if name in _TEXT_FIELDS:
-        return {("etcd", _TEXT_FIELDS[name]): value}
+    if name in FLAG_FIELDS:
+        return {("etcd", FLAG_FIELDS[name].name): value}
     urls = [split_url(url) for url in value.split(",")]
     hosts = {host for host, _ in urls}
     if name not in _PORT_FIELDS or "" in hosts:

@@ -13,6 +13,8 @@ from pydantic import Field, model_validator
 
 from bundlegen.kubernetes import SUPPORTED_VERSION_RANGE, KubernetesRelease, get_release
 from bundlegen.layout import BINARY_FIELDS, PROFILE_KUBELET_CONFIG, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
+from bundlegen.spec.finding import FieldPath
+from bundlegen.spec.flag_fields import EXTRA_ARGS, FLAG_FIELDS
 from bundlegen.spec.sections import (
     Backup,
     Binaries,
@@ -25,6 +27,7 @@ from bundlegen.spec.sections import (
     Maintenance,
     SpecSection,
     Trust,
+    field_names_by_alias,
 )
 from bundlegen.spec.types import (
     NO_HOST,
@@ -214,6 +217,22 @@ class Etcd(SpecSection):
         description="Additional etcd flags, without the leading dashes, as a mapping or as kubeadm's list of names "
         "and values. Values must be strings.",
     )
+
+    @property
+    def field_flags(self) -> dict[str, str]:
+        """The flags that fields set, except for the reserved ones."""
+        names = field_names_by_alias(Etcd)
+        values = {flag: getattr(self, names[row.name]) for flag, row in FLAG_FIELDS.items() if not row.is_reserved}
+        return {flag: value for flag, value in values.items() if value is not None}
+
+    @property
+    def flags(self) -> dict[str, str]:
+        """The flags that the user has chosen, in ``extraArgs`` or through their fields."""
+        return self.extra_args | self.field_flags
+
+    def locate_flag(self, name: str) -> FieldPath:
+        """Return the path at which the specification sets a flag, or could set it in ``extraArgs``."""
+        return FLAG_FIELDS[name].path if name in self.field_flags else (*EXTRA_ARGS, name)
 
 
 class Cluster(SpecSection):

@@ -11,7 +11,7 @@ from bundlegen.addresses import escape_for_message, quote_for_message
 from bundlegen.spec import etcd_flags
 from bundlegen.spec.etcd_flags import FEATURE_GATES_BY_MINOR, FLAGS, EtcdFlag, EtcdVersion, format_etcd_version
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding, did_you_mean, find_closest_match
-from bundlegen.spec.flag_fields import translate_flag
+from bundlegen.spec.flag_fields import EXTRA_ARGS, FLAG_FIELDS, translate_flag
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -28,7 +28,6 @@ _TLS_FILE_FLAGS: Final = ("cert-file", "key-file", "trusted-ca-file", "ca-file",
 _MANAGED_FLAGS: Final = {
     **dict.fromkeys(("name", "initial-cluster"), "it is derived from hosts"),
     "initial-cluster-state": "bundlegen sets it according to whether the cluster is new",
-    "initial-cluster-token": "it is controlled by etcd.initialClusterToken",
     **dict.fromkeys(
         ("initial-advertise-peer-urls", "advertise-client-urls", "listen-peer-urls"),
         "it is derived from hosts and ports",
@@ -36,7 +35,7 @@ _MANAGED_FLAGS: Final = {
     "listen-client-urls": "it is controlled by etcd.listenOn and ports.client",
     "listen-metrics-urls": "it is controlled by etcd.metricsOn and ports.metrics",
     "listen-client-http-urls": "health checks must use the same endpoints as kubeadm's probes",
-    "data-dir": "it is controlled by etcd.dataDir",
+    **{flag: f"it is controlled by etcd.{field.name}" for flag, field in FLAG_FIELDS.items() if field.is_reserved},
     **dict.fromkeys(
         (*_TLS_FILE_FLAGS, *(f"peer-{name}" for name in _TLS_FILE_FLAGS)),
         "the certificates must stay at kubeadm's standard paths",
@@ -124,8 +123,8 @@ def check_restricted_flags(cluster: Cluster) -> Iterator[SpecFinding]:
     server.crt contains that name.
     """
     data_dir_prefix = f"{cluster.etcd.data_dir.rstrip('/')}/"
-    for name, value in cluster.etcd.extra_args.items():
-        path: FieldPath = ("etcd", "extraArgs", name)
+    for name, value in cluster.etcd.flags.items():
+        path = cluster.etcd.locate_flag(name)
         if reason := explain_managed_flag(name):
             yield SpecFinding(path, f"cannot be set: {reason}", _suggest_fields(cluster, name, value))
         elif name == "enable-grpc-gateway" and value not in _TRUE_VALUES:
@@ -139,6 +138,15 @@ def check_restricted_flags(cluster: Cluster) -> Iterator[SpecFinding]:
         elif name == "unsafe-no-fsync" and value != "false":
             message = "this flag can cause data loss after a power failure"
             yield SpecFinding(path, message, "remove it unless this is a test cluster", is_warning=True)
+
+
+def check_repeated_flags(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report flags that both a field and ``extraArgs`` set, because one of the two would have no effect."""
+    for name in cluster.etcd.field_flags:
+        if name in cluster.etcd.extra_args:
+            field = FLAG_FIELDS[name]
+            message = f"cannot be set together with etcd.{field.name}"
+            yield SpecFinding((*EXTRA_ARGS, name), message, "remove one of them", (field.path,))
 
 
 def _suggest_fields(cluster: Cluster, name: str, value: str) -> str:
@@ -158,10 +166,10 @@ def check_file_flags(cluster: Cluster) -> Iterator[SpecFinding]:
     Only the data directory and the certificate directory are mounted, and bundles cannot add files to them. A cluster
     that already uses such a flag gets only a warning, because its operator may have provided the file by hand.
     """
-    for name, value in cluster.etcd.extra_args.items():
+    for name, value in cluster.etcd.flags.items():
         if not value or explain_managed_flag(name):
             continue
-        path: FieldPath = ("etcd", "extraArgs", name)
+        path = cluster.etcd.locate_flag(name)
         if name.endswith("-file") and name in FLAGS:
             message = "bundles cannot deliver this file to etcd's container, and etcd rejects connections without it"
             yield SpecFinding(path, message, "remove the flag", blocks_only_new_clusters=True)
@@ -191,8 +199,8 @@ def check_flag_support(cluster: Cluster) -> Iterator[SpecFinding]:
     version, is_certain, etcd_label = _resolve_etcd_version(cluster)
     if version < (3, etcd_flags.FIRST_MINOR, 0):
         return  # check_image_version reports this.
-    for name, value in cluster.etcd.extra_args.items():
-        path: FieldPath = ("etcd", "extraArgs", name)
+    for name, value in cluster.etcd.flags.items():
+        path = cluster.etcd.locate_flag(name)
         flag = FLAGS.get(name)
         if explain_managed_flag(name):
             continue
@@ -232,8 +240,8 @@ def check_flag_support(cluster: Cluster) -> Iterator[SpecFinding]:
 def check_feature_gates(cluster: Cluster) -> Iterator[SpecFinding]:
     """Report invalid feature gates, and gates that duplicate an experimental flag, which etcd 3.6 rejects."""
     version, is_certain, etcd_label = _resolve_etcd_version(cluster)
-    args, kubeadm_flags = cluster.etcd.extra_args, cluster.kubernetes.consistency_flags(cluster.etcd_tag)
-    path: FieldPath = ("etcd", "extraArgs", "feature-gates")
+    args, kubeadm_flags = cluster.etcd.flags, cluster.kubernetes.consistency_flags(cluster.etcd_tag)
+    path = cluster.etcd.locate_flag("feature-gates")
     if version < (3, min(FEATURE_GATES_BY_MINOR), 0):
         return
     gates = args.get("feature-gates", kubeadm_flags.get("feature-gates", ""))
@@ -263,7 +271,7 @@ def check_feature_gates(cluster: Cluster) -> Iterator[SpecFinding]:
         if name in args:
             message = f"{etcd_label} does not start if this flag is set and {gates_source} contains {gate}"
             yield SpecFinding(
-                ("etcd", "extraArgs", name), message, "remove it", _VERSION_FIELDS, is_warning=not is_certain
+                cluster.etcd.locate_flag(name), message, "remove it", _VERSION_FIELDS, is_warning=not is_certain
             )
         else:
             message = f"{etcd_label} does not start if {gate} is combined with {name}, which kubeadm sets"
@@ -349,6 +357,7 @@ RULES: Final[tuple[Rule, ...]] = (
     check_image_version,
     check_image_repository,
     check_restricted_flags,
+    check_repeated_flags,
     check_file_flags,
     check_flag_support,
     check_feature_gates,

@@ -178,7 +178,7 @@ def check_containerd_root(cluster: Cluster) -> Iterator[SpecFinding]:
     )
     others = (
         cluster.etcd.data_dir,
-        cluster.etcd.extra_args.get("wal-dir"),
+        cluster.etcd.flags.get("wal-dir"),
         None if cluster.backup is None else cluster.backup.directory,
         None if cluster.health is None else cluster.health.metrics_directory,
     )

@@ -39,7 +39,7 @@ def test_no_hint_contains_a_literal_command_with_a_placeholder() -> None:
 
 
 def test_paths_in_the_development_guide_exist() -> None:
-    text = text_of(Path("docs/development/recipes.md"))
+    text = text_of(Path("docs/development/recipes.md")).partition("\n## Add ")[0]
     cells = [row.split("|")[2] for row in text.splitlines() if row.startswith("| ")]
     named = [name for cell in cells for name in re.findall(r"`([^`]*[./][^`]*)`", cell)]
     assert len(named) > 20

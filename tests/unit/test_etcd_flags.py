@@ -15,6 +15,7 @@ from bundlegen.spec.etcd_flags import (
     get_replacement_gate,
     known_flags,
 )
+from bundlegen.spec.rules_etcd import explain_managed_flag
 from bundlegen.spec.validate import parse_spec
 
 HELP = sorted((Path(__file__).parents[1] / "fixtures" / "etcd-flags").glob("*.txt"))
@@ -81,6 +82,16 @@ def test_default_etcd_supports_the_flags_of_kubeadm_and_bundlegen(minor: int) ->
         cluster = parse_spec(data)
         managed_args = build_managed_etcd_args(cluster, cluster.hosts[0], "token", build_new_cluster_bootstrap(cluster))
         assert {*cluster.kubernetes.consistency_flags(tag), *managed_args} <= known_flags(version)
+
+
+def test_extra_args_cannot_override_a_flag_that_bundlegen_sets() -> None:
+    hosts = [{"name": "h", "address": "10.0.0.1"}]
+    cluster = parse_spec(
+        {"name": "a", "kubernetesVersion": "v1.31.4", "hosts": hosts, "etcd": {"metricsOn": "address"}}
+    )
+    managed_args = build_managed_etcd_args(cluster, cluster.hosts[0], "token", build_new_cluster_bootstrap(cluster))
+    assert "listen-metrics-urls" in managed_args
+    assert [name for name in managed_args if not explain_managed_flag(name)] == []
 
 
 def test_replacement_gates_exist_in_every_version_with_gates() -> None:

@@ -1,8 +1,6 @@
 """The list of all operations.
 
-A new operation needs a module in this package, an entry in ``OPERATIONS``, a procedure in
-:mod:`bundlegen.procedure.registry`, and one file each in ``templates/change/operations`` and
-``templates/install/operations``.
+docs/development/recipes.md lists what a new operation needs besides an entry in ``OPERATIONS``.
 """
 
 from __future__ import annotations

@@ -10,12 +10,17 @@ from bundlegen.plan.operations.operation import FoundingOperation, is_member_ide
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
+from bundlegen.spec.flag_fields import EXTRA_ARGS, FLAG_FIELDS
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import NamedAddress, Request
 from bundlegen.store.history import History
 
 _TOKEN_FIELD: Final = ("etcd", "initialClusterToken")
-_VERSION_DEPENDENT_SECTIONS: Final = (("etcd", "extraArgs"), ("kubelet", "extraConfig"))
+_VERSION_DEPENDENT_SECTIONS: Final = (
+    EXTRA_ARGS,
+    *(field.path for field in FLAG_FIELDS.values()),
+    ("kubelet", "extraConfig"),
+)
 
 
 class Restore(FoundingOperation):

@@ -47,7 +47,7 @@ def _list_returns(survey: Survey, report: Report) -> Iterator[_Return]:
             f"umount {quote_host_word(hidden.mount_point)}",
         )
     if wal := useful.get(Form.MISPLACED_WAL):
-        wal_dir = etcd.extra_args.get("wal-dir") or f"{etcd.data_dir}/member/wal"
+        wal_dir = etcd.flags.get("wal-dir") or f"{etcd.data_dir}/member/wal"
         source, destination = quote_host_word(wal.path), quote_host_word(wal_dir)
         # The directory that holds the segments may have other files, as /tmp does.
         yield _Return(
