@@ -10,7 +10,7 @@ SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 .PHONY: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older
-.PHONY: quick test-rest test-versions mutate mutate-installer
+.PHONY: quick test-rest test-versions test-default-versions mutate mutate-installer
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
 
@@ -69,6 +69,10 @@ test-vm: ## run the tests on a real kernel in QEMU (needs root; slow without KVM
 test-versions: ## run a cluster's life on test hosts with your downloads (needs root): make test-versions SPEC=FILE
 	@.ci/setup test
 	@.venv/bin/python -m tests.e2e.own_versions "$(SPEC)"
+
+test-default-versions: ## download the default versions, and run make test-versions on them (needs root and internet)
+	@.ci/setup test
+	.ci/default-versions
 
 test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (needs root)
 	@.ci/fresh

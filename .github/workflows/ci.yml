@@ -4,6 +4,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  # .ci/propose-pins starts the tests of its branch in this way.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -21,7 +23,7 @@ jobs:
         run: |
           apt-get update
           apt-get install --no-install-recommends --yes ca-certificates git make python3
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The compatibility tests run the earlier releases from the history.
           fetch-depth: 0

@@ -1,0 +1,28 @@
+name: Default versions
+
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: debian:13
+      # The tests boot hosts in their own namespaces.
+      options: --privileged
+    steps:
+      - name: Install the prerequisites
+        run: |
+          apt-get update
+          apt-get install --no-install-recommends --yes ca-certificates git make python3
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - name: Download the default versions, and run a cluster with them
+        run: make test-default-versions
