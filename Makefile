@@ -10,7 +10,7 @@ SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 .PHONY: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older
-.PHONY: quick test-rest test-versions test-default-versions mutate mutate-installer
+.PHONY: quick test-rest test-versions test-default-versions mutate mutate-installer picture
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
 
@@ -100,6 +100,10 @@ lint: ## run ruff, mypy, shellcheck, shfmt and the project's own lint tests
 docs: ## regenerate the reference pages in docs/ from the code
 	@.ci/setup dev
 	.venv/bin/python -m tests.support.generated_pages
+
+picture: ## record the README's terminal picture on test hosts (needs root)
+	@.ci/setup test
+	.venv/bin/python -m tests.e2e.terminal_picture
 
 wheel: ## build a reproducible wheel in out/dist/
 	@.ci/setup dev

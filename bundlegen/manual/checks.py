@@ -44,12 +44,12 @@ A terminal shows only the number of passed checks, followed by the other results
 
 A bundle runs the checks that apply to its change before it modifies an etcd host. If one fails, the bundle prints the
 remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`, as in
-`sh HOST.run -- install --ignore swap`. The receipt records it.
+`-- install --ignore swap`. The receipt records it.
 
 To run the checks without installing anything:
 
 ```sh host
-sh infra0.run -- preflight
+sudo sh /mnt/usb/prod-etcd-create/infra0.run -- preflight
 ```
 
 {preflight}

@@ -20,11 +20,19 @@ MOVED_SECTIONS: Final = {
     "bake-an-image-manually": "golden-images/with-your-own-packer-template",
     "bake-an-image-with-packer": "golden-images/with-the-generated-templates",
     "commands-exit-codes-and-file-formats": "scripting",
+    "how-the-steps-are-chosen": "recovery/safeguards",
     "if-the-first-boot-fails": "golden-images/the-first-boot",
     "limits": "recovery/limits-of-a-diagnosis",
     "move-a-member-to-a-faster-machine": "operations/replace",
     "options": "recovery/options-of-diagnose",
+    "outside-the-test-suite": "requirements/supported-systems",
     "the-specification": "fields",
+    "upgrading-from-01": "older-releases/upgrading-from-01",
+    "upgrading-from-03-or-02": "older-releases/upgrading-from-03-or-02",
+    "upgrading-from-04": "older-releases/upgrading-from-04",
+    "upgrading-from-05": "older-releases/upgrading-from-05",
+    "upgrading-from-06": "older-releases/upgrading-from-06",
+    "which-keys-a-change-certifies": "protect-bundles/when-a-host-must-enroll",
 }
 """The topic that replaces each former anchor."""
 

@@ -13,10 +13,10 @@ PAGE_GROUPS: Final = {
         "recovery": "end an outage, read a diagnosis, or look up an error",
         "troubleshooting": "find out why etcd is slow or unstable",
     },
+    "Set up the workstation": {"install": "install bundlegen", "upgrading": "move from an earlier version"},
     "Create a cluster": {
-        "requirements": "size and prepare the hosts",
-        "getting-started": "create a three-member cluster",
-        "production": "create a cluster with the recommended protection",
+        "production": "go from new hosts to a production cluster",
+        "getting-started": "create a cluster for a lab",
         "air-gap": "put the binaries and images into the bundles",
         "golden-images": "create members from a machine image",
         "control-plane": "connect Kubernetes",
@@ -34,19 +34,20 @@ PAGE_GROUPS: Final = {
         "security": "know the threats, harden the hosts, or respond to a theft",
         "certificates": "manage pki/, encrypt the CA key, or use your own CA",
         "protect-bundles": "sign or seal bundles, or keep all keys out of them",
-        "installer": "review what a bundle does as root",
-        "cis-stig-assessment": "show an auditor the result of each rule",
     },
-    "Look up": {
+    "Reference": {
         "fields": "the fields of cluster.yaml, and the rules for their values",
         "command-reference": "every command and option",
         "scripting": "exit codes, repeated commands and file formats",
         "checks": "the preflight and health checks",
+        "requirements": "hardware, packages and supported systems",
         "performance": "measured times and sizes",
+        "older-releases": "the upgrade notes for 0.6 and earlier",
+        "installer": "what a bundle does, and what keeps running, as root",
+        "cis-stig-assessment": "the result of each CIS and STIG rule, for an auditor",
     },
-    "bundlegen itself": {"install": "set up a workstation", "upgrading": "move from an earlier version"},
 }
-"""The summary of each page, by group and by the name of its file in ``docs/``."""
+"""The summary of each page, by group and by the name of its file in ``docs/``. The last group is not for tasks."""
 
 # `make demo` can leave a store and bundles below examples/, so only these files count. setup.cfg has the same list.
 EXAMPLE_PATTERNS: Final = ("*.yaml", "*.yml", "ansible/*.yaml")

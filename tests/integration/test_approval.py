@@ -119,7 +119,7 @@ def test_approval_steps_work_on_the_attachments_and_check_the_signer(tmp_path, o
     assert any("bundlegen verify" in step for step in steps)
 
     def list_failures(key):
-        (tmp_path / "allowed_signers").write_text(f"ops@example.net {(tmp_path / f'{key}.pub').read_text()}")
+        (tmp_path / "allowed_signers").write_text(f"etcd-operators {(tmp_path / f'{key}.pub').read_text()}")
         define = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n'
         env = make_environment(HOME=str(tmp_path))
         return [

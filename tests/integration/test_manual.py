@@ -23,6 +23,8 @@ import yaml
 from bundlegen.commands import definitions
 from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.host_files.documents import REPORT_TITLE
+from bundlegen.record.bundle_commands import compute_verifier_checksum
+from bundlegen.spec.load import load_spec
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from bundlegen.system import clock
 from tests.support import records
@@ -32,12 +34,13 @@ from tests.support.builds import (
     build_cluster_in_process,
     make_environment,
     make_spec_data,
+    read_host_bundle,
     run_cli_in_process,
     write_spec,
 )
 from tests.support.download_server import serve_downloads
-from tests.support.e2e.record_commands import remove_sudo_and_drive
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
+from tests.support.enrollment import generate_keys, make_enrollment
 from tests.support.etcd_database import read_real_snapshot
 from tests.support.manual import (
     HOST_KEY_PAGES,
@@ -48,12 +51,15 @@ from tests.support.manual import (
     read_code_blocks,
 )
 
-# These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
+# These pages start without a specification, with one that is not built yet, or with a cluster that has the defaults.
+# All others continue with the cluster of production.md.
 PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"protect-bundles.md", "golden-images.md"}
+PAGES_WITH_DEFAULT_CLUSTER = {"certificates.md", "move-in.md"}
 QUOTED_TABLE_HEADERS = ("HOST ", "CLUSTER ")  # A text block that starts so is the output of the preceding commands.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
+PRODUCTION_VARIABLES = {"BUNDLEGEN_SIGN_KEY": "signing-key", "BUNDLEGEN_CA_PASSPHRASE_FILE": "ca-passphrase"}
 
 # Receipts must be dated after the certificates were issued.
 RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z"}
@@ -95,10 +101,9 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     for name, script in programs.items():
         (directory / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
         (directory / "bin" / name).chmod(0o755)
-    (directory / ".ssh").mkdir(mode=0o700)
-    key = directory / ".ssh/id_ed25519"
+    key = directory / "signing-key"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-    (directory / "allowed_signers").write_text(f"ops@example.net {key.with_suffix('.pub').read_text()}")
+    (directory / "allowed_signers").write_text(f"etcd-operators {key.with_suffix('.pub').read_text()}")
     for name in ("snapshot.db", "current.db"):
         (directory / name).write_bytes(read_real_snapshot())
     with serve_downloads(directory) as server:
@@ -133,12 +138,78 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
     return directory
 
 
-@pytest.mark.parametrize("name", [name for name in PAGES if has_commands(name)])
-def test_workstation_commands_of_page_succeed(
-    name: str, workstation: Path, running_cluster: Path, tmp_path: Path
+@pytest.fixture(scope="module")
+def production_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Add the cluster of production.md, for hosts with packages, and its receipts."""
+    directory = shutil.copytree(workstation, tmp_path_factory.mktemp("production") / "here")
+    follow_production_page(directory, with_downloads=False)
+    write_receipts(directory / "out/prod-etcd/create", directory / "receipts")
+    return directory
+
+
+def follow_production_page(directory: Path, *, with_downloads: bool) -> None:
+    """Run the page's workstation commands with simulated hosts, and with the signing key that already exists."""
+    (directory / "ca-passphrase").touch(0o600)
+    (directory / "ca-passphrase").write_text("correct horse battery staple\n")
+    for kind, text in read_code_blocks("production.md"):
+        if kind == "sh host" and "enroll.run" in text:
+            # RSA keys would take far longer to generate.
+            merge_into_spec(directory / "cluster.yaml", "pki: {encryptionAlgorithm: ECDSA-P256}")
+            for host in MEMBERS:
+                write_enrollment(directory, host)
+        elif kind == "sh" and not text.startswith("ssh-keygen") and (with_downloads or "download.sh" not in text):
+            run_commands(directory, text)
+
+
+def write_enrollment(directory: Path, host: str) -> Path:
+    """Leave the file on the drive that enroll.run writes on a new host, where it also installs bundlegen-apply."""
+    verifier = compute_verifier_checksum(load_spec(directory / "cluster.yaml").cluster.trust)
+    file = directory / f"drive/prod-etcd-enroll/{host}.enroll.json"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(json.dumps(make_enrollment(host, generate_keys(host), "prod-etcd") | {"verifier": verifier}))
+    return file
+
+
+def enroll_host(directory: Path, host: str) -> None:
+    run_commands(directory, f"bundlegen enroll cluster.yaml {write_enrollment(directory, host)}")
+
+
+def list_host_names(directory: Path) -> set[str]:
+    spec = yaml.safe_load((directory / "cluster.yaml").read_text()) if (directory / "cluster.yaml").exists() else {}
+    return {host["name"] for section in (spec, spec.get("controlPlane", {})) for host in section.get("hosts", ())}
+
+
+def edit_spec(directory: Path, fragment: str) -> None:
+    """Merge a fragment into cluster.yaml and, as the pages say for a production cluster, enroll any new hosts."""
+    previous_names = list_host_names(directory)
+    merge_into_spec(directory / "cluster.yaml", fragment)
+    if is_production(directory):
+        for host in list_host_names(directory) - previous_names:
+            enroll_host(directory, host)
+
+
+def is_production(directory: Path) -> bool:
+    return (directory / "ca-passphrase").exists()
+
+
+def test_production_page_builds_bundles_with_the_downloads_and_without_secrets(
+    workstation: Path, tmp_path: Path
 ) -> None:
-    directory = tmp_path / "here"
-    shutil.copytree(workstation if name in PAGES_WITHOUT_SPEC | PAGES_WITH_UNBUILT_SPEC else running_cluster, directory)
+    directory = shutil.copytree(workstation, tmp_path / "here")
+    follow_production_page(directory, with_downloads=True)
+    change = directory / "out/prod-etcd/create"
+    bundle = read_host_bundle(change, "infra0")
+    assert "/opt/bundlegen/bin/kubelet" in (change / "change.json").read_text()
+    assert [name for name in bundle.files if name.endswith(".key")] == []
+    assert (change / "SHA256SUMS.sig").exists()
+
+
+@pytest.mark.parametrize("name", [name for name in PAGES if has_commands(name)])
+def test_workstation_commands_of_page_succeed(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> None:
+    start = "running_cluster" if name in PAGES_WITH_DEFAULT_CLUSTER else "production_cluster"
+    if name in PAGES_WITHOUT_SPEC | PAGES_WITH_UNBUILT_SPEC:
+        start = "workstation"
+    directory = shutil.copytree(request.getfixturevalue(start), tmp_path / "here")
     if name in PAGES_WITH_UNBUILT_SPEC:
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
@@ -147,10 +218,12 @@ def test_workstation_commands_of_page_succeed(
     output = ""
     for kind, text in page:
         if kind == "yaml":
-            merge_into_spec(directory / "cluster.yaml", text)
+            edit_spec(directory, text)
         elif kind == "sh" and text.startswith("bundlegen diagnose"):
             output = diagnose_lost_host(directory, text)
         elif kind == "sh":
+            if text.startswith("bundlegen replace"):
+                enroll_host(directory, text.split()[-1])
             output = run_commands(directory, text)
             if name == "change-record.md" and text.startswith("bundlegen renew"):
                 write_receipts(directory / "out/prod-etcd/2-renew", directory / "drive/renewal/receipts")
@@ -185,15 +258,16 @@ def build_cluster_with_host_keys(parent: Path) -> Path:
     return site.directory
 
 
-def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_path: Path) -> None:
+def test_control_plane_page_matches_change_record(production_cluster: Path, tmp_path: Path) -> None:
     """tests/e2e/test_control_plane.py runs the record's commands on real hosts."""
-    directory = shutil.copytree(running_cluster, tmp_path / "here")
+    directory = shutil.copytree(production_cluster, tmp_path / "here")
     page = list(read_code_blocks("control-plane.md"))
-    merge_into_spec(directory / "cluster.yaml", next(text for kind, text in page if kind == "yaml"))
-    record = (build_cluster_in_process(directory) / "change.json").read_text()
-    commands = [text.strip() for kind, text in page if kind == "sh host" and re.match(r"sh |kubeadm |bundlegen-", text)]
-    assert commands
-    assert [command for command in commands if remove_sudo_and_drive(command) not in record] == []
+    edit_spec(directory, next(text for kind, text in page if kind == "yaml"))
+    change = build_cluster_in_process(directory, env=make_environment(**PRODUCTION_VARIABLES))
+    blocks = read_code_blocks("control-plane.md", "3. Run the bundles")
+    commands = [text.strip() for _, text in blocks if not text.startswith("sudo kubectl")]
+    assert len(commands) == 3
+    assert [command for command in commands if command not in (change / "CHANGE.md").read_text()] == []
 
 
 @pytest.mark.long("the commands themselves run in the test above")
@@ -226,9 +300,10 @@ def diagnose_lost_host(directory: Path, command: str) -> str:
         }
         text = f"{REPORT_TITLE}\nHost {name}\n\n===== Facts =====\n{json.dumps(facts)}\n===== End of report =====\n"
         (reports / f"{name}.report.txt").write_text(text)
-    result = run_cli_in_process(directory, *shlex.split(command)[1:])
+    env = make_environment(**PRODUCTION_VARIABLES)
+    result = run_cli_in_process(directory, *shlex.split(command)[1:], env=env)
     assert (result.returncode, "--lost" in result.stdout) == (6, True), result.stdout + result.stderr
-    result = run_cli_in_process(directory, *shlex.split(command)[1:], "--lost", "infra1")
+    result = run_cli_in_process(directory, *shlex.split(command)[1:], "--lost", "infra1", env=env)
     assert (result.returncode, "bundlegen replace" in result.stdout) == (6, True), result.stdout + result.stderr
     return result.stdout
 
@@ -256,11 +331,14 @@ def run_commands(directory: Path, text: str) -> str:
     """Require the commands to succeed, and return the final output. Plain bundlegen calls run in-process for speed."""
     (directory / "drive").mkdir(exist_ok=True)
     text = text.replace(MOUNT_POINT, "drive")
+    variables = PRODUCTION_VARIABLES if is_production(directory) else {}
     if reconciled := re.match(r"bundlegen reconcile .*(drive\S*)", text):
         write_receipts(next(directory.glob("out/*/create")), directory / reconciled[1] / "receipts")
     if all(re.fullmatch(r"bundlegen [^~|&;<>$*]*", line) for line in text.splitlines()):
         for line in text.splitlines():
-            result = run_cli_in_process(directory, *shlex.split(line, comments=True)[1:])
+            result = run_cli_in_process(
+                directory, *shlex.split(line, comments=True)[1:], env=make_environment(**variables)
+            )
             if result.returncode:
                 break
     else:
@@ -270,7 +348,7 @@ def run_commands(directory: Path, text: str) -> str:
             "GITHUB_STEP_SUMMARY": "summary",
         }
         mirrors = json.loads((directory / ENVIRONMENT_FILE).read_text())
-        env = make_environment(**(mirrors | overrides), ARTIFACTS="artifacts")
+        env = make_environment(**(mirrors | overrides | variables), ARTIFACTS="artifacts")
         result = subprocess.run(
             ["bash", "-euc", text], cwd=directory, env=env, capture_output=True, text=True, check=False
         )

@@ -185,5 +185,6 @@ def test_restore_of_0_4_exits_as_it_did(tmp_path: Path) -> None:
 
 
 def test_page_about_upgrading_lists_every_difference() -> None:
-    page = " ".join((ROOT / "docs/upgrading.md").read_text().split())
+    texts = ((ROOT / f"docs/{name}.md").read_text() for name in ("upgrading", "older-releases"))
+    page = " ".join("".join(texts).split())
     assert [item.explanation for item in DIFFERENCES if item.explanation not in page] == []

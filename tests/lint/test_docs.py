@@ -77,6 +77,32 @@ def test_every_documented_command_is_run_by_a_test() -> None:
     assert {command for command in documented if command.split()[0] not in known} == set()
 
 
+def test_readme_and_help_agree_on_which_pages_are_the_reference() -> None:
+    listed = re.findall(r"\]\(docs/([a-z-]+)\.md\)", text_of(README).partition("\n| Reference |")[2])
+    assert sorted(listed) == sorted(PAGE_GROUPS["Reference"])
+
+
+def test_host_commands_have_sudo_and_their_full_paths() -> None:
+    """An ordinary user needs sudo, whose PATH lacks /usr/local/sbin on some systems."""
+    needs_root = r"(?:\S*/)?bundlegen-[a-z]+|(?:ba)?sh |systemctl |kubeadm |kubectl |/opt/"
+    wrong = []
+    for name, page in manual.PAGES.items():
+        blocks = "".join(text for kind, text in manual.read_code_blocks(name) if kind == "sh host")
+        wrong += re.findall(rf"^(?:{needs_root}|sudo bundlegen-).*", blocks, re.MULTILINE)
+        # The upgrade notes quote the commands of earlier releases.
+        if name not in ("upgrading.md", "older-releases.md"):
+            wrong += re.findall(r"\b[Rr]un\s+`(?:(?:sudo )?bundlegen-|(?:ba)?sh |systemctl )[^`]*`", page.read_text())
+    assert wrong == []
+
+
+def test_table_of_what_runs_as_root_names_every_unit() -> None:
+    templates = {file.name.removesuffix(".j2") for file in project_files() if file.parts[0] == "templates"}
+    units = {name for name in templates if name.endswith((".service", ".timer"))}
+    started_by_timers = {name.replace(".timer", ".service") for name in units if name.endswith(".timer")}
+    listed = re.findall(r"^\| `(\S+\.(?:service|timer))`", text_of(Path("docs/installer.md")), re.MULTILINE)
+    assert set(listed) == units - started_by_timers
+
+
 def test_generated_command_reference_has_every_option_and_verb() -> None:
     page = render_generated_pages()["command-reference"]
     script = install_script.build_install_script().decode()

@@ -40,7 +40,11 @@ def test_wheel_contains_exactly_the_package_the_templates_and_the_manual(wheel: 
     templates = {f"bundlegen/{file.as_posix()}" for file in project_files() if file.parts[0] == "templates"}
     assert {"bundlegen/cli.py", "bundlegen/store/store.py", "bundlegen/py.typed"} <= code
     assert {"bundlegen/templates/kubeadmcfg.yaml.j2", "bundlegen/templates/shared/core/log.sh"} <= templates
-    manual_files = (file for file in project_files() if file.parts[0] in ("docs", "examples") and file.suffix != ".png")
+    manual_files = (
+        file
+        for file in project_files()
+        if file.parts[0] in ("docs", "examples") and file.suffix not in (".png", ".svg")
+    )
     manual = {f"bundlegen/{file.as_posix()}" for file in manual_files if file.parts[1] != "development"}
     metadata = {
         f"{DIST_INFO}/{name}"

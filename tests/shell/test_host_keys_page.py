@@ -10,6 +10,7 @@ import yaml
 from bundlegen.commands.drive import MOUNT_POINT
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, write_spec
 from tests.support.manual import HOST_KEY_PAGES, read_code_blocks
+from tests.support.shell.etcd_responses import snapshot_response
 
 USB_DIR = "/media/stick"
 SANDBOX_FIELDS = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
@@ -39,8 +40,8 @@ def run_on_host(host, workstation, commands):
 
 
 def adapt_spec_to_sandbox(workstation):
-    """Give the specification the sandbox's only host and its versions, and keep the other settings."""
-    spec = yaml.safe_load((workstation / "cluster.yaml").read_text())
+    """Give the specification the sandbox's only host and its versions, and enable the copy of snapshots."""
+    spec = yaml.safe_load((workstation / "cluster.yaml").read_text().replace("#  afterSnapshot:", "  afterSnapshot:"))
     settings = {name: spec[name] for name in spec.keys() - {"hosts", "kubernetesVersion", "etcd"}}
     write_spec(workstation, make_spec_data(1, **SANDBOX_FIELDS, **settings))
 
@@ -56,10 +57,13 @@ def follow_page(page, host, workstation):
     (workstation / "passphrase").write_text("correct horse battery staple\n")
     host_output = ""
     for kind, text in read_code_blocks(page):
-        if kind == "sh":
+        # The sandbox has stubs of the binaries. tests/integration/test_manual.py runs the download.
+        if kind == "sh" and "download.sh" not in text:
             run_on_workstation(workstation, drive, text)
             if text.startswith("bundlegen init"):
                 adapt_spec_to_sandbox(workstation)
+        elif kind == "sh script":
+            host.write("/usr/local/sbin/copy-snapshot", text).chmod(0o755)
         elif kind == "sh host":
             host_output += run_on_host(host, workstation, text)
     return host_output
@@ -76,6 +80,20 @@ def test_production_page_and_a_renewal_certify_the_keys_that_the_host_printed(ho
     )
     assert f"Key fingerprint: {first}" in host_output
     assert f"Next key fingerprint: {renewed}" in host_output
+
+
+@pytest.mark.long("it checks an example; test_backup.py covers the scheduled snapshot")
+def test_program_of_the_production_page_copies_a_snapshot_only_to_mounted_storage(host, tmp_path):
+    follow_page("production.md", host, tmp_path / "workstation")
+    # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
+    assert host.execute("/bin/sh", "-c", "mount -o remount,size=3g /var && mkdir -p /mnt/offsite").returncode == 0
+    host.set_stub("snapshot", snapshot_response())
+    take_snapshot = ("/usr/local/sbin/bundlegen-snapshot", "--scheduled")
+    assert (host.execute(*take_snapshot).returncode, list(host.path("/mnt/offsite").iterdir())) == (13, [])
+    host.execute("/bin/sh", "-c", "mount -t tmpfs offsite /mnt/offsite && sleep 1")
+    assert host.execute(*take_snapshot).returncode == 0
+    (copy,) = host.path("/mnt/offsite").iterdir()
+    assert (copy.suffix, copy.stat().st_mode & 0o077) == (".db", 0)
 
 
 def test_production_page_leaves_no_unencrypted_key_on_the_workstation(host, tmp_path):

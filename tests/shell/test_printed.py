@@ -19,7 +19,7 @@ from tests.support.shell.signing import SIGNER
 
 USB_DIR = "/media/stick"
 LIVE_HOST_PAGES = [page for page in PAGES if page != "golden-images.md"]
-PLACEHOLDERS = {"CLUSTER": "prod-etcd", **dict.fromkeys(("HOST", "cp1"), "infra0")}
+PLACEHOLDERS = {"CLUSTER": "prod-etcd", "HOST": "infra0"}
 
 
 @pytest.fixture(autouse=True)

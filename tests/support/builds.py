@@ -27,6 +27,9 @@ BUNDLED_MAKESELF_REASON = "the standalone binary includes its own makeself"
 BUNDLEGEN_ARGV = [STANDALONE_BINARY] if STANDALONE_BINARY else [sys.executable, "-m", "bundlegen"]
 TIMEOUT = 120
 
+_PER_RUN_VARIABLES = {"SOURCE_DATE_EPOCH", "BUNDLEGEN_SIGN_KEY", "BUNDLEGEN_CA_PASSPHRASE_FILE"}
+"""The variables that bundlegen reads anew in each run, so that a run in this process can change them."""
+
 
 def make_environment(**changes: str) -> dict[str, str]:
     """Return a minimal environment in which ``python -m bundlegen`` works from any directory."""
@@ -68,11 +71,11 @@ def run_cli_in_process(
     """Run bundlegen in this process, which is much faster than ``run_cli``.
 
     Falls back to a subprocess for the standalone binary, for a wrapper command, and for an environment that changes
-    any variable other than SOURCE_DATE_EPOCH.
+    any variable that is not in ``_PER_RUN_VARIABLES``.
     """
     plain = make_environment()
     env = plain if env is None else env
-    if before or STANDALONE_BINARY or {name for name, _ in env.items() ^ plain.items()} - {"SOURCE_DATE_EPOCH"}:
+    if before or STANDALONE_BINARY or {name for name, _ in env.items() ^ plain.items()} - _PER_RUN_VARIABLES:
         return run_cli(directory, *args, env=env, before=before)
     return _run_isolated(directory, args, env)
 

@@ -26,7 +26,7 @@ BLOCK_KINDS = {
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
+NEW_MEMBER_PAGES = ("getting-started.md", "backups.md")  # In order, on one host.
 SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "protect-bundles.md"}
 # tests/e2e/test_air_gap_guide.py
 E2E_PAGES = {"backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}
@@ -79,12 +79,12 @@ def adapt_host_block(text: str, directory: str) -> str:
 
 
 def read_inline_commands(name: str) -> Iterator[str]:
-    """Yield the code spans of a page that look like commands, in order."""
+    """Yield the code spans of a page that look like commands, in order, and as root would type them."""
     text = _FENCE.sub("", PAGES[name].read_text(encoding="utf-8"))
     if text.startswith("<!-- Generated"):
         return  # These code spans come from comments and descriptions, which name commands but do not prescribe them.
     for code in re.findall(r"`([^`]+)`", text):
-        if _COMMAND.fullmatch(command := " ".join(code.split())):
+        if _COMMAND.fullmatch(command := re.sub("^sudo (/usr/local/sbin/)?", "", " ".join(code.split()))):
             yield command
 
 

@@ -110,8 +110,9 @@ def boot_hosts(
 
 
 def read_manual_commands() -> list[str]:
-    """Return the code blocks in docs/control-plane.md that run on a host."""
-    return [text for kind, text in manual.read_code_blocks("control-plane.md") if kind == "sh host"]
+    """Return the code blocks in docs/control-plane.md that run on a host, as commands for root."""
+    blocks = manual.read_code_blocks("control-plane.md")
+    return [manual.adapt_host_block(text, ".") for kind, text in blocks if kind == "sh host"]
 
 
 def install_first_bundles(kubernetes_cluster: KubernetesCluster) -> None:
