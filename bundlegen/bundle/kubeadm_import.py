@@ -23,9 +23,9 @@ from bundlegen.errors import UsageError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, get_release
 from bundlegen.spec.etcd_flags import FLAGS
 from bundlegen.spec.finding import FieldPath, SpecFinding, format_field_path
-from bundlegen.spec.flag_fields import FLAG_FIELDS, LOOPBACK_HOSTS, split_url, translate_flag
+from bundlegen.spec.flag_fields import LOOPBACK_HOSTS, split_url, translate_flag
 from bundlegen.spec.kubeadm_source import FIXED_SETTINGS, KubeadmSource, list_settings
-from bundlegen.spec.model import Cluster, HostSpec
+from bundlegen.spec.model import FLAG_FIELDS, Cluster, HostSpec
 from bundlegen.spec.rules_etcd import explain_managed_flag
 from bundlegen.spec.starter import DEFAULT_CLUSTER_NAME, KUBERNETES_VERSION
 from bundlegen.spec.validate import validate_spec

@@ -12,9 +12,8 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.spec.finding import FieldPath, format_field_path
-from bundlegen.spec.flag_fields import FLAG_FIELDS
 from bundlegen.spec.kubeadm_arguments import convert_to_common_form, drop_link_flags
-from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
+from bundlegen.spec.model import FLAG_FIELDS, AnyHostSpec, Cluster, HostSpec
 from bundlegen.spec.sections import field_names_by_alias
 from bundlegen.spec.types import NO_HOST
 

@@ -1,12 +1,12 @@
-"""The fields of the specification that stand for etcd flags, and the translation of kubeadm's flags to them."""
+"""The translation of etcd flags, as kubeadm's files have them, to the fields of the specification."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from bundlegen.spec.finding import FieldPath, SpecFinding
+from bundlegen.spec.model import FLAG_FIELDS
 
 EXTRA_ARGS: Final[FieldPath] = ("etcd", "extraArgs")
 LOOPBACK_HOSTS: Final = frozenset({"127.0.0.1", "::1", "localhost"})
@@ -18,35 +18,6 @@ _PORT_FIELDS: Final = {
     "listen-peer-urls": "peer",
     "listen-metrics-urls": "metrics",
 }
-
-
-class FlagField(NamedTuple):
-    """A field of the ``etcd`` section whose value is that of one etcd flag.
-
-    Attributes:
-        name: The name of the field in the specification.
-        is_reserved: Whether bundlegen sets the flag even without the field, so that ``extraArgs`` can never set it.
-            Any other flag may be in either place, because existing clusters can have it in ``extraArgs``.
-    """
-
-    name: str
-    is_reserved: bool = False
-
-    @property
-    def path(self) -> FieldPath:
-        """The path of the field."""
-        return ("etcd", self.name)
-
-
-FLAG_FIELDS: Final[Mapping[str, FlagField]] = {
-    "data-dir": FlagField("dataDir", is_reserved=True),
-    "initial-cluster-token": FlagField("initialClusterToken", is_reserved=True),
-}
-"""The field of each flag that has one.
-
-A row is all that connects the two. etcd's arguments, the rules for flags, the conflict with ``extraArgs``, the kind of
-an edit and the import of kubeadm's files follow from it.
-"""
 
 
 def split_url(url: str) -> tuple[str, int | None]:

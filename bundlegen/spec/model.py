@@ -6,15 +6,14 @@ Use :func:`bundlegen.spec.validate.validate_spec` to construct them. It also app
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import timedelta
-from typing import Any, ClassVar, Final, Literal, TypeAlias
+from typing import Any, ClassVar, Final, Literal, NamedTuple, TypeAlias
 
 from pydantic import Field, model_validator
 
 from bundlegen.kubernetes import SUPPORTED_VERSION_RANGE, KubernetesRelease, get_release
 from bundlegen.layout import BINARY_FIELDS, PROFILE_KUBELET_CONFIG, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
-from bundlegen.spec.finding import FieldPath
-from bundlegen.spec.flag_fields import EXTRA_ARGS, FLAG_FIELDS
 from bundlegen.spec.sections import (
     Backup,
     Binaries,
@@ -185,6 +184,35 @@ class Kubelet(SpecSection):
     )
 
 
+class FlagField(NamedTuple):
+    """A field of the ``etcd`` section whose value is that of one etcd flag.
+
+    Attributes:
+        name: The name of the field in the specification.
+        is_reserved: Whether bundlegen sets the flag even without the field, so that ``extraArgs`` can never set it.
+            Any other flag may be in either place, because existing clusters can have it in ``extraArgs``.
+    """
+
+    name: str
+    is_reserved: bool = False
+
+    @property
+    def path(self) -> tuple[str, ...]:
+        """The path of the field."""
+        return ("etcd", self.name)
+
+
+FLAG_FIELDS: Final[Mapping[str, FlagField]] = {
+    "data-dir": FlagField("dataDir", is_reserved=True),
+    "initial-cluster-token": FlagField("initialClusterToken", is_reserved=True),
+}
+"""The field of each flag that has one.
+
+A row is all that connects the two. etcd's arguments, the rules for flags, the conflict with ``extraArgs``, the kind of
+an edit and the import of kubeadm's files follow from it.
+"""
+
+
 class Etcd(SpecSection):
     """The etcd image and settings."""
 
@@ -230,9 +258,9 @@ class Etcd(SpecSection):
         """The flags that the user has chosen, in ``extraArgs`` or through their fields."""
         return self.extra_args | self.field_flags
 
-    def locate_flag(self, name: str) -> FieldPath:
+    def locate_flag(self, name: str) -> tuple[str, ...]:
         """Return the path at which the specification sets a flag, or could set it in ``extraArgs``."""
-        return FLAG_FIELDS[name].path if name in self.field_flags else (*EXTRA_ARGS, name)
+        return FLAG_FIELDS[name].path if name in self.field_flags else ("etcd", "extraArgs", name)
 
 
 class Cluster(SpecSection):

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from bundlegen import kubernetes, layout
 from bundlegen.addresses import escape_for_message, quote_for_message
 from bundlegen.spec import etcd_flags
 from bundlegen.spec.etcd_flags import FEATURE_GATES_BY_MINOR, FLAGS, EtcdFlag, EtcdVersion, format_etcd_version
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding, did_you_mean, find_closest_match
-from bundlegen.spec.flag_fields import EXTRA_ARGS, FLAG_FIELDS, translate_flag
-
-if TYPE_CHECKING:
-    from bundlegen.spec.model import Cluster
+from bundlegen.spec.flag_fields import EXTRA_ARGS, translate_flag
+from bundlegen.spec.model import FLAG_FIELDS, Cluster
 
 _FIRST_WITHOUT_DATA_LOSS: Final[EtcdVersion] = (3, 5, 3)
 _RECOMMENDED: Final[EtcdVersion] = (3, 5, 6)

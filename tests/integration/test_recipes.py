@@ -89,7 +89,7 @@ def checkout(tmp_path: Path) -> Checkout:
 def with_quota_field(checkout: Checkout) -> Checkout:
     field, row, addition = read_examples("Add a field for an etcd flag")
     checkout.insert(MODEL, ETCD_FIELDS, field)
-    checkout.insert("bundlegen/spec/flag_fields.py", "FLAG_FIELDS: Final[Mapping[str, FlagField]] = {\n", row)
+    checkout.insert(MODEL, "FLAG_FIELDS: Final[Mapping[str, FlagField]] = {\n", row)
     checkout.add_to_latest_format(addition)
     return checkout
 

@@ -10,8 +10,8 @@ from bundlegen.plan.operations.operation import FoundingOperation, is_member_ide
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
-from bundlegen.spec.flag_fields import EXTRA_ARGS, FLAG_FIELDS
-from bundlegen.spec.model import Cluster
+from bundlegen.spec.flag_fields import EXTRA_ARGS
+from bundlegen.spec.model import FLAG_FIELDS, Cluster
 from bundlegen.store.entries import NamedAddress, Request
 from bundlegen.store.history import History
 
