@@ -42,7 +42,7 @@ class Operator:
         for command in re.findall(r"^  (?!renew )(\S.*)$", output, re.MULTILINE):
             if NEEDLESS.search(command):
                 continue
-            if command.startswith("sudo "):
+            if command.startswith(("sudo ", "sh -c 'sudo ")):
                 for name in [name for name in self.hosts if f"/{name}.run" in command] or self.hosts:
                     self.visit(self.hosts[name], command)
             else:

@@ -201,7 +201,7 @@ def test_store_of_another_cluster_is_refused(store: Path) -> None:
 
 def test_store_with_newer_format_is_refused_and_not_modified(store: Path) -> None:
     path = store / "store.json"
-    path.write_text(path.read_text(encoding="utf-8").replace('"format": 1', '"format": 3'), encoding="utf-8")
+    path.write_text(path.read_text(encoding="utf-8").replace('"format": 2', '"format": 3'), encoding="utf-8")
     expect_store_error(store)
 
 

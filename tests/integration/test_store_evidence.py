@@ -68,8 +68,12 @@ def test_certificates_of_a_failed_build_raise_no_alarm(mine, tmp_path):
     assert "history" not in mine.run("status") + mine.run("renew --quiet")
 
 
-def test_rotation_by_a_release_without_copies_is_missed_by_means_of_its_ca_and_ledger(created, mine, tmp_path):
-    OldRelease(tmp_path / "release", "0.7.0").run(["rotate-ca", "cluster.yaml", "--now"], mine.path)
+def test_rotation_by_a_release_without_copies_is_missed_by_means_of_its_ca_and_ledger(tmp_path):
+    release, created = OldRelease(tmp_path / "release", "0.7.0"), Workstation(tmp_path / "created/site")
+    created.edit()
+    release.run(["build", "cluster.yaml"], created.path)
+    mine = created.clone(tmp_path / "mine/site")
+    release.run(["rotate-ca", "cluster.yaml", "--now"], mine.path)
     assert "warning" not in mine.run("status")
     shutil.rmtree(mine.output)
 

@@ -112,9 +112,10 @@ def test_keys_and_manifests_of_another_installation_are_not_overwritten():
 def test_only_unedited_files_that_the_bundle_has_dropped_are_removed():
     setup = """
     echo 0600 root:root good /ca.key > previous; JOURNALED_ITEMS[${CONF[STATE_DIR]}/bundle/MANIFEST]=previous
-    prints sha256 good
+    prints sha256 good; given is_allowed_destination
     """
     kept = ("prints sha256 edited", "ENTRY_INDEX[/ca.key]=0", "POD_MANIFEST=/ca.key", "without is_installed_by_task")
+    kept += ("without is_allowed_destination",)
     assert_decisions("remove_obsolete_files", setup, {"": "remove_files"} | dict.fromkeys(kept, "ok"))
 
 

@@ -66,7 +66,7 @@ def parse_terminal_steps(output: str) -> list[ShownStep]:
         commands = [("", command) for command in re.findall(r"^  \(cd .*? && (.*)\)$", body, re.MULTILINE)]
         for names, lines in re.findall(r"^On (.*?)(?:, one at a time.*)?:\n((?:  .*\n)+)", body, re.MULTILINE):
             for host, line in zip(names.split(", "), cycle(lines.splitlines())):
-                assert line.startswith("  sudo ")
+                assert line.startswith(("  sudo ", "  sh -c 'sudo "))
                 if not remove_sudo_and_drive(line.strip()).endswith("> /root/allowed_signers"):
                     commands.append((host, line.strip()))
         steps.append(ShownStep(" ".join(body.split()), commands))

@@ -18,7 +18,7 @@ print_cluster_id_at() {
 print_member_cluster_id() {
   local name url
   if has_bundle_keys; then
-    fetch_member_statuses
+    fetch_member_statuses "${MEMBERS[@]}"
     for name in "${MEMBERS[@]}"; do
       if parse_member_status "${name}"; then
         printf '%s' "${JSON_FIELDS[header.cluster_id]}"
