@@ -6,6 +6,7 @@
 readonly KUBELET_RESTART_SECONDS=30 # systemd restarts a failed kubelet after 10 seconds.
 readonly INTERRUPTED_POD_SECONDS=60 # The Pod of an earlier run has had time to start already.
 readonly SETTLE_SECONDS=5           # Some settings make a component exit just after it has begun to serve.
+readonly DRAIN_SECONDS=2            # How long the requests in flight have to finish.
 readonly PENDING_EDIT_SECONDS=86400 # After that, the failure of a Pod is no evidence against the edit.
 
 COMPONENT_IN_PROGRESS='' # The component whose manifest this run has replaced, until its Pod works.
@@ -58,8 +59,24 @@ replace_manifest() {
 wait_for_new_pod() {
   local component=$1 previous_pid=$2 seconds=$3
   HEALTH_REASON="waiting for kubelet to stop ${component}" COMPONENT_FAULT=''
-  retry "${API_SERVER_STOP_SECONDS}" 1 has_process_ended "${component}" "${previous_pid}" || return 1
+  retry "${API_SERVER_STOP_SECONDS}" 1 end_previous_process "${component}" "${previous_pid}" || return 1
   wait_for_component "${component}" "${seconds}"
+}
+
+# Kills a previous API server that kubelet is stopping. It accepts no connection by then, but would wait 30 seconds for
+# its watches before the new one can start.
+# Arguments:
+#   The component; the ID of the previous process.
+# Returns:
+#   0 if that process has ended.
+end_previous_process() {
+  local component=$1 pid=$2
+  if [[ ${component} == kube-apiserver ]] && ! has_process_ended "${component}" "${pid}" \
+    && is_api_server_port_closed; then
+    sleep "${DRAIN_SECONDS}"
+    has_process_ended "${component}" "${pid}" || signal_host_processes KILL "${component}"
+  fi
+  has_process_ended "${component}" "${pid}"
 }
 
 # Waits until a component works.
