@@ -96,9 +96,10 @@ def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_thre
         shutil.copytree(host.path("/root/report"), change.directory / "reports" / name)
     diagnose = partial(run_cli_in_process, change.directory, "diagnose", "cluster.yaml", "reports", "--json")
     undecided = json.loads(diagnose().stdout)
-    print(json.dumps(undecided, indent=1))
     assert undecided["outcome"] == "needs-input", undecided
-    for step in json.loads(diagnose("--accept-loss").stdout)["steps"]:
+    # The question depends on which side has the longer log.
+    option = re.search(r"run diagnose again with (--accept-loss|--lost infra2)", json.dumps(undecided))[1]
+    for step in json.loads(diagnose(*option.split()).stdout)["steps"]:
         print(step["address"], step["command"])
         if step["address"] == "10.0.0.8":
             late.exec(["bash", "-c", step["command"]], timeout=400)
