@@ -14,7 +14,9 @@ pytestmark = pytest.mark.long("needs the packages of both firewalls; shell/test_
 
 FAILED, UNHEALTHY = 13, 14
 ENABLE = {
-    "firewalld": "systemctl start firewalld",
+    # The package's script would select the policy.
+    "firewalld": "cd /usr/share/polkit-1/actions; cp org.fedoraproject.FirewallD1{.server.policy.choice,.policy}\n"
+    "systemctl start firewalld",
     # The hosts cannot set kernel parameters or load modules.
     "ufw": "cp /usr/share/ufw/{*.rules,ufw.conf} /etc/ufw; sed -i /^IPT_SYSCTL/d /etc/default/ufw; ufw enable",
 }
@@ -69,7 +71,7 @@ def test_closed_firewall_is_named_and_its_remedy_works(make_cluster, boot, sessi
     closed.reset()
     close_firewall(closed, firewall)
     change = cluster.replace_member("infra2")
-    failed = run_bundle(closed, change.bundle("infra2"), expect=FAILED)
+    failed = run_bundle(closed, change.bundle("infra2"), "--wait", "60", expect=FAILED)
     assert f"error: {UNREACHED}" in failed.stderr
     members = etcdctl(session, cluster, "--endpoints", cluster.endpoint(0), "member", "list", keys_of=others[0])
     assert len(members.splitlines()) == 2

@@ -5,18 +5,21 @@ from tests.support.shell.decision_tables import assert_decisions
 
 def test_member_is_unreached_only_if_it_has_peers_and_has_accepted_no_connection():
     setup = """
-    real_programs grep; accepted='' peers=1 ss_status=0
+    real_programs grep; accepted='' peers=1 leader=1 ss_status=0
     ss() { printf %s "${accepted}"; return "${ss_status}"; }
-    stub print_local_metrics 'echo "etcd_network_active_peers{Local=1,Remote=2} ${peers}"'
+    stub print_local_metrics 'echo "etcd_network_active_peers{Local=1,Remote=2} ${peers}"
+      echo "etcd_server_has_leader ${leader}"'
     """
     table = {
-        "": "yes",
-        "accepted='0 0 10.0.0.1:2380 10.0.0.2:41234'": "no",
-        "peers=0": "no",
-        "ss_status=1": "no",
-        "members m1": "no",
+        "": "yes yes",
+        "accepted='0 0 10.0.0.1:2380 10.0.0.2:41234'": "no no",
+        "accepted='0 0 10.0.0.1:2380 10.0.0.2:41234' peers=0 leader=0": "no no",
+        "peers=0": "no no",
+        "peers=0 leader=0": "no yes",
+        "ss_status=1": "no no",
+        "members m1": "no no",
     }
-    assert_decisions("ask is_unreached_by_peers", setup, table)
+    assert_decisions("ask is_unreached_by_peers; ask is_learner_unreached", setup, table)
 
 
 def test_silent_peers_and_a_late_connection_are_not_blamed_on_a_firewall():
@@ -27,14 +30,14 @@ def test_silent_peers_and_a_late_connection_are_not_blamed_on_a_firewall():
 
 def test_learner_that_nobody_reaches_is_not_promoted():
     setup = """
-    given is_unreached_by_peers is_expected_etcd_running probe_local_member fetch_member_statuses compare_revisions
+    given is_learner_unreached is_expected_etcd_running probe_local_member fetch_member_statuses compare_revisions
     lists m1+learner m2 m3; RETRY_ELAPSED_SECONDS=20 FIRST_UNREACHED_SECOND=''
     """
     table = {
         "": "status 1",
         "FIRST_UNREACHED_SECOND=6": "status 1",
         "FIRST_UNREACHED_SECOND=5": "usage",  # Status 2 ends the wait.
-        "without is_unreached_by_peers": "request_member_change",
+        "without is_learner_unreached": "request_member_change",
     }
     assert_decisions("try_promote_learner", setup, table)
 

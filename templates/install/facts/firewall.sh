@@ -3,14 +3,26 @@
 
 readonly UNREACHED_REASON='no other member has connected to this one, as when a firewall blocks incoming connections'
 
-# Tests whether the local member is in touch with others only through the connections that it has opened itself.
-# Every member keeps connections open to the peer port of every other. A member that nobody can reach still takes part
-# in Raft, but it can neither receive a snapshot nor serve an API server.
-is_unreached_by_peers() {
+# Tests whether the cluster has other members, and none of them has a connection to this host's peer port. Every member
+# keeps connections open to the peer port of every other.
+has_no_incoming_peer() {
   local connections
   ((${#OTHER_MEMBERS[@]} > 0)) || return 1
   connections=$(ss -H -t -n state established "sport = :${CONF[PEER_PORT]}" 2> /dev/null) || return 1
-  [[ -z ${connections} ]] && grep -q '^etcd_network_active_peers{.*} [1-9]' < <(print_local_metrics)
+  [[ -z ${connections} ]]
+}
+
+# Tests whether a member that is joining a healthy cluster runs, but has not been reached. It learns who its peers are
+# only from the leader, so it usually has neither.
+is_learner_unreached() {
+  has_no_incoming_peer \
+    && grep -q -E '^etcd_(server_has_leader 0|network_active_peers[{].*[}] [1-9])' < <(print_local_metrics)
+}
+
+# Tests whether the local member is in touch with others only through the connections that it has opened itself. It then
+# takes part in Raft, but it can neither receive a snapshot nor serve an API server.
+is_unreached_by_peers() {
+  has_no_incoming_peer && grep -q '^etcd_network_active_peers{.*} [1-9]' < <(print_local_metrics)
 }
 
 # Does the same as is_unreached_by_peers for three seconds, in which a member that has just started can connect. Raft

@@ -84,8 +84,8 @@ promote_to_voter() {
 # Returns: 0 if it is a voting member now, 1 if the caller should retry, 2 if etcd cannot start or cannot be reached.
 try_promote_learner() {
   local member_id healthy_address request_status=0 unreached_since
-  # In a small cluster, a learner catches up through its own connections. It must not count toward the quorum.
-  if is_unreached_by_peers; then
+  # A member that nobody can reach must not count toward the quorum, even if it has caught up.
+  if is_learner_unreached; then
     HEALTH_REASON=${UNREACHED_REASON}
     FIRST_UNREACHED_SECOND=${FIRST_UNREACHED_SECOND:-${RETRY_ELAPSED_SECONDS}}
     parse_number unreached_since "${FIRST_UNREACHED_SECOND}"
