@@ -44,9 +44,9 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
 def test_link_restarts_an_api_server_that_has_not_loaded_the_ca_and_waits_for_the_new_one():
     setup = """
     isolate link_running_api_server is_linked_api_server_ready; given is_api_server_ready has_outdated_ca
-    spy journal_link; spy_arguments signal_host_processes
+    spy journal_link end_previous_process; spy_arguments signal_host_processes
     """
-    restart = "journal_link TERM kube-apiserver"
+    restart = "journal_link TERM kube-apiserver end_previous_process"
     table = {
         "": restart,
         "without has_outdated_ca": "ok",

@@ -96,6 +96,8 @@ link_running_api_server() {
     journal_link
     stopped_pid=$(get_api_server_pid)
     signal_host_processes TERM kube-apiserver
+    HEALTH_REASON='waiting for the API server to stop'
+    retry "${API_SERVER_STOP_SECONDS}" 1 end_previous_process kube-apiserver "${stopped_pid}" || true
   fi
   HEALTH_REASON='waiting for the API server to become ready with the current members and CA'
   if ! retry "${API_SERVER_START_SECONDS}" 1 is_linked_api_server_ready "${stopped_pid}"; then

@@ -63,8 +63,8 @@ wait_for_new_pod() {
   wait_for_component "${component}" "${seconds}"
 }
 
-# Kills a previous API server that kubelet is stopping. It accepts no connection by then, but would wait 30 seconds for
-# its watches before the new one can start.
+# Kills a previous API server once it has closed its port. It would otherwise wait up to a minute for its watches, and
+# the new one cannot start before that.
 # Arguments:
 #   The component; the ID of the previous process.
 # Returns:
