@@ -40,5 +40,7 @@ def test_restore_is_spent_once_the_data_with_which_it_has_served_is_deleted(thre
 def test_restore_that_never_served_can_start_from_the_snapshot_again(three):
     snapshot = restore_local_member(three)
     run_restore(three, "rollback")
+    (restored_data,) = three.path("/var/lib/etcd").glob("member.bundlegen-*")
+    shutil.rmtree(restored_data)
     run_restore(three, "stop")
     assert "was restored from the snapshot" in run_restore(three, "--snapshot", snapshot)
