@@ -32,6 +32,7 @@ MOVED_SECTIONS: Final = {
     "upgrading-from-04": "older-releases/upgrading-from-04",
     "upgrading-from-05": "older-releases/upgrading-from-05",
     "upgrading-from-06": "older-releases/upgrading-from-06",
+    "when-the-leader-stops": "performance/what-kubernetes-sees",
     "which-keys-a-change-certifies": "protect-bundles/when-a-host-must-enroll",
 }
 """The topic that replaces each former anchor."""
