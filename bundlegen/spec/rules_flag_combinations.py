@@ -47,7 +47,7 @@ def check_timeouts(cluster: Cluster) -> Iterator[SpecFinding]:
             cluster,
             "election-timeout" if "election-timeout" in args else "heartbeat-interval",
             f"etcd does not start, because the election timeout ({election} ms) is less than "
-            f"{_MIN_HEARTBEATS_PER_ELECTION} heartbeat intervals ({heartbeat} ms)",
+            f"{_MIN_HEARTBEATS_PER_ELECTION} heartbeat intervals of {heartbeat} ms each",
             f'set election-timeout: "{min(2 * minimum, _MAX_ELECTION_MS)}"',
             cluster.etcd.locate_flag("heartbeat-interval"),
         )
