@@ -38,6 +38,8 @@ def test_restore_is_spent_once_the_data_with_which_it_has_served_is_deleted(thre
 
 @pytest.mark.long("test_restore_interleavings.py covers the decision every day")
 def test_restore_that_never_served_can_start_from_the_snapshot_again(three):
+    run_restore(three, "stop")
+    three.set_stub("etcd-mode", "waiting")
     snapshot = restore_local_member(three)
     run_restore(three, "rollback")
     (restored_data,) = three.path("/var/lib/etcd").glob("member.bundlegen-*")
