@@ -64,7 +64,8 @@ def test_blocked_overlay_module_forbids_a_reboot_only_if_it_is_in_use():
 def test_healthy_member_is_stopped_only_if_it_would_start_again():
     setup = """
     VERB=install; given is_etcd_restart_needed probe_local_member has_managed_binaries has_installed_runtime_binaries
-    given report_disk_space report_containers health_data check_source
+    given report_disk_space report_containers health_data check_source is_kubelet_active
+    without has_unloaded_unit_files
     broken() { stub "$1" 'warn_about_next_start broken remedy'; }
     """
     table = {
@@ -83,3 +84,12 @@ def test_healthy_member_is_stopped_only_if_it_would_start_again():
         "broken report_disk_space; without is_etcd_restart_needed; VERB=rollback": "refused",
     }
     assert_decisions("check restart", setup, table)
+
+    kubelet_table = {
+        "": "no",
+        "without is_kubelet_active": "yes",
+        "given has_unloaded_unit_files": "yes",
+        "without is_kubelet_active probe_local_member": "no",
+        "without is_kubelet_active is_etcd_restart_needed": "no",
+    }
+    assert_decisions('check_restart; ask test "${IS_KUBELET_UNPROVEN}" = yes', setup, kubelet_table)

@@ -8,8 +8,11 @@ readonly SYSTEM_RESERVE_KIB=16384
 readonly RUN_RESERVE_KIB=64
 readonly INODE_RESERVE=100
 
+IS_KUBELET_UNPROVEN=no # Whether etcd is healthy, but no running kubelet shows that its unit on disk works.
+
 # Checks that a healthy member would start again if this run stops it: the disks have space, a trial container runs, and
 # etcd's files are intact. It never holds back the repair of a member that is not healthy.
+# Globals: sets IS_KUBELET_UNPROVEN.
 check_restart() {
   local obstacle
   if [[ ${VERB} != @(stop|rollback|uninstall) ]] && ! is_etcd_restart_needed; then
@@ -18,6 +21,8 @@ check_restart() {
     record_not_applicable restart "this member is not healthy now"
   elif obstacle=$(print_restart_obstacle); then
     fail_check "etcd might not start again: ${obstacle%%$'\n'*}" "${obstacle#*$'\n'}"
+  elif ! is_kubelet_active || has_unloaded_unit_files kubelet.service; then
+    IS_KUBELET_UNPROVEN=yes
   fi
   pass_check_by_default restart "found nothing that would keep etcd from starting again"
 }

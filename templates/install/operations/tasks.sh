@@ -53,7 +53,7 @@ readonly CHECKS_NEEDING_BINARIES='kubelet kubeadm kubelet-flags cri cgroup-drive
 readonly FILE_STEPS='prepare_for_binaries place_files start_containerd repair_idle_image_store import_images'
 
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
-readonly RESTART_STEPS='apply_profile install_pod_manifest start_kubelet restart_etcd_if_needed'
+readonly RESTART_STEPS='apply_profile try_unproven_kubelet install_pod_manifest start_kubelet restart_etcd_if_needed'
 
 # The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
 # any file, because from then on any restart of etcd loads the new CA.

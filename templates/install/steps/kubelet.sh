@@ -83,6 +83,18 @@ start_kubelet() {
   fi
 }
 
+# Starts an unproven kubelet while etcd is still untouched, because etcd could not start again without it. Exits on
+# failure.
+# Globals: those of restart_kubelet
+try_unproven_kubelet() {
+  [[ ${IS_KUBELET_UNPROVEN} == yes ]] || return 0
+  restart_kubelet
+  sleep 3
+  if ! is_kubelet_active; then
+    fail "kubelet does not keep running, so etcd was not restarted" "Last lines of the kubelet log:" "$(kubelet_log 5)"
+  fi
+}
+
 # Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if the host
 # already has a manifest, a member record or a running etcd. Exits on failure.
 # Globals: those of restart_kubelet
