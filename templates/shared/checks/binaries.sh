@@ -229,8 +229,11 @@ report_missing_fapolicyd_rules() {
     return 0
   fi
   # A dir is a prefix, so the first one also covers the temporary directory of the unpacked binaries.
-  hint="printf 'allow perm=any all : dir=%s\\n' /opt/bundlegen /run/containerd/ ${CONF[CONTAINERD_ROOT]}/"
-  hint+=" > /etc/fapolicyd/rules.d/80-bundlegen.rules && fagenrules --load && systemctl restart fapolicyd"
+  hint="printf 'allow perm=any %s\\n' 'all : dir=/opt/bundlegen' 'all : dir=/run/containerd/'"
+  # runc starts a sealed copy of itself. If it is linked dynamically, 30-patterns.rules takes that for a call of ld.so.
+  # The copy has no fixed path. Root gains nothing, because its trusted programs may already run anything.
+  hint+=" 'all : dir=${CONF[CONTAINERD_ROOT]}/' 'uid=0 pattern=ld_so : all'"
+  hint+=" > /etc/fapolicyd/rules.d/29-bundlegen.rules && fagenrules --load && systemctl restart fapolicyd"
   warn_check "fapolicyd is running and has no rule for ${BINARY_DIR}, so containerd may be unable to start etcd" \
     "Unless your policy already allows that, run: ${hint}"
 }
