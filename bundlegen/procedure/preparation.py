@@ -28,7 +28,39 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
             is_done = change.has_host_keys and not (group[0].has_binaries and group[0].host_images)
             description = f"Prepare each new {noun}."
             steps += do_on_hosts(group, description, kind="prepare-hosts", note=note, parallel=True, optional=is_done)
-    return steps
+    return [*steps, *_admit_new_addresses(change, hosts)]
+
+
+def prepare_reinstalled_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
+    """Return the step for previous members that a restore may find on a new machine."""
+    if not hosts:
+        return []
+    note = _describe_prerequisites(change, hosts[0])
+    description = "Prepare each etcd host that was reinstalled."
+    return do_on_hosts(hosts, description, kind="prepare-hosts", note=note, parallel=True, optional=True)
+
+
+def _admit_new_addresses(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
+    """Return the step that opens the firewalls of the remaining members to new hosts.
+
+    When those members were prepared, they were opened only to the hosts of that time.
+    """
+    known_addresses = {member.address for member in change.members_before}
+    ports_by_role = {
+        layout.ROLE_MEMBER: f"ports {change.client_port} and {change.peer_port}",
+        layout.ROLE_CONTROL_PLANE: f"port {change.client_port}",
+    }
+    openings = []
+    for role, ports in ports_by_role.items():
+        if addresses := [host.address for host in hosts if host.role == role and host.address not in known_addresses]:
+            openings.append(f"{ports} to {join_with_and(addresses)}")
+    return do_on_hosts(
+        [member for member in change.members if openings and change.was_member(member)],
+        "If the firewalls of the existing members filter by source, admit the new addresses.",
+        kind="prepare-hosts",
+        note=f"Open TCP {', and '.join(openings)}.",
+        parallel=True,
+    )
 
 
 def _describe_prerequisites(change: Outline, host: BundleHost) -> str:

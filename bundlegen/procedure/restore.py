@@ -7,7 +7,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import Outline
-from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
+from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines, prepare_reinstalled_machines
 from bundlegen.procedure.rollback import roll_back_with_bundles
 from bundlegen.procedure.steps import (
     do_at,
@@ -36,6 +36,7 @@ def list_restore_steps(change: Outline) -> Procedure:
     return Procedure(
         preparation=(
             *prepare_machines(change, [host for host in members if not change.was_member(host)]),
+            *prepare_reinstalled_machines(change, [host for host in members if change.was_member(host)]),
             *deliver_files(change),
             *copy_snapshot(change),
             *prepare_members(change),

@@ -7,7 +7,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.procedure import control_planes, unlisted_control_planes
-from bundlegen.procedure.outline import BundleHost, Outline
+from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight
 from bundlegen.procedure.rollback import roll_back, roll_back_with_bundles
 from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, do_on_hosts, make_optional, run_bundles, wait_for_members
@@ -194,7 +194,10 @@ def _assemble(
     if checked_hosts is None:
         checked_hosts = change.member_hosts or change.hosts
     member_names = {member.name for member in change.members}
-    remaining_hosts = [host for host in change.hosts if host.name in member_names]
+    remaining_hosts: list[OutlineHost] = [host for host in change.hosts if host.name in member_names]
+    if len(remaining_hosts) == 1 and new_machines:
+        # Only another host can find that a firewall closes the new machine's client port.
+        remaining_hosts += [member for member in change.members if member.name != remaining_hosts[0].name][:1]
     return Procedure(
         preparation=(
             *prepare_machines(change, [*new_machines, *new_control_planes]),

@@ -116,3 +116,31 @@ def test_edit_that_the_steps_cannot_put_into_effect_is_named() -> None:
     (step,) = (step for step in procedure.implementation if step.kind == "apply-config")
     assert re.findall(r"`(\S+)` has no effect", step.note) == ["dns"]
     assert [step.kind for step in procedure.rollback if step.place == "host"][-1] == "apply-config"
+
+
+def list_preparation_notes(change: Outline) -> dict[tuple[str, ...], str]:
+    steps = [step for step in build_procedure(change).preparation if step.kind == "prepare-hosts"]
+    return {tuple(action.host for action in step.actions): step.note for step in steps}
+
+
+def test_existing_members_must_admit_the_addresses_of_new_hosts() -> None:
+    first, second, new = CONFIGURE.members
+    plane = make_control_plane("cp0", address="10.0.0.21", after="")
+    notes = list_preparation_notes(make_change(plane, operation="add", members_before=(first, second)))
+    assert (
+        notes[first.name, second.name] == f"Open TCP ports 2379 and 2380 to {new.address}, and port 2379 to 10.0.0.21."
+    )
+
+
+def test_replacement_at_the_same_address_changes_no_other_firewall_and_is_checked_by_another_member() -> None:
+    change = make_change(operation="replace")
+    change = replace(change, hosts=change.hosts[:1])
+    replaced, other, _ = (member.name for member in change.members)
+    assert list(list_preparation_notes(change)) == [(replaced,)]
+    (step,) = build_procedure(change).verification
+    assert [action.host for action in step.actions] == [replaced, other]
+
+
+def test_restore_names_the_ports_for_hosts_that_were_reinstalled() -> None:
+    (note,) = list_preparation_notes(make_change(operation="restore")).values()
+    assert "Open TCP port 2379" in note

@@ -103,7 +103,8 @@ describe_member_reachability() {
     printf -v hex_id '%x' "${member_id}"
   fi
   if [[ ${connected_ids} == *" ${hex_id} "* ]]; then
-    printf '%s is running and connected to the cluster, but requests from this host fail\n' "${name}"
+    printf '%s is running and connected to the cluster, but requests from this host to its port %s fail\n' \
+      "${name}" "${CONF[CLIENT_PORT]}"
     return 0
   fi
   is_peer_port_open "${address}" || port_status=$?
