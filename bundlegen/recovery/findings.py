@@ -156,9 +156,12 @@ def list_failed_runs(survey: Survey) -> Iterator[Finding]:
     for report in survey.reports:
         # A member that has a leader has recovered since its last failure.
         if report.current_failures and not report.etcd.has_leader:
-            run = report.current_failures[-1]
-            message = f"An earlier run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
-            yield Finding(survey.find_target(report).name, "failed-run", message)
+            yield Finding(survey.find_target(report).name, "failed-run", _quote_last_failure(survey, report))
+
+
+def _quote_last_failure(survey: Survey, report: Report) -> str:
+    run = report.current_failures[-1]
+    return f"An earlier run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
 
 
 def list_side_notes(survey: Survey) -> Iterator[str]:
@@ -246,6 +249,10 @@ def list_notes(survey: Survey) -> Iterator[str]:
         yield survey.site.output_conflict[0]
     for change in survey.timeline.unstarted:
         yield f"{change.name} was built, but no report shows {change.describe_proof_of_start()}."
+        # After a failed addition, the cluster is healthy, and only the new host knows why it is not a member.
+        for report in survey.reports:
+            if report.current_failures and report.current_failures[-1].change == change.name:
+                yield _quote_last_failure(survey, report)
     for report in survey.reports:
         yield from _list_report_notes(survey, report)
     for report in survey.assignment.others:

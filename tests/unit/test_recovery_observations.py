@@ -413,3 +413,15 @@ def test_lasting_problem_of_a_member_that_answers_gets_its_remedy():
 def test_advice_of_an_earlier_release_to_rewrite_the_api_server_manifest_is_not_passed_on():
     check = read_old_check(name="api-server", verdict="warning", hint="Run: kubeadm init phase control-plane apiserver")
     assert check.hint.endswith("report.run -- link")
+
+
+@pytest.mark.parametrize(("failed_change", "is_quoted"), [("2-add", True), ("7-renew", False)])
+def test_healthy_cluster_quotes_the_failure_that_kept_a_built_change_from_starting(failed_change, is_quoted):
+    rehearsal = break_site()
+    site = describe_site(rehearsal.model)
+    addition = replace(site.changes[-1], number=2, operation="add")
+    run = read_old_run(verb="install", change=failed_change, exit_code=13, error="no other member has connected")
+    edit_report(rehearsal, "db3", failed_runs=(run,))
+    recovery = plan_recovery(replace(site, changes=(*site.changes, addition)), rehearsal.reports, ())
+    assert recovery.outcome == "healthy"
+    assert any("no other member has connected" in note for note in recovery.notes) == is_quoted

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.addresses import API_SERVER_PORT
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.members import Condition, Member
@@ -227,10 +228,12 @@ def provide_machine(runbook: Runbook, machine: Machine) -> None:
         is_control_plane = any(host.name == machine.target.name for host in cluster.control_planes)
         role: Role = ROLE_CONTROL_PLANE if is_control_plane else ROLE_MEMBER
         packages = "" if cluster.has_binaries(role) else " Install kubelet, kubeadm and the container runtime."
+        member_ports = f"ports {cluster.ports.client} and {cluster.ports.peer}"
+        ports = f"port {API_SERVER_PORT}" if is_control_plane else member_ports
         runbook.add_manual_step(
             machine,
-            f"Provide a new machine with the address {machine.target.address}.{packages} Make sure that the lost "
-            "machine never comes back with its old data.",
+            f"Provide a new machine with the address {machine.target.address}.{packages} Open its TCP {ports}. Make "
+            "sure that the lost machine never comes back with its old data.",
             "You can log in as root.",
         )
 
