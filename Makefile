@@ -6,6 +6,9 @@ DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 # With the default time limit, the slowest long test would count as hanging.
 LONG_PYTEST := $(DECLARED_ONLY) $(PYTEST) -o faulthandler_timeout=2700
 RECOVERY_TESTS := tests/e2e/test_diagnose.py tests/e2e/test_diagnose_random.py
+E2E_TESTS := tests/e2e
+# Together, these start etcd, restart it in its Pod and in a new one, and stop it.
+KUBELET_TESTS := $(patsubst %,tests/e2e/test_%.py,cluster configure rotate_ca restore undo bare_host programs real_readers)
 SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
@@ -40,13 +43,13 @@ test-rest: ## run the other tests that are not marked long; CI runs them after m
 
 test-long: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older ## run the parts below
 
-test-long-workstation: ## run every test outside tests/shell, tests/e2e and tests/vm
+test-long-workstation: ## run the long tests outside tests/shell, tests/e2e and tests/vm
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal -m 'not shell and not e2e and not bench'
+	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal -m 'long and not shell and not e2e and not bench'
 
-test-long-shell: ## run every test of the installer in the sandbox
+test-long-shell: ## run the long tests of the installer in the sandbox
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal tests/shell
+	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal -m long tests/shell
 
 # With more workers than CPUs, the tests with five members or an API server miss their own time limits.
 test-long-hosts: ## run every end-to-end test except those of diagnose (needs root)
@@ -58,9 +61,9 @@ test-long-recovery: ## run the end-to-end tests of diagnose (needs root)
 	@.ci/setup test
 	$(LONG_PYTEST) -n $$(nproc) --dist worksteal $(RECOVERY_TESTS)
 
-test-long-older: ## run make e2e with older Kubernetes versions (needs root)
-	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e
-	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.22.4 $(MAKE) e2e
+test-long-older: ## run the end-to-end tests that depend on kubelet or kubeadm with older versions (needs root)
+	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e E2E_TESTS='$(KUBELET_TESTS)'
+	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.22.4 $(MAKE) e2e E2E_TESTS='$(KUBELET_TESTS)'
 
 test-vm: ## run the tests on a real kernel in QEMU (needs root; slow without KVM)
 	@.ci/setup vm
@@ -79,7 +82,7 @@ test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (
 
 e2e: ## run the end-to-end tests on real test hosts (needs root)
 	@.ci/setup test
-	$(DECLARED_ONLY) $(PYTEST) -n auto --dist loadfile --no-loadscope-reorder -m 'not long' tests/e2e
+	$(DECLARED_ONLY) $(PYTEST) -n auto --dist loadfile --no-loadscope-reorder -m 'not long' $(E2E_TESTS)
 
 mutate: ## list the bugs in the Python code that no test notices (takes hours): make mutate [MODULES=...] [TESTS=...]
 	@.ci/setup test

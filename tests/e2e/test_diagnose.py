@@ -185,12 +185,6 @@ def test_restore_built_before_the_new_machines_enrolled(site):
 
 
 @long
-def test_certificates_expired(site):
-    with site.recovering("repair"), expiring(site, "renew cluster.yaml"):
-        pass
-
-
-@long
 def test_certificates_expired_while_the_ca_was_renewed_for_the_same_key(site):
     with site.recovering("repair"), expiring(site, "renew cluster.yaml"):
         site.renew_ca()

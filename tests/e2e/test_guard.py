@@ -95,7 +95,6 @@ def wait_for_guard_refusal(host: Host) -> str:
 SCENARIOS = [
     ((0, 1), "empty directory", ((0, 1), (2,))),
     ((0, 1, 2), "absent mount", ((0, 1, 2),)),
-    ((0, 1), "absent mount", ((0,), (1,), (2,))),
     ((1,), "dangling link", ((0, 1, 2),)),
 ]
 

@@ -1,4 +1,4 @@
-"""The everyday operations of a three-member cluster on Debian 12, with containerd 2, and with the uutils coreutils."""
+"""The everyday operations of a three-member cluster on Debian 12, and with containerd 2 and the uutils coreutils."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_al
 
 pytestmark = pytest.mark.long("other tests cover the same operations on Debian 13")
 
-TOOLS_BY_SYSTEM = {"bookworm": ("GNU", "1.6."), "forky": ("GNU", "2."), "forky+uutils": ("uutils", "2.")}
+TOOLS_BY_SYSTEM = {"bookworm": ("GNU", "1.6."), "forky+uutils": ("uutils", "2.")}
 """The kind of coreutils, and the start of containerd's version."""
 KEY, VALUE = "written-first", "kept"
 

@@ -80,21 +80,21 @@ def inherited(
 
 
 def test_printed_rollback_restores_the_earlier_release(inherited: Inherited) -> None:
-    """On the host that never ran the change, the rollback modifies nothing."""
+    """On the hosts that never ran the change, the rollback modifies nothing."""
     change = inherited.change
-    before = {name: inherited.snapshot(name, times=name == "infra2") for name in inherited.hosts}
-    for name in ("infra1", "infra0"):
-        run_bundle(inherited.hosts[name], change.bundle(name))
-        assert FLAG in inherited.flags(name)
-    inherited.hosts["infra2"].put(change.bundle("infra2"), f"{USB_DIR}/")
+    before = {name: inherited.snapshot(name, times=name != "infra0") for name in inherited.hosts}
+    run_bundle(inherited.hosts["infra0"], change.bundle("infra0"))
+    assert FLAG in inherited.flags("infra0")
+    for name in ("infra1", "infra2"):
+        inherited.hosts[name].put(change.bundle(name), f"{USB_DIR}/")
     for command in read_record_commands(change):
         if command.text.endswith("-- rollback"):
-            if command.host == "infra2":
+            if command.host != "infra0":
                 expected = "…\nNothing to roll back: this bundle has made no changes on this host.\n…"
                 command = replace(command, expected_output=expected)
             run_as_printed(command, change.change_dir, inherited.hosts)
     for name, tree in before.items():
-        assert difference(tree, inherited.snapshot(name, times=name == "infra2")) == []
+        assert difference(tree, inherited.snapshot(name, times=name != "infra0")) == []
         assert FLAG not in inherited.flags(name)
     for name, host in inherited.hosts.items():
         host.exec([HEALTH, "--cluster", "--wait", "60"])

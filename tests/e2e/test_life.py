@@ -29,7 +29,7 @@ from tests.support.e2e.clusters import (
 from tests.support.e2e.fault_recovery import INJECTED_FAULTS, InjectedFault, kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import HEALTH
 
-pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
+pytestmark = pytest.mark.long("tests/shell injects faults at each step")
 
 PREFLIGHT_FAILED = 11
 ACCEPTED_STATUSES = {0, PREFLIGHT_FAILED}
@@ -149,21 +149,23 @@ def pool(
     session.discard(booted)
 
 
-def add_members(pool: HostPool, *names: str) -> None:
-    """Add members by starting their bundles in parallel, then rerunning with faults those that refused."""
+def add_members(pool: HostPool, *names: str, with_faults: bool = False) -> None:
+    """Add members by starting their bundles in parallel, and then rerunning those that refused."""
     before = list(pool.spec_hosts())
     pool.set_spec_hosts(pool.spec_hosts() | {name: ADDRESSES[name] for name in names})
     pool.cluster = pool.cluster.build_next()
     with pool.assert_no_lost_writes(f"{len(before)} become {len(before) + len(names)}", before):
         codes = pool.run_in_parallel(*names)
         for name, code in codes.items():
-            if code:
+            if code and with_faults:
                 pool.run_with_faults(name)
+            elif code:
+                run_bundle(pool.hosts[name], pool.cluster.bundle(name))
         pool.finish_change()
 
 
 def test_one_member_grows_to_three(pool: HostPool) -> None:
-    add_members(pool, "infra1", "infra2")
+    add_members(pool, "infra1", "infra2", with_faults=True)
 
 
 def test_three_members_grow_to_five(pool: HostPool) -> None:
@@ -206,8 +208,11 @@ def test_five_members_shrink_to_three_when_the_leader_leaves(pool: HostPool) -> 
     pool.set_spec_hosts({name: ADDRESSES[name] for name in remaining})
     pool.cluster = pool.cluster.build_next()
     with pool.assert_no_lost_writes("five become three, the leader leaves", remaining, ELECTION_TICKS):
-        pool.run_with_faults("infra3")
-        pool.run_with_faults("infra4")
+        for name in ("infra3", "infra4"):
+            if name == leader:
+                pool.run_with_faults(name)
+            else:
+                run_bundle(pool.hosts[name], pool.cluster.bundle(name))
         pool.finish_change()
 
 
@@ -230,9 +235,10 @@ def test_removed_host_cannot_rejoin_with_its_old_data_and_bundle(pool: HostPool)
 
 @pytest.mark.parametrize(
     ("name", "scenario"),
-    [("infra0", "disk"), ("infra1", "machine"), ("infra2", "moved"), ("infra2", "back, without data")],
+    [("infra1", "machine"), ("infra2", "moved"), ("infra2", "back, without data")],
 )
 def test_replace_recovers_each_kind_of_loss(pool: HostPool, name: str, scenario: str) -> None:
+    """test_replace.py covers a lost disk at the same address."""
     host, others = pool.hosts[name], [other for other in pool.spec_hosts() if other != name]
     old_id, was_leader = pool.members(others[0])[name]["ID"], pool.leader(others[0]) == name
     address = {"moved": "10.0.0.30", "back, without data": ADDRESSES[name]}.get(scenario, pool.spec_hosts()[name])
@@ -246,9 +252,7 @@ def test_replace_recovers_each_kind_of_loss(pool: HostPool, name: str, scenario:
             host.exec(["ip", "address", "delete", f"{before}/24", "dev", "host0"])
             host.power_off()
             host.boot()
-        if scenario == "disk":
-            host.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
-        elif scenario == "back, without data":
+        if scenario == "back, without data":
             host.exec(["sh", "-c", f"kill -9 $(pgrep -x etcd); rm -rf {DATA}/member"])
         elif scenario == "machine":
             host.spec = HostSpec(name, host.spec.addresses, "another")

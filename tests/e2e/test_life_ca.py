@@ -1,4 +1,4 @@
-"""Repeated CA rotations in random host order under a write load, the last one with injected faults."""
+"""CA rotations in random host order under a write load: of three members with injected faults, and of five."""
 
 from __future__ import annotations
 
@@ -18,10 +18,9 @@ from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.fault_recovery import kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster, start_cluster
 
-pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
+pytestmark = pytest.mark.long("test_rotate_ca.py rotates the CA, and tests/shell injects faults at each step")
 
 PKI = "/etc/kubernetes/pki"
-ROTATIONS = 5
 ADDRESSES = [f"10.0.0.{number}" for number in range(6, 11)]
 
 
@@ -88,14 +87,11 @@ def run_change(running: RunningCluster, change: BuiltCluster, name: str, *args: 
         running.run(change, name, *args)
 
 
-@pytest.mark.parametrize("rotation", range(ROTATIONS))
-def test_rotation_in_any_host_order_retires_the_previous_ca(
-    running: RunningCluster, rotation: int, tmp_path: Path
-) -> None:
-    """In the last rotation, the runs of both rounds are killed repeatedly."""
-    with_faults = rotation == ROTATIONS - 1
+def test_rotation_in_any_host_order_retires_the_previous_ca(running: RunningCluster, tmp_path: Path) -> None:
+    """With three members, the runs of both rounds are killed repeatedly."""
+    with_faults = len(running.hosts) == 3
     old_ca, old_credentials = read_installed_ca(running), shutil.copytree(running.credentials, tmp_path / "client")
-    with assert_no_harm(running, f"{len(running.hosts)} members, rotation {rotation}{', killed' * with_faults}"):
+    with assert_no_harm(running, f"{len(running.hosts)} members{', killed' * with_faults}"):
         first, pids = running.cluster.rotate_ca(), running.pids()
         for name in shuffle_hosts(running):
             run_change(running, first, name, with_faults=with_faults)
@@ -114,15 +110,3 @@ def test_rotation_in_any_host_order_retires_the_previous_ca(
     for index in range(len(running.hosts)):
         assert running.accepts_client(index, running.credentials)
         assert not running.accepts_client(index, old_credentials)
-
-
-def test_renewal_removes_the_cross_certificates(running: RunningCluster) -> None:
-    """Depends on the previous test."""
-    change = running.cluster.renew()
-    with assert_no_harm(running, "renewed"):
-        for name in shuffle_hosts(running):
-            running.run(change, name)
-    for host in running.hosts.values():
-        for file in (host.path(PKI) / "etcd/server.crt", host.path(PKI) / "etcd/peer.crt"):
-            (leaf,) = x509.load_pem_x509_certificates(Path(file).read_bytes())
-            leaf.verify_directly_issued_by(read_installed_ca(running))

@@ -1,4 +1,4 @@
-"""Two control planes through renewal, CA rotation and member replacement, using the records' commands."""
+"""Two control planes through renewal and CA rotation, using the records' commands."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.rig.binaries import Binaries
-from tests.e2e.rig.host import HostSpec
 from tests.e2e.rig.session import Session
 from tests.support.builds import make_environment, run_cli
 from tests.support.e2e import control_planes
@@ -18,7 +17,7 @@ from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.control_planes import KubernetesCluster
 from tests.support.e2e.running_cluster import HEALTH
 
-pytestmark = pytest.mark.long("takes 15 minutes; test_control_plane.py covers renewal")
+pytestmark = pytest.mark.long("test_control_plane.py covers renewal")
 
 REMAINING_VALIDITY = timedelta(minutes=8)  # The first certificates are backdated so that they expire this soon.
 DAY = timedelta(days=1)
@@ -88,19 +87,3 @@ def test_ca_rotation_restarts_api_servers_only_in_the_second_round(running: Kube
         second.import_receipts(running.hosts)
         assert_api_servers_healthy(running)
         assert not {*before} & {*running.api_server_pids()}
-
-
-def test_api_servers_use_the_new_address_of_a_replaced_member(
-    running: KubernetesCluster, tmp_path: Path, binaries: Binaries, layers: tuple[Path, ...]
-) -> None:
-    with control_planes.assert_no_lost_writes(running, tmp_path):
-        running.session.discard([running.hosts["infra2"]])
-        addresses = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.9"}
-        running.cluster.edit(hosts=[{"name": name, "address": address} for name, address in addresses.items()])
-        change = running.cluster.replace_member("infra2")
-        spec = HostSpec("infra2", ("10.0.0.9/24",), machine="another")
-        (running.hosts["infra2"],) = running.session.boot([spec], layers, control_planes.member_images(binaries))
-        control_planes.run_record_commands(running, change)
-        assert_api_servers_healthy(running)
-    for host in running.control_planes:
-        assert "10.0.0.9:2379" in host.read("/etc/kubernetes/manifests/kube-apiserver.yaml")

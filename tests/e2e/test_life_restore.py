@@ -24,7 +24,7 @@ from tests.support.e2e.restore import (
 )
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 
-pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
+pytestmark = pytest.mark.long("test_restore.py restores a cluster, and tests/shell injects faults at each step")
 
 DATA = "/var/lib/etcd"
 COUNT = 50
@@ -64,8 +64,12 @@ def test_restore_survives_faults_and_keeps_the_previous_data(running: RunningClu
     change = running.cluster.restore(file)
     copy_snapshot_to_hosts(running.hosts, file)
     scratch = tmp_path / "scratch"
-    for args in (("stop",), ()):
+    # The second member to be restored passes through both phases: waiting for a quorum, and serving.
+    for args, faulty_name in ((("stop",), "infra0"), ((), "infra1")):
         for name, host in running.hosts.items():
+            if name != faulty_name:
+                run_bundle(host, change.bundle(name), *args)
+                continue
             # Network outages are left out: a restore only checks that the other members are stopped.
             fault_points = run_bundle_with_faults(
                 host,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -82,20 +81,6 @@ def test_removal_of_the_leader_resumes_after_a_kill_and_cleans_the_host(running:
     assert not leaving.path("/etc/kubernetes/manifests/etcd.yaml").exists()
     rerun = run_bundle(leaving, change.bundle("infra1"))
     assert "Already removed; nothing changed" in rerun.stdout
-
-
-@pytest.mark.long("test_add.py covers adding a member to a running cluster")
-def test_removed_host_can_be_added_again(running: RunningCluster) -> None:
-    """Depends on the previous test."""
-    replace(running.cluster, change_name="2-remove").import_receipts(running.hosts)
-    file = running.cluster.directory / "cluster.yaml"
-    spec = yaml.safe_load(file.read_text())
-    spec["hosts"].append({"name": "infra1", "address": "10.0.0.7"})
-    file.write_text(yaml.safe_dump(spec, sort_keys=False))
-    change = running.cluster.build_next()
-    assert change.change_name == "3-add"
-    run_bundle(running.hosts["infra1"], change.bundle("infra1"))
-    assert member_names(running) == ["infra0", "infra1", "infra2"]
 
 
 @pytest.mark.long("tests/shell/test_members.py covers removing an unreachable host")

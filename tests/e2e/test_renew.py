@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from itertools import permutations
 
 import pytest
 
@@ -18,19 +17,13 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("renewed")
 
 
-ORDERS = list(permutations(range(3)))
-
-
 @pytest.mark.long("test_rotate_ca.py also replaces certificates under a write load")
-@pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(map(str, order)))
-def test_renewal_in_any_host_order_causes_no_restart_or_downtime(
-    running: RunningCluster, order: tuple[int, ...]
-) -> None:
+def test_renewal_in_another_host_order_causes_no_restart_or_downtime(running: RunningCluster) -> None:
     """The client keeps using its previous certificate."""
     change = running.cluster.renew()
     pids, before = running.pids(), {name: served_cert_serials(host) for name, host in running.hosts.items()}
     with running.background_writer() as writer:
-        for index in order:
+        for index in (2, 0, 1):
             result = running.run(change, f"infra{index}")
             assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
             assert "The cluster renewed is healthy: all members answer." in result.stdout

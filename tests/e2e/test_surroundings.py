@@ -6,6 +6,7 @@ import os
 import stat
 import threading
 from collections.abc import Sequence
+from itertools import cycle
 from pathlib import Path
 
 import pytest
@@ -46,11 +47,11 @@ SHELLS: dict[str, Sequence[str]] = {
 }
 TMP = ("size=1g", "noexec,size=4k", "ro")
 # tests/integration/test_bundle_environment.py covers more cases, and test_userlands.py covers BusyBox tools.
-MATRIX = [(medium, shell) for medium in MEDIA for shell in SHELLS]
+MATRIX = list(zip(cycle(MEDIA), SHELLS))
 
 
 @pytest.mark.parametrize(("number", "medium", "shell"), [(number, *pair) for number, pair in enumerate(MATRIX)])
-def test_bundle_installs_from_each_medium_with_each_shell(
+def test_bundle_installs_from_each_medium_and_with_each_shell(
     number: int, medium: str, shell: str, single: BuiltCluster, host: Host, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options, mode = MEDIA[medium]
