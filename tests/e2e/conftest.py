@@ -13,6 +13,7 @@ import pytest
 from tests.e2e.rig import binaries as rig_binaries
 from tests.e2e.rig import etcd_image, images, machine, systems
 from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.hardening import Hardening
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
@@ -21,6 +22,7 @@ from tests.support.e2e.controllers import assert_controllers_act
 from tests.support.e2e.data_comparison import assert_same_data
 from tests.support.e2e.etcd_events import list_events
 from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
+from tests.support.e2e.site_preparation import prepare_for_delivery
 
 BootHosts = Callable[..., list[Host]]
 
@@ -67,8 +69,8 @@ def _require_test_host_support() -> None:
 
 @pytest.fixture(scope="session")
 def worker_session() -> Iterator[Session]:
-    """Open the namespaces in which this worker's test hosts boot."""
-    with Session() as test_session:
+    """Open the namespaces in which this worker's test hosts boot. They are hardened unless a test says otherwise."""
+    with Session(hardening=Hardening(), before_put=prepare_for_delivery) as test_session:
         yield test_session
 
 
@@ -134,12 +136,14 @@ def boot(
     """Return a function that boots a cluster's hosts. They run until its next call or the end of the module."""
     booted: list[Host] = []
 
-    def boot_hosts(cluster: BuiltCluster, *, with_images: bool = True, over: Sequence[Path] = ()) -> list[Host]:
+    def boot_hosts(
+        cluster: BuiltCluster, *, with_images: bool = True, over: Sequence[Path] = (), **options: Any
+    ) -> list[Host]:
         session.discard(booted)
         booted.clear()
         prefix = 64 if ":" in cluster.hosts[0].address else 24
         specs = [HostSpec(host.name, (f"{host.address}/{prefix}",)) for host in cluster.hosts]
-        booted.extend(session.boot(specs, (*over, *layers), archives if with_images else ()))
+        booted.extend(session.boot(specs, (*over, *layers), archives if with_images else (), **options))
         return list(booted)
 
     yield boot_hosts

@@ -22,6 +22,7 @@ import yaml
 
 from bundlegen import __version__
 from tests.e2e.rig import machine
+from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.session import Session, at_once
 from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts
@@ -174,7 +175,7 @@ def main(spec: Path) -> int:
     if reason := machine.reason_against():
         print(f"this machine cannot run test hosts: {reason}", file=sys.stderr)
         return EXIT_UNUSABLE
-    cgroups = "v2" if machine.cgroups_are_v2() else "v1"
+    cgroups = "v2" if cgroups_are_v2() else "v1"
     print(f"bundlegen {__version__}, three Debian test hosts, Linux {platform.release()}, cgroup {cgroups}", flush=True)
     with tempfile.TemporaryDirectory(prefix="bundlegen-versions-") as directory, Session() as session:
         life = ClusterLife(fields, Path(directory), session)

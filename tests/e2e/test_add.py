@@ -11,6 +11,7 @@ import pytest
 from tests.e2e.rig.writer import Writer
 from tests.support.e2e.clusters import USB_DIR, etcdctl, run_bundlegen
 from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, RunningCluster
+from tests.support.e2e.site_preparation import has_received_snapshot
 
 PREFLIGHT_FAILED = 11
 
@@ -64,6 +65,7 @@ def test_members_join_in_order_without_lost_writes(growing: GrowingCluster) -> N
         growing.add("infra0")
     print(f"adding two members: {writer.report}")
     assert writer.report.harm() == "", writer.report
+    assert has_received_snapshot(growing.hosts["infra1"])
     assert growing.learner_flags() == {"infra0": False, "infra1": False, "infra2": False}
     for name, host in growing.hosts.items():
         host.exec([HEALTH, "--cluster", "--wait", "60"])

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.e2e.rig.firewall import open_ports
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
@@ -69,6 +70,7 @@ def running(
     for name, host in hosts.items():
         directory = cluster.directory / f"files-{name}"
         run_bundlegen(["extract", str(cluster.bundle(name)), str(directory)], cluster.directory)
+        open_ports(host, (2379, 2380))
         install_manually(host, directory / "files")
     for host in hosts.values():
         host.exec(["bash", "-c", "until pgrep -x etcd; do sleep 0.5; done"])

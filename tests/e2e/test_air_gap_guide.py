@@ -21,8 +21,9 @@ import yaml
 
 from bundlegen import __version__
 from bundlegen.spec.starter import ETCD_TAG
-from tests.e2e.rig import images, machine
+from tests.e2e.rig import images
 from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
@@ -172,6 +173,6 @@ def find_leader_and_follower(hosts: list[Host]) -> tuple[Host, int]:
 def set_kubernetes_version(spec: Path, version: str) -> None:
     """Adapt the specification to the hosts' Kubernetes version and this machine's cgroup version."""
     text = re.sub(r"^kubernetesVersion: \S+$", f"kubernetesVersion: {version}", spec.read_text(), flags=re.MULTILINE)
-    if int(version.split(".")[1]) >= 35 and not machine.cgroups_are_v2():
+    if int(version.split(".")[1]) >= 35 and not cgroups_are_v2():
         text += "kubelet: {extraConfig: {failCgroupV1: false}}\n"
     spec.write_text(text)

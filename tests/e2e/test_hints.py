@@ -7,15 +7,15 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.commands.drive import MOUNT_POINT
+from tests.e2e.rig.hardening import OPERATOR
 
-USER = "operator1"
 SIGNER = "ops@example.net"
 HEALTH = f"sudo {layout.HEALTH_COMMAND}"
 
 
 def type_command(host, command, expect=0):
     """Run a command in the user's login shell, and return its output."""
-    result = host.exec(["runuser", "--login", USER, "--command", command], check=False, timeout=300)
+    result = host.exec(["runuser", "--login", OPERATOR, "--command", command], check=False, timeout=300)
     print(f"$ {command}\n{result.stdout}{result.stderr}")
     assert result.returncode == expect
     return result.stdout + result.stderr
@@ -37,8 +37,6 @@ def test_hints_work_as_typed(make_cluster, boot, tmp_path, is_signed):
         fields = {"trust": trust, "build_options": ["--sign-key", str(tmp_path / "key")]}
     cluster = make_cluster("shop", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}, **fields)
     [host] = boot(cluster)
-    host.exec(["useradd", "--create-home", USER])
-    host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
     drive = f"{MOUNT_POINT}/shop-create"
     host.exec(["install", "-d", "-m", "0700", drive])
     for name in ("infra0.run", "SHA256SUMS", *["SHA256SUMS.sig"] * is_signed):

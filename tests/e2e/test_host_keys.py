@@ -9,6 +9,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.host_keys import HOST_KEYS, HostKeyCluster, only_write_spec
+from tests.support.e2e.site_preparation import has_received_snapshot
 
 
 def test_keys_never_leave_their_hosts_during_create_renew_and_add(
@@ -34,5 +35,6 @@ def test_keys_never_leave_their_hosts_during_create_renew_and_add(
         for name in ("infra1", "infra2", "infra0"):
             cluster.run(name)
     cluster.import_receipts()
+    assert has_received_snapshot(cluster.hosts["infra1"])
     cluster.assert_healthy()
     cluster.assert_no_key_has_left_its_host()

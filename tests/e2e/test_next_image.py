@@ -35,6 +35,7 @@ from tests.support.e2e.image_baking import (
 )
 from tests.support.e2e.packer_builds import BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key
 from tests.support.e2e.running_cluster import wait_until
+from tests.support.e2e.site_preparation import prepare_site
 from tests.support.manual import inline_commands_for, read_code_blocks
 from tests.support.packer_templates import require_current_packer
 
@@ -138,6 +139,7 @@ class Site:
 
     def install_bundle(self, name: str, change_dir: Path, disk: Path | None) -> None:
         clone = self.hosts[name]
+        prepare_site(self.session, change_dir)
         assert (change_dir / f"{name}.run").stat().st_size < 1 << 20
         pack, unpack, start = (line.strip(" |").removeprefix("ssh infra0 ") for line in DELIVERY_COMMANDS.splitlines())
         pack = pack.replace("out/prod-etcd/create", str(change_dir)).replace("infra0", name)

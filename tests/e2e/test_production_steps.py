@@ -1,4 +1,7 @@
-"""A production cluster, its renewal and an outage, by a user who follows only the printed steps and carries a drive."""
+"""A production cluster, its renewal and an outage, by a user who follows only the printed steps and carries a drive.
+
+The hosts have sudo-rs, and XFS for /var.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +19,17 @@ import yaml
 
 from bundlegen import layout
 from bundlegen.commands.drive import MOUNT_POINT
+from tests.e2e.rig.hardening import OPERATOR, Hardening
 from tests.e2e.rig.host import Host
+from tests.e2e.rig.session import Session
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment
 from tests.support.e2e.host_keys import only_write_spec
+from tests.support.e2e.package_layers import make_package_layer
+from tests.support.e2e.site_preparation import prepare_site
 
 pytestmark = pytest.mark.long("shell/test_drive.py and shell/test_host_keys_page.py run these steps on one host")
 
-USER = "operator1"
+SUDO_RS = "/usr/lib/cargo/bin/sudo"
 # These steps state conditions that do not apply: the hosts have packages, and Kubernetes does not use the cluster.
 NEEDLESS = re.compile(r"download\.sh|etcd-client\.tar")
 
@@ -32,6 +39,7 @@ class Operator:
     """Someone who types each printed command, and then those that it prints."""
 
     workstation: Path
+    session: Session
     hosts: dict[str, Host]
     exports: str = ""
     command_count: int = 0
@@ -86,8 +94,11 @@ class Operator:
         self.command_count += 1
         self.visits[host.name] += 1
         self.characters[host.name] += len(command)
+        for record in (self.workstation / "drive").glob("*/change.json"):
+            if record.parent.name in command:
+                prepare_site(self.session, record.parent)
         shutil.move(self.workstation / "drive", host.path(MOUNT_POINT))
-        result = host.exec(["runuser", "--login", USER, "--command", command], check=False, timeout=400)
+        result = host.exec(["runuser", "--login", OPERATOR, "--command", command], check=False, timeout=400)
         assert result.returncode == 0, f"{host.name}: {command}\n{result.stdout}{result.stderr}"
         print(f"{host.name}$ {command}\n{result.stdout}")
         shutil.move(host.path(MOUNT_POINT), self.workstation / "drive")
@@ -98,9 +109,8 @@ def read_public_keys(hosts):
     return {host.exec(command).stdout for host in hosts}
 
 
-def add_operator(host):
-    host.exec(["useradd", "--create-home", USER])
-    host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+def switch_to_sudo_rs(host):
+    host.exec(["sh", "-ec", f"chmod 4755 {SUDO_RS}; ln -sf {SUDO_RS} /usr/bin/sudo; sudo -V 2>&1 | grep sudo-rs"])
 
 
 def read_installed_changes(operator):
@@ -108,15 +118,17 @@ def read_installed_changes(operator):
     return [host["ran"] for host in status["clusters"][0]["hosts"]]
 
 
-def test_printed_steps_create_renew_and_recover_a_production_cluster(make_cluster, boot, kubernetes_version, tmp_path):
+def test_printed_steps_create_renew_and_recover_a_production_cluster(
+    make_cluster, boot, session, kubernetes_version, tmp_path
+):
     machines = make_cluster("prod-etcd", built_by=only_write_spec)
-    hosts = boot(machines)
+    hosts = boot(machines, over=[make_package_layer("sudo-rs", "sudo-rs", ())], hardening=Hardening(has_xfs=True))
     for host in hosts:
-        add_operator(host)
+        switch_to_sudo_rs(host)
     (tmp_path / "drive").mkdir()
     (tmp_path / "passphrase").touch(0o600)
     (tmp_path / "passphrase").write_text("correct horse battery staple\n")
-    operator = Operator(tmp_path, {host.name: host for host in hosts})
+    operator = Operator(tmp_path, session, {host.name: host for host in hosts})
 
     operands = " ".join(f"{host.name}={host.address}" for host in machines.hosts)
     steps = operator.type(
@@ -131,6 +143,7 @@ def test_printed_steps_create_renew_and_recover_a_production_cluster(make_cluste
     [ca_key] = tmp_path.glob("pki/**/*.key")
     pem_labels = re.findall("BEGIN ([A-Z ]+)", ca_key.read_text())
     assert pem_labels == ["ENCRYPTED PRIVATE KEY"]
+    assert hosts[0].exec(["stat", "--file-system", "--format=%T", "/var/lib/etcd"]).stdout == "xfs\n"
     for timer in ("health", "maintain", "snapshot"):
         hosts[0].exec(["systemctl", "is-active", f"bundlegen-{timer}.timer"])
 
@@ -145,8 +158,8 @@ def test_printed_steps_create_renew_and_recover_a_production_cluster(make_cluste
     reinstalled = hosts[1]
     reinstalled.spec = replace(reinstalled.spec, machine="reinstalled")
     reinstalled.reset()
-    add_operator(reinstalled)
-    operator = Operator(tmp_path, operator.hosts, operator.exports)
+    switch_to_sudo_rs(reinstalled)
+    operator = Operator(tmp_path, session, operator.hosts, operator.exports)
     operator.follow_diagnosis(operator.type("bundlegen diagnose cluster.yaml", expect=6))
     print(f"{operator.command_count} commands, visits: {operator.visits}, characters: {operator.characters}")
     assert operator.visits == {"infra0": 1, "infra1": 2, "infra2": 1}

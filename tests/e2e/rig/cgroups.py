@@ -7,17 +7,38 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import time
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
-from tests.e2e.rig.machine import CGROUPS, cgroups_are_v2
-
+CGROUPS = Path("/sys/fs/cgroup")
 PREFIX = "testhosts-"
+REQUIRED_CONTROLLERS = ("cpu", "cpuset", "memory", "pids")
+
+
+@cache
+def cgroups_are_v2() -> bool:
+    """Return whether this machine uses only cgroup v2, rather than v1 or a hybrid of both."""
+    return (CGROUPS / "cgroup.controllers").exists()
+
+
+def find_obstacle() -> str | None:
+    """Return the reason why the hosts cannot get cgroups of their own, or None if they can."""
+    try:
+        groups = subtree(f"probe-{os.getpid()}")
+    except OSError as error:
+        return f"cannot create cgroups for the test hosts ({error}); a container must be privileged"
+    available = (groups[0] / "cgroup.controllers").read_text().split() if cgroups_are_v2() else REQUIRED_CONTROLLERS
+    remove(groups)
+    if missing := [name for name in REQUIRED_CONTROLLERS if name not in available]:
+        return f"kubelet needs cgroup controllers that {CGROUPS} lacks: {', '.join(missing)}"
+    return None
 
 
 def subtree(session: str) -> tuple[Path, ...]:
-    """Create the session's cgroup in every hierarchy, below the cgroup of this process."""
+    """Create the session's cgroup in every hierarchy. With cgroup v1, it is below the cgroup of this process."""
     if cgroups_are_v2():
         return (_v2_subtree(session),)
     groups = []
@@ -39,10 +60,14 @@ def host(session: tuple[Path, ...], name: str) -> tuple[Path, ...]:
     return groups
 
 
-def enter(groups: tuple[Path, ...]) -> None:
-    """Move the calling process (a child about to become systemd-nspawn) into these cgroups."""
-    for group in groups:
-        (group / "cgroup.procs").write_text(str(os.getpid()))
+def enter(groups: tuple[Path, ...]) -> list[str]:
+    """Return the arguments that run a command in these cgroups.
+
+    Put them after any command that forks. With cgroup v2, nspawn can delegate controllers to its host only if no other
+    process is in its cgroup.
+    """
+    moves = "".join(f"echo 0 > {shlex.quote(str(group))}/cgroup.procs; " for group in groups)
+    return ["sh", "-ec", f'{moves}exec "$@"', "sh"]
 
 
 def remove(groups: tuple[Path, ...], patience: float = 5) -> None:
@@ -112,25 +137,33 @@ def _make_v1(group: Path) -> None:
 
 
 def _v2_subtree(session: str) -> Path:
-    """Create a delegated subtree. A v2 cgroup can either contain processes or delegate controllers."""
-    own = CGROUPS / Path("/proc/self/cgroup").read_text().strip().split("::", 1)[1].strip("/")
-    if own != CGROUPS:
-        # Move the processes that share this cgroup, such as pytest and its shell, into a leaf.
-        leaf = own if own.name == f"{PREFIX}rest" else own / f"{PREFIX}rest"
+    """Create a subtree at the top, because systemd does not delegate the CPU controllers to a login session."""
+    # Only the machine's root, which has no type, may both contain processes and delegate controllers. The top of a
+    # container's hierarchy is an ordinary cgroup.
+    if (CGROUPS / "cgroup.type").exists():
+        leaf = CGROUPS / f"{PREFIX}rest"
         leaf.mkdir(exist_ok=True)
-        own = leaf.parent
-        for process in (own / "cgroup.procs").read_text().split():
-            with contextlib.suppress(ProcessLookupError):
-                (leaf / "cgroup.procs").write_text(process)
-    group = own / f"{PREFIX}{session}"
-    _delegate_controllers(own)
+        _move_processes(CGROUPS, leaf)
+    group = CGROUPS / f"{PREFIX}{session}"
+    _delegate_controllers(CGROUPS)
     group.mkdir(exist_ok=True)
     _delegate_controllers(group)
     return group
 
 
+def _move_processes(source: Path, target: Path) -> None:
+    """Move all processes. It takes several rounds, because one may fork before it is moved."""
+    for _ in range(10):
+        for process in (source / "cgroup.procs").read_text().split():
+            with contextlib.suppress(ProcessLookupError):
+                (target / "cgroup.procs").write_text(process)
+
+
 def _delegate_controllers(group: Path) -> None:
+    """Enable all controllers for the children of ``group``. Raises OSError if one that kubelet requires fails."""
     for controller in (group / "cgroup.controllers").read_text().split():
-        # The hosts do without a controller that cannot be delegated, such as cpu with real-time processes.
-        with contextlib.suppress(OSError):
+        try:
             (group / "cgroup.subtree_control").write_text(f"+{controller}")
+        except OSError as error:
+            if controller in REQUIRED_CONTROLLERS:
+                raise OSError(f"cannot delegate the {controller} controller of {group}: {error.strerror}") from error

@@ -22,6 +22,7 @@ def run(
     timeout: float = 300,
     env: Mapping[str, str] | None = None,
     cwd: Path | None = None,
+    umask: int = -1,
 ) -> subprocess.CompletedProcess[str]:
     """Run a command and capture its output. Standard input is empty unless ``stdin`` is given.
 
@@ -40,6 +41,7 @@ def run(
             timeout=timeout,
             env=None if env is None else dict(env),
             cwd=cwd,
+            umask=umask,
             **stdin_options,
         )
     except subprocess.TimeoutExpired as error:

@@ -6,12 +6,15 @@ import hashlib
 import shutil
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from tests.e2e.rig import cgroups, tree
 from tests.e2e.rig.commands import SYSTEM_PATH, CommandError, run
+from tests.e2e.rig.file_systems import FileSystems
+from tests.e2e.rig.hardening import FIREWALL_DIR, OPERATOR, OPERATOR_ID, UMASK, Hardening
 from tests.e2e.rig.keeper import Keeper
 from tests.e2e.rig.network import script
 from tests.e2e.rig.nspawn import Container
@@ -25,6 +28,8 @@ RESTLESS = (
     "/var/lib/systemd",
     "/var/tmp",
     "/etc/mtab",
+    FIREWALL_DIR,
+    "/var/lib/sudo",
     "/var/cache/ldconfig",  # It records the root's device number, which depends on this machine's other mounts.
 )
 BOOT_PATIENCE = 180  # Seconds. A first boot may include installing a member.
@@ -60,35 +65,43 @@ class Host:
         layers: Sequence[Path],
         keeper: Keeper,
         session_groups: tuple[Path, ...],
+        *,
         containerd: Path | None = None,
+        hardening: Hardening | None = None,
+        before_put: Callable[[Path], None] | None = None,
     ) -> None:
         self.spec = spec
         self.name = spec.name
+        self.hardening = hardening
         self._directory = folder
-        self._layers = tuple(layers)
+        self._file_systems = FileSystems(folder, layers, keeper, hardening, containerd)
         self._keeper = keeper
         self._session_groups = session_groups
-        self._containerd = containerd
+        self._before_put = before_put
         self._groups: tuple[Path, ...] = ()
         self._container: Container | None = None
         self._leader = 0
+
+    @property
+    def address(self) -> str:
+        """The host's first address, without the prefix length."""
+        return self.spec.addresses[0].partition("/")[0]
 
     # Power
 
     def boot(self) -> None:
         """Boot the host, and wait until systemd has reached multi-user.target and containerd responds or has failed."""
         assert self._container is None, f"{self.name} is up"
-        self._mount()
+        self._file_systems.mount()
+        self._write_identity()
         self._groups = cgroups.host(self._session_groups, self.name)
-        # overlayfs, which containerd uses, cannot be stacked on the overlay that is the host's root.
-        binds = {self._directory / name: f"/var/lib/{name}" for name in ("containerd", "kubelet")}
         with (self._directory / "console.log").open("ab") as console:
             self._container = Container(
                 self._keeper,
-                directory=self._directory / "root",
+                directory=self._file_systems.root,
                 name=self.name,
                 machine_id=self.spec.machine_id,
-                binds=binds,
+                binds=self._file_systems.binds,
                 groups=self._groups,
                 console=console,
             )
@@ -124,7 +137,7 @@ class Host:
     def discard(self) -> None:
         """Power the host off and delete everything that it has written."""
         self.power_off()
-        run([*self._keeper.enter(), "umount", self._directory / "root"], check=False)
+        self._file_systems.unmount()
         shutil.rmtree(self._directory, ignore_errors=True)
 
     # Commands and files
@@ -138,16 +151,31 @@ class Host:
         timeout: float = 120,
         env: Mapping[str, str] | None = None,
         cwd: str = "/",
+        as_operator: bool = False,
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command on the host, as root, with the environment of a bare login."""
+        """Run a command on the host with the environment of a bare login.
+
+        It runs as root, or with ``as_operator`` as the ordinary user of a hardened host. A plain host has only root.
+        """
+        command = [*self._inside(env or {}, cwd, as_operator=as_operator and self.hardening is not None), *argv]
         try:
-            return run([*self._inside(env or {}, cwd), *argv], check=check, stdin=stdin, timeout=timeout)
+            return run(command, check=check, stdin=stdin, timeout=timeout, umask=self._umask)
         except CommandError as failed:
             raise CommandError(f"on {self.name}: {failed}") from failed
 
+    def sudo(
+        self, argv: Sequence[str], *, env: Mapping[str, str] | None = None, cwd: str = "/", **options: Any
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command as root in the way of the host's operator. ``options`` are passed to ``exec``."""
+        if self.hardening is None:
+            return self.exec(argv, env=env, cwd=cwd, **options)
+        variables = (f"{name}={value}" for name, value in {**HUGE_PAGES_ENV, **(env or {})}.items())
+        return self.exec(["sudo", "env", f"--chdir={cwd}", *variables, *argv], as_operator=True, **options)
+
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command on the host without waiting for it. ``options`` are passed to subprocess.Popen."""
-        return subprocess.Popen([*self._inside({}, "/"), *argv], text=True, **options)  # type: ignore[call-overload]
+        command = [*self._inside({}, "/"), *argv]
+        return subprocess.Popen(command, text=True, umask=self._umask, **options)  # type: ignore[call-overload]
 
     def path(self, path: str) -> Path:
         """Return the path through which this machine sees a host's file. Do not follow absolute symlinks in it."""
@@ -156,7 +184,7 @@ class Host:
 
     def shared_path(self, path: str) -> Path:
         """Return the path through which commands started by ``Session.run`` see a host's file."""
-        return self._directory / "root" / path.lstrip("/")
+        return self._file_systems.root / path.lstrip("/")
 
     def read(self, path: str) -> str:
         return self.path(path).read_text()
@@ -169,6 +197,8 @@ class Host:
 
     def put(self, source: Path, target: str = "/root/") -> str:
         """Copy a file to the host and return its path there."""
+        if self._before_put:
+            self._before_put(source)
         inside = f"{target}{source.name}" if target.endswith("/") else target
         self.path(inside).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, self.path(inside))
@@ -177,12 +207,9 @@ class Host:
     def snapshot(self, *, without: Sequence[str] = (), times: bool = True) -> tree.Tree:
         """Return the host's changes to the root file system, plus the names of leftover temporary files.
 
-        Only the overlay's upper layer is read, because it contains every change and is far smaller than the full tree.
         The paths in ``without`` and in RESTLESS are excluded.
         """
-        entries = tree.take(self._directory / "upper", without=(*RESTLESS, *without), times=times)
-        if not times:
-            entries = tree.drop_copied_directories(entries, self._directory / "upper", self._layers)
+        entries = self._file_systems.read_changes(without=(*RESTLESS, *without), times=times)
         for directory in ("/run", "/run/lock", "/tmp", "/dev/shm"):
             for temporary in sorted(self.path(directory).iterdir()):
                 # The note of a refused run is meant to stay until the next boot, for the host's report.
@@ -197,7 +224,7 @@ class Host:
         In-memory file systems and the directories of containerd and kubelet are not included.
         """
         assert self._container is None, f"{self.name} is up"
-        run(["cp", "--archive", self._directory / "upper", target])
+        self._file_systems.copy_changes(target)
         return target
 
     def console(self) -> str:
@@ -219,11 +246,19 @@ class Host:
 
     # Internals
 
-    def _inside(self, env: Mapping[str, str], cwd: str) -> list[str]:
+    @property
+    def _umask(self) -> int:
+        return UMASK if self.hardening else 0o022
+
+    def _inside(self, env: Mapping[str, str], cwd: str, *, as_operator: bool = False) -> list[str]:
         """Return the arguments that run a command on the host."""
         assert self._leader, f"{self.name} is down"
         namespaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root"]
-        login_env = {"PATH": SYSTEM_PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb", "USER": "root", **env}
+        user, identity = {"PATH": SYSTEM_PATH, "HOME": "/root", "USER": "root"}, []
+        if as_operator:
+            user = {"PATH": "/usr/local/bin:/usr/bin:/bin", "HOME": f"/home/{OPERATOR}", "USER": OPERATOR}
+            identity = [f"--setuid={OPERATOR_ID}", f"--setgid={OPERATOR_ID}"]
+        login_env = {**user, "LANG": "C.UTF-8", "TERM": "dumb", **env}
         # env changes the directory, because nsenter resolves --wd before it changes the root.
         start = [
             *DEFAULT_SIGNALS_PREFIX,
@@ -231,18 +266,10 @@ class Host:
             f"--chdir={cwd}",
             *(f"{name}={value}" for name, value in (HUGE_PAGES_ENV | login_env).items()),
         ]
-        return ["nsenter", f"--target={self._leader}", *namespaces, "--", *start]
+        return ["nsenter", f"--target={self._leader}", *namespaces, *identity, "--", *start]
 
-    def _mount(self) -> None:
-        for name in ("upper", "work", "root", "containerd", "kubelet"):
-            (self._directory / name).mkdir(parents=True, exist_ok=True)
-        if self._containerd and not any((self._directory / "containerd").iterdir()):
-            run(["cp", "--archive", "--reflink=auto", f"{self._containerd}/.", self._directory / "containerd"])
-        root = self._keeper.path(self._directory / "root")
-        if not (root / "etc").exists():
-            lower = ":".join(str(layer) for layer in self._layers)
-            options = f"lowerdir={lower},upperdir={self._directory / 'upper'},workdir={self._directory / 'work'}"
-            run([*self._keeper.enter(), "mount", "-t", "overlay", "overlay", "-o", options, self._directory / "root"])
+    def _write_identity(self) -> None:
+        root = self._keeper.path(self._file_systems.root)
         for name, text in (
             ("etc/hostname", f"{self.name}\n"),
             ("etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n::1 localhost\n"),

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.e2e.rig.commands import run
@@ -22,10 +23,11 @@ SMALL_TABLES = "echo 512 2> /dev/null > /proc/sys/net/ipv4/tcp_child_ehash_entri
 class Keeper:
     """Mount, network, PID and IPC namespaces of one session."""
 
-    def __init__(self) -> None:
+    def __init__(self, prefix: Sequence[str] = ()) -> None:
+        """Create the namespaces. ``prefix`` is a command that executes its arguments without forking."""
         namespaces = ["--mount", "--net", "--pid", "--ipc", "--fork", "--kill-child", "--mount-proc"]
         self._process = subprocess.Popen(
-            ["unshare", *namespaces, "--propagation", "private", "cat"],
+            [*prefix, "unshare", *namespaces, "--propagation", "private", "cat"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             start_new_session=True,  # Ctrl-C must reach only pytest, which then stops the keeper.

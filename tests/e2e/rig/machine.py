@@ -8,10 +8,10 @@ import shutil
 from functools import cache
 from pathlib import Path
 
+from tests.e2e.rig import cgroups
 from tests.e2e.rig.commands import CommandError, run
 
 PROGRAMS = ("mmdebstrap", "systemd-nspawn", "ip", "nsenter", "unshare", "mount", "setsid")
-CGROUPS = Path("/sys/fs/cgroup")
 INOTIFY_LIMIT = Path("/proc/sys/fs/inotify/max_user_instances")
 INOTIFY_INSTANCES = 12  # Per host: 7 for systemd, dbus and containerd, plus a reserve for the test.
 
@@ -31,7 +31,7 @@ def reason_against() -> str | None:
         return shortage
     if not Path("/dev/kmsg").exists():
         return "/dev/kmsg does not exist, but kubelet needs it"
-    return None
+    return cgroups.find_obstacle()
 
 
 def inotify_shortage(hosts: int) -> str | None:
@@ -59,9 +59,3 @@ def _inotify_instances(required: int) -> tuple[int, str]:
         for descriptor in descriptors:
             os.close(descriptor)
     return len(descriptors), ""
-
-
-@cache
-def cgroups_are_v2() -> bool:
-    """Return whether this machine uses only cgroup v2, rather than v1 or a hybrid of both."""
-    return (CGROUPS / "cgroup.controllers").exists()

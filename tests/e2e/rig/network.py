@@ -44,6 +44,11 @@ def script(addresses: Iterable[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
+def get_client_address(host_address: str) -> str:
+    """Return the address from which the tests' clients connect to a host."""
+    return _gateway(f"{host_address}/{64 if ':' in host_address else 24}").partition("/")[0]
+
+
 def _gateway(address: str) -> str:
     network = ipaddress.ip_interface(address).network
     return f"{network.network_address + 1}/{network.prefixlen}"

@@ -13,7 +13,6 @@ from typing import BinaryIO
 from tests.e2e.rig import cgroups
 from tests.e2e.rig.commands import SYSTEM_PATH, run
 from tests.e2e.rig.keeper import NSPAWN, Keeper, children
-from tests.e2e.rig.machine import cgroups_are_v2
 from tests.e2e.rig.network import BRIDGE
 
 # runc needs session keyrings, and BPF programs for device control on cgroup v2.
@@ -54,20 +53,19 @@ class Container:
             "--boot",
         ]
         self._process = subprocess.Popen(
-            [*keeper.enter(), "setsid", *argv],
+            [*keeper.enter(), "setsid", *cgroups.enter(groups), *argv],
             stdin=subprocess.DEVNULL,
             stdout=console,
             stderr=console,
             env={
                 "PATH": SYSTEM_PATH,
-                "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1" if cgroups_are_v2() else "0",
+                "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1" if cgroups.cgroups_are_v2() else "0",
                 # Only /proc/sys/net belongs to the host alone. The rest of /proc/sys and /sys is this machine's.
                 "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network",
                 # Each host has its own directory and waits for its previous boot to end. nspawn would refuse to start
                 # instead of waiting if the lock of a killed nspawn had not been released yet.
                 "SYSTEMD_NSPAWN_LOCK": "0",
             },
-            preexec_fn=lambda: cgroups.enter(groups),
             start_new_session=True,
         )
 

@@ -6,18 +6,18 @@ import shutil
 from pathlib import Path
 
 from tests.e2e.rig import cache
+from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.commands import run
-from tests.e2e.rig.machine import cgroups_are_v2
 
 FILES = Path(__file__).parent / "files"
 
 # The packages that any host can be assumed to have, plus those that kubelet and kubeadm need (iptables to socat). curl,
 # etcdctl, crictl and Python are left out because the installer must not need them. Tests use busybox for its shell and
-# faketime to shift the clock. The SSH server is disabled until a test starts it.
+# faketime to shift the clock. The SSH server is disabled until a test starts it. Hardened hosts use nftables.
 PACKAGES = (
     *("systemd", "systemd-sysv", "dbus", "iproute2", "procps", "kmod", "containerd", "runc", "openssl"),
     *("iptables", "ethtool", "conntrack", "socat"),
-    *("busybox-static", "faketime", "openssh-server", "sudo"),
+    *("busybox-static", "faketime", "openssh-server", "sudo", "nftables"),
 )
 
 # These units would start during a test, modify files, or slow down the boot.

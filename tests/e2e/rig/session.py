@@ -10,11 +10,13 @@ import subprocess
 import uuid
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
-from typing import IO, Any, Self
+from typing import IO, Any, Literal, Self
 
 from tests.e2e.rig import cache, cgroups, machine, network
 from tests.e2e.rig.commands import run
+from tests.e2e.rig.hardening import Hardening
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.keeper import Keeper
 
@@ -25,8 +27,22 @@ SETS_AT_ONCE = 7
 class Session:
     """A set of hosts in private namespaces. As a context manager, it removes them on exit."""
 
-    def __init__(self, *, limited: bool = True) -> None:
-        """Open a session. If ``limited``, first wait until fewer than SETS_AT_ONCE sessions are open."""
+    def __init__(
+        self,
+        *,
+        limited: bool = True,
+        hardening: Hardening | None = None,
+        before_put: Callable[[Session, Path], None] | None = None,
+    ) -> None:
+        """Open a session.
+
+        Args:
+            limited: Whether to wait until fewer than SETS_AT_ONCE sessions are open.
+            hardening: The default for its hosts. Without it, they are plain.
+            before_put: A function that is called with each file that is about to be copied to a host.
+        """
+        self._hardening = hardening
+        self._before_put = partial(before_put, self) if before_put else None
         self.id = uuid.uuid4().hex[:8]
         # Without this lock, another session's sweep could remove the new directory before it is marked as alive.
         with _acquire_lock(cache.folder() / "sweep.lock"):
@@ -36,7 +52,9 @@ class Session:
             self._alive = _acquire_lock(self.folder / "alive")
         self._slot = _acquire_slot() if limited else None
         self._groups = cgroups.subtree(self.id)
-        self._keeper = Keeper()
+        # With cgroup v2, nspawn gives a host only the controllers of process 1, which is the keeper.
+        keeper_groups = cgroups.host(self._groups, "keeper") if cgroups.cgroups_are_v2() else ()
+        self._keeper = Keeper(cgroups.enter(keeper_groups))
         network.make(self._keeper)
         self.hosts: list[Host] = []
         self.client_faults: list[str] = []
@@ -49,19 +67,27 @@ class Session:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def boot(self, specs: Sequence[HostSpec], layers: Sequence[Path], images: Sequence[Path] = ()) -> list[Host]:
+    def boot(
+        self,
+        specs: Sequence[HostSpec],
+        layers: Sequence[Path],
+        images: Sequence[Path] = (),
+        hardening: Hardening | Literal["plain"] | None = None,
+    ) -> list[Host]:
         """Boot hosts in parallel.
 
         Args:
             specs: The hosts to boot.
             layers: The layers of the root file system, topmost first.
             images: Docker archives to preload into containerd.
+            hardening: What to use instead of the session's default.
         """
         if shortage := machine.inotify_shortage(len(specs)):
             raise AssertionError(shortage)
         network.give_gateways(self._keeper, [address for spec in specs for address in spec.addresses])
         containerd = self._image_store(layers, tuple(images)) if images else None
-        new = [self._host(spec, layers, containerd) for spec in specs]
+        variant = None if hardening == "plain" else hardening or self._hardening
+        new = [self._host(spec, layers, containerd=containerd, hardening=variant) for spec in specs]
         try:
             at_once([host.boot for host in new])
         except BaseException:
@@ -75,8 +101,9 @@ class Session:
             host.discard()
             self.hosts.remove(host)
 
-    def _host(self, spec: HostSpec, layers: Sequence[Path], containerd: Path | None = None) -> Host:
-        host = Host(spec, self.folder / spec.name, layers, self._keeper, self._groups, containerd)
+    def _host(self, spec: HostSpec, layers: Sequence[Path], **options: Any) -> Host:
+        directory = self.folder / spec.name
+        host = Host(spec, directory, layers, self._keeper, self._groups, before_put=self._before_put, **options)
         self.hosts.append(host)
         return host
 

@@ -10,7 +10,8 @@ from typing import Any, Self
 
 import yaml
 
-from tests.e2e.rig import images, machine
+from tests.e2e.rig import images
+from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support.builds import run_cli_in_process
@@ -54,7 +55,7 @@ class BuiltCluster:
         hosts = tuple(ClusterHost(f"infra{index}", address) for index, address in enumerate(addresses))
         minor = int(version.split(".")[1])
         kubelet = dict(spec.pop("kubelet", {}))
-        if minor >= 35 and not machine.cgroups_are_v2():
+        if minor >= 35 and not cgroups_are_v2():
             kubelet["extraConfig"] = {"failCgroupV1": False, **kubelet.get("extraConfig", {})}
         document: dict[str, Any] = {
             "name": name,
@@ -156,10 +157,10 @@ def copy_bundle_to_host(host: Host, bundle: Path, directory: str = USB_DIR) -> s
 def run_bundle(
     host: Host, bundle: Path, *arguments: str, expect: int | None = 0, shell: Sequence[str] = ("sh",), **options: Any
 ) -> subprocess.CompletedProcess[str]:
-    """Copy a bundle to a host, run it, and assert that it exits with ``expect`` (any status if None)."""
+    """Copy a bundle to a host, run it with sudo, and assert that it exits with ``expect`` (any status if None)."""
     remote_path = copy_bundle_to_host(host, bundle)
     argv = [*shell, remote_path, *(["--", *arguments] if arguments else [])]
-    result = host.exec(argv, check=False, timeout=options.pop("timeout", 400), **options)
+    result = host.sudo(argv, check=False, timeout=options.pop("timeout", 400), **options)
     report = f"{host.name}: {' '.join(argv)}: exit {result.returncode}\n{result.stdout}{result.stderr}"
     assert expect is None or result.returncode == expect, report
     assert "PRIVATE KEY" not in result.stdout + result.stderr

@@ -25,7 +25,7 @@ from tests.e2e.rig.session import Session, at_once
 from tests.support import manual
 from tests.support.builds import ROOT
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
-from tests.support.e2e.record_commands import PrintedCommand, read_record_commands
+from tests.support.e2e.record_commands import PrintedCommand, read_record_commands, type_on_host
 
 CONTROL_PLANE_ADDRESSES = {"cp0": "10.0.0.21", "cp1": "10.0.0.22"}
 ENDPOINT_NAME = "k8s.example.com"
@@ -217,5 +217,5 @@ def post_install_commands(cluster: BuiltCluster) -> list[PrintedCommand]:
 
 def run_printed_command(kubernetes_cluster: KubernetesCluster, command: PrintedCommand, extra_args: str = "") -> str:
     """Run a command from the record on its host and return its standard output."""
-    argv = ["sh", "-c", f"cd /root/stick && {command.text} {extra_args}"]
-    return kubernetes_cluster.hosts[command.host].exec(argv, timeout=400).stdout
+    line = f"{command.line} {extra_args}"
+    return type_on_host(kubernetes_cluster.hosts[command.host], line).stdout

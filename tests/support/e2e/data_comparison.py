@@ -23,7 +23,7 @@ def assert_same_data(session: Session) -> None:
         return
     clusters: dict[int, dict[Host, int]] = defaultdict(dict)
     for host in hosts:
-        status = _query(session, host, "endpoint", "status").get("Status", {})
+        status = query_member(session, host, "endpoint", "status").get("Status", {})
         # A learner does not serve its hash.
         if status.get("leader") and not status.get("errors") and not status.get("isLearner"):
             clusters[status["header"]["cluster_id"]][host] = status["header"]["revision"]
@@ -36,14 +36,14 @@ def _assert_same_hash(session: Session, members: Sequence[Host], revision: int) 
     """Compare the hashes. A member may still have to reach ``revision``, and a compaction may have passed it."""
     for _ in range(_ATTEMPTS):
         replies = {
-            host.name: _query(session, host, "endpoint", "hashkv", f"--rev={revision}").get("HashKV", {})
+            host.name: query_member(session, host, "endpoint", "hashkv", f"--rev={revision}").get("HashKV", {})
             for host in members
         }
         hashes = {name: (reply.get("hash"), reply.get("compact_revision")) for name, reply in replies.items()}
         if all(replies.values()) and len(set(hashes.values())) == 1:
             return
         time.sleep(1)
-        statuses = [_query(session, host, "endpoint", "status").get("Status") for host in members]
+        statuses = [query_member(session, host, "endpoint", "status").get("Status") for host in members]
         members = [host for host, status in zip(members, statuses, strict=True) if status]
         if len(members) < 2:
             return
@@ -51,7 +51,7 @@ def _assert_same_hash(session: Session, members: Sequence[Host], revision: int) 
     raise AssertionError(f"the members hold different data at revision {revision}: {hashes}")
 
 
-def _query(session: Session, host: Host, *arguments: str) -> dict[str, Any]:
+def query_member(session: Session, host: Host, *arguments: str) -> dict[str, Any]:
     """Return the reply of a host's own etcd, or nothing if it does not accept the host's client certificate."""
     pki, address = host.shared_path("/etc/kubernetes/pki/etcd"), host.spec.addresses[0].partition("/")[0]
     options = (

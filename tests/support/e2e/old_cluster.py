@@ -16,6 +16,7 @@ import yaml
 from tests.e2e.rig import cache, images
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
+from tests.e2e.rig.hardening import Hardening
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.support.e2e import control_planes
@@ -60,7 +61,7 @@ class OldCluster:
         pod_images = [name for name in names.split() if name not in (binaries.etcd_image, binaries.pause_image)]
         archives = (images.control_plane_archive(pod_images, servers), *control_planes.member_images(binaries))
         specs = [HostSpec(name, (f"{address}/24",)) for name, address in CONTROL_PLANE_ADDRESSES.items()]
-        hosts = session.boot(specs[:count], (directory, *layers), archives)
+        hosts = session.boot(specs[:count], (directory, *layers), archives, Hardening(has_firewall=False))
         key = {"name": "first", "secret": base64.b64encode(os.urandom(32)).decode()}
         encryption = {
             "apiVersion": "apiserver.config.k8s.io/v1",

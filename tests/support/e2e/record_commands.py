@@ -7,13 +7,14 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from subprocess import CompletedProcess
+from typing import Any
 
 from bundlegen.record.blocks import EXPECTED_OUTPUT_LABEL, IN_CHANGE_DIRECTORY
 from bundlegen.record.procedure import PLACE_NAMES
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster
-from tests.support.manual import adapt_host_block
 
 # A step is one command in a code block, or a table or list with one command per host. Its output may follow.
 STEP = re.compile(
@@ -95,13 +96,18 @@ def _expand_step(step: re.Match[str]) -> Iterator[PrintedCommand]:
             yield PrintedCommand(host, step["command"], output)
 
 
+def type_on_host(host: Host, line: str, **options: Any) -> CompletedProcess[str]:
+    """Run a printed command as the host's operator, with USB_DIR in place of any directory on the drive."""
+    argv = ["sh", "-c", re.sub(r"/mnt/usb/[\w-]+", USB_DIR, line)]
+    return host.exec(argv, timeout=COMMAND_TIMEOUT, as_operator=True, **options)
+
+
 def run_as_printed(command: PrintedCommand, change: Path, hosts: dict[str, Host], typed: str | None = None) -> None:
     """Run a command where the record says, with ``typed`` as its input, and assert success and the expected output."""
     if not command.host:
         result = run(["env", f"HOME={change.parent}", "sh", "-c", f"cd '{change}' && {command.text}"])
     else:
-        argv = ["sh", "-c", f"cd {USB_DIR} && {adapt_host_block(command.line, USB_DIR)}"]
-        result = hosts[command.host].exec(argv, check=False, timeout=COMMAND_TIMEOUT, stdin=typed)
+        result = type_on_host(hosts[command.host], command.line, check=False, stdin=typed)
     report = f"{command.host}: {command.text}: exit {result.returncode}\n{result.stdout}{result.stderr}"
     assert result.returncode == 0, report
     assert re.fullmatch(command.pattern, result.stdout), f"{report}\ndoes not match\n{command.expected_output}"
