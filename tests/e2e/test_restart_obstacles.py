@@ -1,0 +1,221 @@
+"""Each condition that forbids a reboot, followed by a change that restarts kubelet and etcd.
+
+The change may succeed, refuse or roll back, but the member must be serving afterward, while the condition still holds.
+"""
+
+import itertools
+import json
+import re
+from typing import NamedTuple
+
+import pytest
+
+from bundlegen import layout
+from bundlegen.system.resources import read_template
+from tests.support.e2e.running_cluster import HEALTH, wait_until
+
+pytestmark = pytest.mark.long("shell/test_hardened_hosts.py covers the decisions")
+
+NAME, INDEX = "infra2", 2
+REFUSED, ROLLED_BACK = 11, 13
+KUBELET_CONFIG = "/etc/systemd/system/kubelet.service.d/kubelet.conf"
+CONTAINERD_CONFIG = "/etc/containerd/config.toml"
+DROP_INS = "/etc/systemd/system/{}.service.d"
+MEMBER_DIR = "/var/lib/etcd/member"
+OLD_KUBELET = '#!/bin/sh\n[ "$1" = --version ] && echo Kubernetes v1.26.0'
+MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
+
+
+class Condition(NamedTuple):
+    check: str
+    cause: str
+    repair: str
+
+
+def edit(check, path, command):
+    """Return the condition in which ``command`` has changed a file. The repair keeps what a bundle has installed."""
+    cause = f"cp -a {path} /root/original; {command} {path}; cp -a {path} /root/edited"
+    return Condition(check, cause, f"if cmp -s {path} /root/edited; then cat /root/original > {path}; fi")
+
+
+def add(check, path, text):
+    cause = f"mkdir -p $(dirname {path}); printf '{text}\\n' > {path}"
+    return Condition(check, cause, f"rm {path}")
+
+
+def hide(check, path):
+    return Condition(check, f"mv {path} {path}.hidden", f"mv -n {path}.hidden {path}; rm -f {path}.hidden")
+
+
+def bind(check, path, option):
+    return Condition(check, f"mount --bind {path} {path}; mount -o remount,bind,{option} {path}", f"umount -l {path}")
+
+
+def shrink(check, path, options):
+    return Condition(check, f"mount -t tmpfs -o {options} full {path}", f"umount -l {path}")
+
+
+def shift_clock(check, offset):
+    cause = f"echo {offset} > /etc/faketimerc; find /usr/lib -name libfaketime.so.1 > /etc/ld.so.preload"
+    return Condition(check, cause, "rm /etc/ld.so.preload")
+
+
+_CTR = "ctr --namespace k8s.io images"
+_NO_KUBELET = hide("kubelet", "/usr/bin/kubelet")
+_CRASH = add("kubelet", f"{DROP_INS.format('kubelet')}/10-own.conf", "[Service]\\nEnvironment=GOMEMLIMIT=invalid")
+_READ_ONLY_PKI = bind("destinations", layout.PKI_DIR, "ro")
+CONDITIONS = {
+    "edited file": edit("files", KUBELET_CONFIG, "sed -i '$a no YAML'"),
+    "missing certificate": hide("files", layout.pki_path("etcd/ca.crt")),
+    "read-only directory": Condition(
+        "destinations",
+        f"chmod 644 {layout.pki_path('etcd/peer.key')}; {_READ_ONLY_PKI.cause}",
+        f"{_READ_ONLY_PKI.repair}; chmod 600 {layout.pki_path('etcd/peer.key')}",
+    ),
+    "clock ahead": shift_clock("expiry", "+400d"),
+    "clock behind": shift_clock("clock", "-400d"),
+    "disabled kubelet": Condition("kubelet", "systemctl disable kubelet", "systemctl enable kubelet"),
+    "stopped kubelet": Condition("kubelet", "systemctl stop kubelet", "systemctl start kubelet"),
+    "crashing kubelet": Condition(
+        "kubelet",
+        f"{_CRASH.cause}; systemctl daemon-reload; systemctl restart kubelet; sleep 1",
+        f"{_CRASH.repair}; systemctl daemon-reload; systemctl restart kubelet",
+    ),
+    "missing kubelet": _NO_KUBELET,
+    "kubelet on noexec": bind("kubelet", "/usr/bin/kubelet", "noexec"),
+    "older kubelet": Condition(
+        "kubelet-flags",
+        f"{_NO_KUBELET.cause}; echo '{OLD_KUBELET}' > /usr/bin/kubelet; chmod 755 /usr/bin/kubelet",
+        f"rm /usr/bin/kubelet; {_NO_KUBELET.repair}",
+    ),
+    "no resolv.conf": hide("kubelet-files", "/etc/resolv.conf"),
+    "damaged kubelet state": edit("kubelet-host", "/var/lib/kubelet/cpu_manager_state", "sed -i s/}//"),
+    "overriding drop-in": add(
+        "drop-ins", f"{DROP_INS.format('kubelet')}/99-own.conf", "[Service]\\nExecStart=\\nExecStart=/usr/bin/kubelet"
+    ),
+    "stopped runtime": Condition("runtime", "systemctl stop containerd", "systemctl start containerd"),
+    "missing runc": hide("containers", "/usr/sbin/runc"),
+    "missing shim": hide("containers", "/usr/bin/containerd-shim-runc-v2"),
+    "invalid runtime configuration": edit("cri", CONTAINERD_CONFIG, "sed -i '$a no TOML'"),
+    "disabled CRI": edit("cri", CONTAINERD_CONFIG, "sed -i '1a disabled_plugins = [\"io.containerd.grpc.v1.cri\"]'"),
+    "other cgroup driver": edit("cgroup-driver", CONTAINERD_CONFIG, "sed -i /SystemdCgroup/s/true/false/"),
+    "swap at boot": edit("swap", "/etc/fstab", "sed -i '$a /swap.img none swap sw 0 0'"),
+    "missing tool": hide("tools", "/usr/bin/sha1sum"),
+    "invalid hostname": edit("hostname", "/etc/hostname", "sed -i s/infra/in_fra/"),
+    "other source address": Condition(
+        "source",
+        "ip address add 10.0.0.99/32 dev host0; ip route add 10.0.0.6/31 dev host0 src 10.0.0.99",
+        "ip address delete 10.0.0.99/32 dev host0",
+    ),
+    "copy of the manifest": Condition("leftovers", f"cp {MANIFEST} {MANIFEST}.old", f"rm {MANIFEST}.old"),
+    "deleted image": Condition(
+        "boot",
+        f"image=$({_CTR} list -q | grep -m 1 /etcd:); echo $image > /root/image; "
+        f"{_CTR} tag $image example.com/kept:1; {_CTR} remove $image",
+        f"{_CTR} tag --force example.com/kept:1 $(cat /root/image)",
+    ),
+    "disabled runtime": Condition("boot", "systemctl disable containerd", "systemctl enable containerd"),
+    "missing disk": edit("boot", "/etc/fstab", "sed -i '$a UUID=1234-abcd /srv/old ext4 defaults 0 2'"),
+    "read-only at boot": edit("boot", "/etc/fstab", "sed -i '$a overlay /var overlay ro 0 0'"),
+    "blocked overlay module": Condition(
+        "boot",
+        "mkdir -p /etc/modprobe.d; echo 'install overlay /bin/false' > /etc/modprobe.d/cis.conf; "
+        # The test hosts have no /sys/module.
+        "mount -o remount,bind,rw /sys; mkdir -p /sys/module/overlay; echo 1 > /sys/module/overlay/refcnt",
+        "rm /etc/modprobe.d/cis.conf; rm -r /sys/module; mount -o remount,bind,ro /sys",
+    ),
+    "transient address": edit("address", "/etc/network/interfaces", "sed -i d"),
+    "no space for logs": shrink("disk", "/var/log/pods", "size=4k"),
+    "no inodes for logs": shrink("disk", "/var/log/pods", "nr_inodes=2"),
+    "unmounted data disk": edit("data-dir", "/etc/fstab", "sed -i '$a /dev/sdb /var/lib/etcd ext4 defaults 0 2'"),
+    "read-only data": bind("data-dir", "/var/lib/etcd", "ro"),
+    "moved database": hide("data", f"{MEMBER_DIR}/snap/db"),
+    "damaged WAL": Condition(
+        "data",
+        f"set -- {MEMBER_DIR}/wal/*.wal; cp $1 /root/wal; printf damage | dd of=$1 bs=1 seek=300 conv=notrunc",
+        f"set -- {MEMBER_DIR}/wal/*.wal; dd if=/root/wal of=$1 bs=512 count=1 conv=notrunc; rm /root/wal",
+    ),
+    "unloaded drop-in of kubelet": add(
+        "units", f"{DROP_INS.format('kubelet')}/10-own.conf", "[Service]\\nExecStartPre=/bin/false"
+    ),
+    "unloaded drop-in of the runtime": add(
+        "units", f"{DROP_INS.format('containerd')}/10-own.conf", "[Service]\\nExecStartPre=/bin/false"
+    ),
+    "missing containerd": hide("units", "/usr/bin/containerd"),
+    "unreachable member": Condition(
+        "quorum", "ip route add unreachable 10.0.0.7/32", "ip route delete unreachable 10.0.0.7/32"
+    ),
+}
+CHECKS_WITHOUT_CONDITION = {
+    "backup": "an old snapshot does not affect a restart",
+    "trust": "the signing keys do not affect a restart",
+    "profile": "the CIS settings do not affect a restart",
+    "cgroup-version": "it applies from kubelet 1.35, which the test hosts cannot get",
+    "data-mount": "kubelet acts on such an edit at once; see test_manual_edits.py",
+    "container": "it fails only for a member that is down",
+    "ports": "it fails only for a member that is down",
+}
+
+
+class Restarts:
+    """Changes that restart kubelet and etcd. One that a host has refused is used again."""
+
+    def __init__(self, running):
+        self._running = running
+        self._numbers = itertools.count(1)
+        self._build()
+
+    def _build(self):
+        number = next(self._numbers)
+        self._change = self._running.cluster.edit_and_build(
+            etcd={"extraArgs": {"max-wals": str(10 + number)}}, kubelet={"extraConfig": {"maxPods": 50 + number}}
+        )
+
+    def run(self):
+        result = self._running.run(self._change, NAME, "--wait", "40", expect=None)
+        if result.returncode == 0:
+            self._build()
+        return result
+
+
+@pytest.fixture(scope="module")
+def running(run_three):
+    return run_three("obstacles")
+
+
+@pytest.fixture(scope="module")
+def restarts(running):
+    return Restarts(running)
+
+
+def list_reboot_failures(host):
+    report = json.loads(host.exec([HEALTH, "--before-reboot", "--no-hash", "--json"], check=False).stdout)
+    return [check["name"] for check in report["checks"] if check["verdict"] == "failed"]
+
+
+def test_every_check_of_the_next_start_has_a_condition():
+    names = re.findall(r"^([a-z-]+) +[a-z_]+_[a-z_]+", read_template("install/checks/table.sh"), re.MULTILINE)
+    tested = {condition.check for condition in CONDITIONS.values()}
+    assert tested | CHECKS_WITHOUT_CONDITION.keys() == {*names, "address", "units", "quorum"}
+
+
+@pytest.mark.parametrize("condition", CONDITIONS.values(), ids=CONDITIONS)
+def test_member_keeps_serving(running, restarts, condition):
+    host = running.hosts[NAME]
+    host.exec(["bash", "-ec", condition.cause])
+    try:
+        assert condition.check in list_reboot_failures(host)
+        result = restarts.run()
+        print(f"exit {result.returncode}\n{result.stderr}")
+        assert result.returncode in (0, REFUSED, ROLLED_BACK), result.stdout + result.stderr
+        assert "NOT SERVING" not in result.stderr
+        assert running.accepts_client(INDEX, running.credentials)
+    finally:
+        host.exec(["bash", "-ec", f"{condition.repair}; systemctl daemon-reload"])
+        wait_until(lambda: list_reboot_failures(host) == [], timeout=60)
+
+
+def test_change_restarts_kubelet_and_etcd_without_any_condition(running, restarts):
+    before = running.pids()[NAME].split()
+    assert restarts.run().returncode == 0
+    assert set(running.pids()[NAME].split()).isdisjoint(before)
