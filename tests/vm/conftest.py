@@ -11,6 +11,7 @@ from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.keeper import Keeper
 from tests.vm.rig import qemu
+from tests.vm.rig.bare_system import build_bare_system_disk
 from tests.vm.rig.system_disk import SystemDisk, build_system_disk
 
 
@@ -42,3 +43,8 @@ def binaries() -> Binaries:
 @pytest.fixture(scope="session")
 def system(binaries: Binaries) -> SystemDisk:
     return build_system_disk(binaries)
+
+
+@pytest.fixture(scope="session")
+def bare_system() -> SystemDisk:
+    return build_bare_system_disk()

@@ -18,7 +18,7 @@ from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
 from tests.vm.rig import drives, qemu
 from tests.vm.rig.cluster import NAME, Client, build_cluster
 from tests.vm.rig.machine import TIME_LIMIT, Machine
-from tests.vm.rig.system_disk import SystemDisk
+from tests.vm.rig.system_disk import SUITE, SystemDisk
 
 # Packer's own network settings, except that the builder can reach nothing.
 BUILDER_NETWORK = "user,id=user.0,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:{{ .SSHHostPort }}-:22"
@@ -41,7 +41,8 @@ def with_binaries(request: pytest.FixtureRequest) -> bool:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, binaries: Binaries, with_binaries: bool) -> BuiltCluster:
     options = ("--base", "--thin") if with_binaries else ("--base",)
-    return build_cluster(tmp_path_factory.mktemp("golden"), binaries, *options, with_binaries=with_binaries)
+    suite = SUITE if with_binaries else ""
+    return build_cluster(tmp_path_factory.mktemp("golden"), binaries, *options, runtime_suite=suite)
 
 
 def _get_template_dir(cluster: BuiltCluster) -> Path:

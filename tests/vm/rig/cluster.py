@@ -15,7 +15,6 @@ from tests.e2e.rig.keeper import Keeper
 from tests.support.e2e.bare_hosts import release_spec_fields
 from tests.support.e2e.clusters import BuiltCluster
 from tests.vm.rig.machine import ADDRESS, CLIENT_PORT
-from tests.vm.rig.system_disk import SUITE
 
 NAME = "vm"
 
@@ -37,11 +36,14 @@ def get_image_fields(directory: Path, binaries: Binaries, etcd: tuple[str, str])
     return {"etcd": {"imageTag": tag}, "images": [str(directory / tag / name) for name in archives]}
 
 
-def build_cluster(directory: Path, binaries: Binaries, *options: str, with_binaries: bool = False) -> BuiltCluster:
-    """Build the `create` change in ``directory``, with optional command-line arguments."""
+def build_cluster(directory: Path, binaries: Binaries, *options: str, runtime_suite: str = "") -> BuiltCluster:
+    """Build the `create` change in ``directory``, with optional command-line arguments.
+
+    With ``runtime_suite``, the bundle has binaries, including the container runtime of that Debian suite.
+    """
     fields = get_image_fields(directory, binaries, OLD_ETCD)
-    if with_binaries:
-        fields["binaries"] = release_spec_fields(binaries, directory, host_suite=SUITE)["binaries"]
+    if runtime_suite:
+        fields["binaries"] = release_spec_fields(binaries, directory, host_suite=runtime_suite)["binaries"]
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     return BuiltCluster.make(directory, NAME, binaries.version, [ADDRESS], pki=pki, build_options=options, **fields)
 

@@ -49,11 +49,12 @@ exit $status
 class Machine:
     """A virtual machine in the network namespace of a Keeper. It is killed when the Keeper stops."""
 
-    def __init__(self, keeper: Keeper, disk: Path, system: SystemDisk) -> None:
+    def __init__(self, keeper: Keeper, disk: Path, system: SystemDisk, kernel_arguments: str = "") -> None:
         """Describe a machine that is powered off. Its logs and sockets are kept next to its qcow2 image ``disk``."""
         self.disk = disk
         self._keeper = keeper
         self._system = system
+        self._kernel_arguments = f"{DIRECT_BOOT_ARGUMENTS} {kernel_arguments}"
         self._console = disk.with_suffix(".console")
         self._output = disk.with_suffix(".output")
         self._monitor = disk.with_suffix(".monitor")
@@ -83,12 +84,20 @@ class Machine:
 
     def boot(self, data_disk: Path | None = None) -> None:
         """Boot the kernel directly, without cloud-init and with an optional second disk, and log in."""
-        options = ["-kernel", self._system.kernel, "-initrd", self._system.initrd, "-append", DIRECT_BOOT_ARGUMENTS]
+        options = ["-kernel", self._system.kernel, "-initrd", self._system.initrd, "-append", self._kernel_arguments]
         if data_disk:
             options += ["-drive", f"if=none,id=data,format=raw,file={data_disk}"]
             options += ["-device", "virtio-blk-pci,drive=data"]
         self.power_on(options)
         self.wait_until(self._log_in, "the SSH server")
+
+    def reboot(self) -> None:
+        """Shut the guest down in an orderly way, and boot it again without its drives."""
+        assert self._qemu is not None
+        self.run("systemctl reboot", expect=None)
+        self._qemu.wait(timeout=TIME_LIMIT)
+        self.cut_power()
+        self.boot()
 
     def cut_power(self) -> None:
         """Kill QEMU, which loses everything that the guest has not written to its disks. Does nothing if it is off."""

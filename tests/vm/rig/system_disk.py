@@ -1,11 +1,13 @@
-"""The system disk: Debian with its own kernel, containerd, kubelet and cloud-init, built without a loop device."""
+"""The system disks: Debian with its own kernel, built without a loop device."""
 
 from __future__ import annotations
 
 import lzma
 import os
 import shutil
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from tests.e2e.rig import cache, rootfs
@@ -57,11 +59,11 @@ MBR_CODE_SIZE = 440
 
 @dataclass(frozen=True)
 class SystemDisk:
-    """A raw disk that boots with GRUB, and the files that boot it faster without a boot loader.
+    """A raw disk, and the files that boot it without a boot loader.
 
     Attributes:
         disk: The disk image. Machines write to overlays of it.
-        kernel: The uncompressed kernel.
+        kernel: The kernel.
         initrd: The initial RAM disk.
         ssh_key: The private key that can log in as root.
     """
@@ -73,59 +75,87 @@ class SystemDisk:
 
 
 def build_system_disk(binaries: Binaries) -> SystemDisk:
-    """Return the system disk with the given kubelet and kubeadm, building it first if it is not cached."""
-    packages = cache.made_once("vm-packages", [SUITE, sorted(PACKAGES)], _install_packages)
+    """Return a disk with Debian 12, containerd, cloud-init, and the given kubelet and kubeadm."""
     layer = binaries.layer()
-    sources = [Path(__file__), *sorted(FILES.iterdir()), *sorted(rootfs.FILES.iterdir())]
-    recipe = [str(packages), str(layer), [source.read_text() for source in sources]]
-    directory = cache.made_once("vm-disk", recipe, lambda target: _build(packages, layer, target))
-    return SystemDisk(*(directory / name for name in ("disk.raw", "vmlinux", "initrd", "key")))
+    recipe = [str(layer), [file.read_text() for file in sorted(rootfs.FILES.iterdir())]]
+    return build_disk(SUITE, PACKAGES, partial(_add_kubelet_and_cloud_init, layer), recipe)
 
 
-def _install_packages(target: Path) -> None:
-    run(["mmdebstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", SUITE, target], timeout=1800)
+def build_disk(suite: str, packages: Sequence[str], customize: Callable[[Path], None], recipe: object) -> SystemDisk:
+    """Return a system disk, building it first if it is not cached.
+
+    Args:
+        suite: The Debian suite.
+        packages: The packages to install.
+        customize: A function that completes the root directory. It must replace files instead of modifying them.
+        recipe: JSON-serializable data that determines what ``customize`` does.
+    """
+    command = ["mmdebstrap", "--variant=minbase", f"--include={','.join(packages)}", suite]
+    tree = cache.made_once("vm-packages", [suite, sorted(packages)], lambda path: _install(command, path))
+    sources = [source.read_text() for source in (Path(__file__), *sorted(FILES.iterdir()))]
+    directory = cache.made_once("vm-disk", [str(tree), recipe, sources], partial(_build, tree, customize))
+    return SystemDisk(*(directory / name for name in ("disk.raw", "kernel", "initrd", "key")))
 
 
-def _build(packages: Path, layer: Path, target: Path) -> None:
+def _install(command: Sequence[str], target: Path) -> None:
+    run([*command, target], timeout=1800)
+
+
+def _build(tree: Path, customize: Callable[[Path], None], target: Path) -> None:
     root = target / "root"
-    run(["cp", "--archive", "--link", packages, root])
-    run(["cp", "--recursive", "--remove-destination", f"{layer}/.", root])
-    root.chmod(0o755)
+    run(["cp", "--archive", "--link", tree, root])
     run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", target / "key"])
     _configure(root, (target / "key.pub").read_text())
 
     (compressed_kernel,) = (root / "boot").glob("vmlinuz-*")
-    image = compressed_kernel.read_bytes()
-    (target / "vmlinux").write_bytes(lzma.LZMADecompressor().decompress(image[image.index(b"\xfd7zXZ\0") :]))
+    (target / "kernel").write_bytes(_unpack_kernel(compressed_kernel))
     _write_initrd(root, compressed_kernel.name.removeprefix("vmlinuz-"), target / "initrd")
     shutil.copyfile(target / "initrd", root / "boot/initrd")
     menu = f"linux /boot/{compressed_kernel.name} {KERNEL_ARGUMENTS}\ninitrd /boot/initrd\nboot\n"
-    _write_file(root / "boot/grub/grub.cfg", menu)
+    write_file(root / "boot/grub/grub.cfg", menu)
 
+    customize(root)
+    root.chmod(0o755)
     _write_disk(root, target / "disk.raw")
     shutil.rmtree(root)
 
 
+def _unpack_kernel(kernel: Path) -> bytes:
+    """Return the kernel, uncompressed if it uses xz, which is slow under emulation."""
+    image = kernel.read_bytes()
+    if "\nCONFIG_KERNEL_XZ=y" not in kernel.with_name(kernel.name.replace("vmlinuz", "config")).read_text():
+        return image
+    return lzma.LZMADecompressor().decompress(image[image.index(b"\xfd7zXZ\0") :])
+
+
 def _configure(root: Path, public_key: str) -> None:
-    """Add the configuration. kubelet is left disabled, so that the installer has to enable it."""
     files = {
         **CONFIGURATION,
         "root/.ssh/authorized_keys": public_key,
-        "etc/cloud/cloud.cfg": (FILES / "cloud.cfg").read_text(),
         "etc/systemd/system/vm-prepare.service": (FILES / "vm-prepare.service").read_text(),
-        "usr/lib/systemd/system/kubelet.service": (rootfs.FILES / "kubelet.service").read_text(),
-        "usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf": (rootfs.FILES / "10-kubeadm.conf").read_text(),
     }
     for path, text in files.items():
-        _write_file(root / path, text)
-    # Debian's list of data sources would override the one in cloud.cfg.
-    (root / "etc/cloud/cloud.cfg.d/90_dpkg.cfg").unlink(missing_ok=True)
-    (root / "etc/kubernetes/manifests").mkdir(parents=True)
+        write_file(root / path, text)
     for unit in MASKED_UNITS:
         (root / "etc/systemd/system" / unit).symlink_to("/dev/null")
 
 
-def _write_file(path: Path, text: str) -> None:
+def _add_kubelet_and_cloud_init(layer: Path, root: Path) -> None:
+    """Leave kubelet disabled, so that the installer has to enable it."""
+    run(["cp", "--recursive", "--remove-destination", f"{layer}/.", root])
+    files = {
+        "etc/cloud/cloud.cfg": (FILES / "cloud.cfg").read_text(),
+        "usr/lib/systemd/system/kubelet.service": (rootfs.FILES / "kubelet.service").read_text(),
+        "usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf": (rootfs.FILES / "10-kubeadm.conf").read_text(),
+    }
+    for path, text in files.items():
+        write_file(root / path, text)
+    # Debian's list of data sources would override the one in cloud.cfg.
+    (root / "etc/cloud/cloud.cfg.d/90_dpkg.cfg").unlink(missing_ok=True)
+    (root / "etc/kubernetes/manifests").mkdir(parents=True)
+
+
+def write_file(path: Path, text: str) -> None:
     """Write a new file. An existing one is a hard link into the cached packages and must not be modified."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.unlink(missing_ok=True)
@@ -143,18 +173,21 @@ def _write_initrd(root: Path, kernel_version: str, initrd: Path) -> None:
     lines = run([*modprobe, *BOOT_MODULES]).stdout.splitlines()
     modules = dict.fromkeys(line.split()[1] for line in lines if line.startswith("insmod "))
     for index, module in enumerate(modules):
-        shutil.copy(root / module.lstrip("/"), staging / f"modules/{index:02}.ko")
+        data = (root / module.lstrip("/")).read_bytes()
+        (staging / f"modules/{index:02}.ko").write_bytes(lzma.decompress(data) if module.endswith(".xz") else data)
     run(["sh", "-c", 'find . | ./busybox cpio -o -H newc > "$0"', initrd], cwd=staging)
     shutil.rmtree(staging)
 
 
 def _write_disk(root: Path, disk: Path) -> None:
-    """Write a disk with one ext4 partition that contains ``root``, and GRUB in the sectors before it."""
+    """Write a disk with one ext4 partition that contains ``root``, and any GRUB in the sectors before it."""
     disk.touch()
     os.truncate(disk, DISK_SIZE)
     run(["sfdisk", "--quiet", disk], stdin=f"start={PARTITION_OFFSET // SECTOR_SIZE}, type=83, bootable\n")
     size = f"{(DISK_SIZE - PARTITION_OFFSET) >> 10}k"
     run(["mke2fs", "-q", "-t", "ext4", "-E", f"offset={PARTITION_OFFSET}", "-d", root, disk, size], timeout=1800)
+    if not (root / "usr/lib/grub/i386-pc").exists():
+        return
     grub_modules = ("biosdisk", "part_msdos", "ext2", "linux", "normal", "boot")
     options = ("--format=i386-pc", "--prefix=(hd0,msdos1)/boot/grub", "--output=/core.img")
     run(["chroot", root, "grub-mkimage", *options, *grub_modules])
