@@ -33,10 +33,8 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
 
 def prepare_reinstalled_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
     """Return the step for previous members that a restore may find on a new machine."""
-    if not hosts:
-        return []
-    note = _describe_prerequisites(change, hosts[0])
-    description = "Prepare each etcd host that was reinstalled."
+    note = _describe_member_ports(change)
+    description = "Prepare each reinstalled etcd host like a new one."
     return do_on_hosts(hosts, description, kind="prepare-hosts", note=note, parallel=True, optional=True)
 
 
@@ -78,13 +76,17 @@ def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
         images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
         needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or, for CRI-O, `sudo podman pull IMAGE`."
     if is_member:
-        return (
-            f"{needs} Open TCP port {change.client_port} to the members and the control planes, and port "
-            f"{change.peer_port} to the members."
-        )
+        return f"{needs} {_describe_member_ports(change)}"
     return (
         f"{needs} Enable IP forwarding, open TCP port {API_SERVER_PORT}, and allow connections to port "
         f"{change.client_port} of every member."
+    )
+
+
+def _describe_member_ports(change: Outline) -> str:
+    return (
+        f"Open TCP port {change.client_port} to the members and the control planes, and port {change.peer_port} to the "
+        "members."
     )
 
 

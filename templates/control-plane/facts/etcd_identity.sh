@@ -65,7 +65,9 @@ uses_other_etcd() {
     has_api_server_manifest && [[ $(classify_configured_etcd) != same ]]
   elif has_api_server_manifest || is_api_server_parked; then
     # The members of a move-in start only after the API servers have stopped, so there is no ID to compare.
-    ! has_member_url "$(read_api_server_flag etcd-servers)"
+    if has_member_url "$(read_api_server_flag etcd-servers)"; then
+      return 1
+    fi
   else
     return 1
   fi

@@ -28,7 +28,7 @@ POD_START_ERROR_COUNT=0 # How many such errors kubelet has logged since counting
 # Outputs:
 #   The values of EXPECTED_RESTART, MUST_STOP_ETCD and RUNTIME_CHANGES.
 decide_restart() {
-  local pod=$1 runtime=$2 files=$3 runtime_changes=no
+  local pod=$1 runtime=$2 startup_files=$3 runtime_changes=no
   if [[ ${runtime} == changed ]]; then
     runtime_changes=yes
   fi
@@ -37,7 +37,7 @@ decide_restart() {
   elif [[ ${pod} == changed ]]; then
     # A new Pod rereads all files anyway, so no separate restart is needed.
     printf 'pod no %s' "${runtime_changes}"
-  elif [[ ${files} == changed ]]; then
+  elif [[ ${startup_files} == changed ]]; then
     printf 'container yes %s' "${runtime_changes}"
   elif [[ ${runtime} == changed ]]; then
     printf 'container no yes'
@@ -51,17 +51,18 @@ decide_restart() {
 # Globals: EXPECTED_RESTART, MUST_STOP_ETCD, RUNTIME_CHANGES
 detect_expected_restart() {
   local conf_file=${CONF[STATE_DIR]}/bundle/bundle.conf original_ca=${ORIGINAL_FILES[${CA_FILE}]-}
-  local pod runtime=same files=same
+  local pod runtime=same startup_files=same
   pod=$(classify_pod_change)
   if [[ ${pod} != none ]]; then
     if ! is_same_runtime "${ORIGINAL_FILES[${conf_file}]-}" "${conf_file}"; then
       runtime=changed
     fi
     if { [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; } || has_changed_etcd_file; then
-      files=changed
+      startup_files=changed
     fi
   fi
-  read -r EXPECTED_RESTART MUST_STOP_ETCD RUNTIME_CHANGES <<< "$(decide_restart "${pod}" "${runtime}" "${files}")"
+  read -r EXPECTED_RESTART MUST_STOP_ETCD RUNTIME_CHANGES \
+    <<< "$(decide_restart "${pod}" "${runtime}" "${startup_files}")"
 }
 
 # Prints how the Pod manifest differs from its backup in ORIGINAL_FILES, for decide_restart.
