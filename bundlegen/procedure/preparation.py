@@ -31,13 +31,6 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
     return [*steps, *_admit_new_addresses(change, hosts)]
 
 
-def prepare_reinstalled_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
-    """Return the step for previous members that a restore may find on a new machine."""
-    note = _describe_member_ports(change)
-    description = "Prepare each reinstalled etcd host like a new one."
-    return do_on_hosts(hosts, description, kind="prepare-hosts", note=note, parallel=True, optional=True)
-
-
 def _admit_new_addresses(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
     """Return the step that opens the firewalls of the remaining members to new hosts.
 

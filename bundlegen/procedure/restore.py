@@ -7,7 +7,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import Outline
-from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines, prepare_reinstalled_machines
+from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
 from bundlegen.procedure.rollback import roll_back_with_bundles
 from bundlegen.procedure.steps import (
     do_at,
@@ -36,7 +36,6 @@ def list_restore_steps(change: Outline) -> Procedure:
     return Procedure(
         preparation=(
             *prepare_machines(change, [host for host in members if not change.was_member(host)]),
-            *prepare_reinstalled_machines(change, [host for host in members if change.was_member(host)]),
             *deliver_files(change),
             *copy_snapshot(change),
             *prepare_members(change),
@@ -78,12 +77,15 @@ def list_restore_steps(change: Outline) -> Procedure:
 
 def prepare_members(change: Outline) -> list[Step]:
     """Return the step that does the part of a restore that needs no downtime."""
+    note = "This runs the preflight checks. A new machine also gets its binaries, images and certificates."
+    if any(map(change.was_member, change.member_hosts)):
+        note += f" On a reinstalled one, open TCP ports {change.client_port} and {change.peer_port} again."
     return run_bundles(
         change,
         change.member_hosts,
         "Prepare the members, which causes no downtime.",
         "prepare",
-        note="This runs the preflight checks. A new machine also gets its binaries, images and certificates.",
+        note=note,
         parallel=True,
         expected_output=(WILDCARD, f"Prepared. {WILDCARD}"),
     )

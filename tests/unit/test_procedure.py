@@ -142,5 +142,5 @@ def test_replacement_at_the_same_address_changes_no_other_firewall_and_is_checke
 
 
 def test_restore_names_the_ports_for_hosts_that_were_reinstalled() -> None:
-    (note,) = list_preparation_notes(make_change(operation="restore")).values()
-    assert "Open TCP port 2379" in note
+    steps = build_procedure(make_change(operation="restore")).preparation
+    assert "open TCP ports 2379 and 2380" in steps[-1].note
