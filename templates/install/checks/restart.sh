@@ -8,7 +8,7 @@ readonly SYSTEM_RESERVE_KIB=16384
 readonly RUN_RESERVE_KIB=64
 readonly INODE_RESERVE=100
 
-IS_KUBELET_UNPROVEN=no # Whether etcd is healthy, but no running kubelet shows that its unit on disk works.
+IS_KUBELET_UNPROVEN=no # Whether etcd is healthy, but kubelet is inactive or its unit files have changed.
 
 # Checks that a healthy member would start again if this run stops it: the disks have space, a trial container runs, and
 # etcd's files are intact. It never holds back the repair of a member that is not healthy.

@@ -83,8 +83,8 @@ start_kubelet() {
   fi
 }
 
-# Starts an unproven kubelet while etcd is still untouched, because etcd could not start again without it. Exits on
-# failure.
+# Restarts kubelet before etcd is stopped, if kubelet is inactive or its unit files have changed. A kubelet that fails
+# to start could not start etcd again. Exits on failure.
 # Globals: those of restart_kubelet
 try_unproven_kubelet() {
   [[ ${IS_KUBELET_UNPROVEN} == yes ]] || return 0

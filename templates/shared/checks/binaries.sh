@@ -230,8 +230,8 @@ report_missing_fapolicyd_rules() {
   fi
   # A dir is a prefix, so the first one also covers the temporary directory of the unpacked binaries.
   hint="printf 'allow perm=any %s\\n' 'all : dir=/opt/bundlegen' 'all : dir=/run/containerd/'"
-  # runc starts a sealed copy of itself. If it is linked dynamically, 30-patterns.rules takes that for a call of ld.so.
-  # The copy has no fixed path. Root gains nothing, because its trusted programs may already run anything.
+  # runc executes an in-memory copy of itself, which has no fixed path. If runc is linked dynamically, fapolicyd
+  # mistakes that for a direct call of ld.so, which 30-patterns.rules denies. The exception gives root no new privilege.
   hint+=" 'all : dir=${CONF[CONTAINERD_ROOT]}/' 'uid=0 pattern=ld_so : all'"
   hint+=" > /etc/fapolicyd/rules.d/29-bundlegen.rules && fagenrules --load && systemctl restart fapolicyd"
   warn_check "fapolicyd is running and has no rule for ${BINARY_DIR}, so containerd may be unable to start etcd" \

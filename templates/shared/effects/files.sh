@@ -186,7 +186,7 @@ write_state_file() {
 # Resets the SELinux labels of the given files with restorecon, if they are on a running system that uses SELinux.
 restore_selinux_labels() {
   if [[ (-z ${ROOT} || ${ROOT} == /.) && -e /sys/fs/selinux/enforce ]] && has_command restorecon; then
-    # SELinux would log a denial for the inherited descriptor of the lock.
+    # Close the lock file, because SELinux logs a denial if restorecon inherits it.
     restorecon -- "$@" 9>&- || warn "could not set the SELinux label of $*"
   fi
 }
