@@ -17,7 +17,7 @@ from tests.support.e2e.running_cluster import HEALTH, wait_until
 pytestmark = pytest.mark.long("shell/test_hardened_hosts.py covers the decisions")
 
 NAME, INDEX = "infra2", 2
-REFUSED, ROLLED_BACK = 11, 13
+REFUSED, FAILED = 11, 13
 KUBELET_CONFIG = "/etc/systemd/system/kubelet.service.d/kubelet.conf"
 CONTAINERD_CONFIG = "/etc/containerd/config.toml"
 DROP_INS = "/etc/systemd/system/{}.service.d"
@@ -193,6 +193,11 @@ def list_reboot_failures(host):
     return [check["name"] for check in report["checks"] if check["verdict"] == "failed"]
 
 
+def roll_back(running):
+    installer = f"/var/lib/bundlegen/{running.cluster.name}/bundle/install.sh"
+    return running.hosts[NAME].exec(["bash", installer, "rollback"], check=False, timeout=300)
+
+
 def test_every_check_of_the_next_start_has_a_condition():
     names = re.findall(r"^([a-z-]+) +[a-z_]+_[a-z_]+", read_template("install/checks/table.sh"), re.MULTILINE)
     tested = {condition.check for condition in CONDITIONS.values()}
@@ -207,7 +212,7 @@ def test_member_keeps_serving(running, restarts, condition):
         assert condition.check in list_reboot_failures(host)
         result = restarts.run()
         print(f"exit {result.returncode}\n{result.stderr}")
-        assert result.returncode in (0, REFUSED, ROLLED_BACK), result.stdout + result.stderr
+        assert result.returncode in (0, REFUSED, FAILED), result.stdout + result.stderr
         assert "NOT SERVING" not in result.stderr
         assert running.accepts_client(INDEX, running.credentials)
     finally:
@@ -219,3 +224,29 @@ def test_change_restarts_kubelet_and_etcd_without_any_condition(running, restart
     before = running.pids()[NAME].split()
     assert restarts.run().returncode == 0
     assert set(running.pids()[NAME].split()).isdisjoint(before)
+
+
+@pytest.mark.parametrize("name", ["unloaded drop-in of kubelet", "crashing kubelet", "damaged kubelet state"])
+def test_rollback_leaves_the_member_serving_until_kubelet_is_repaired(running, restarts, name):
+    host, condition = running.hosts[NAME], CONDITIONS[name]
+    flags = running.etcd_flags(NAME)
+    assert restarts.run().returncode == 0
+    host.exec(["bash", "-ec", condition.cause])
+    try:
+        result = roll_back(running)
+        assert running.accepts_client(INDEX, running.credentials)
+        assert (result.returncode, "kubelet does not keep running" in result.stderr) == (FAILED, True), result.stderr
+    finally:
+        host.exec(["bash", "-ec", condition.repair])
+        result = roll_back(running)
+    assert result.returncode == 0, result.stderr
+    assert running.etcd_flags(NAME) == flags
+
+
+def test_rollback_leaves_the_member_serving_if_kubelet_was_stopped_before_the_change(running, restarts):
+    flags = running.etcd_flags(NAME)
+    running.hosts[NAME].exec(["systemctl", "stop", "kubelet"])
+    assert restarts.run().returncode == 0
+    result = roll_back(running)
+    assert result.returncode == 0, result.stderr
+    assert running.etcd_flags(NAME) == flags

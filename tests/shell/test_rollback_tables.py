@@ -194,6 +194,7 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
         "without lock_and_check_quorum; given is_expected_etcd_running": "undo_entry manifest yes",
         "without lock_and_check_quorum; JOURNALED_CHANGES=(2-restore)": "undo_entry manifest yes",
         "stub undo_entry ROLLBACK_ERROR_COUNT=1": "no",
+        "without try_restored_kubelet": "undo_entry no",
         "given is_runtime_removed_by_rollback; without shut_down_runtime": "no",
         "UNDO_LINES=('aside /a /b')": "manifest stop_etcd undo_entry manifest yes",
         "UNDO_LINES=('aside /a /b'); without stop_etcd": "manifest no",
@@ -205,6 +206,23 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
         "UNITS_TOUCHED=yes; spy restore_kubelet_state; stub undo_entry ROLLBACK_ERROR_COUNT=1": "no",
     }
     assert_decisions("ask roll_back_journals journal", setup, table)
+
+
+def test_rollback_tries_kubelet_before_it_stops_a_healthy_member():
+    setup = """
+    VERB=rollback EXPECTED_RESTART=pod KUBELET_STATE_BEFORE='enabled inactive'
+    given probe_local_member is_kubelet_active reload_systemd sleep kubelet_log report_rollback_error; spy control_unit
+    """
+    table = {
+        "": "control_unit yes enabled active",
+        "without is_kubelet_active": "control_unit no enabled inactive",
+        "without control_unit": "no enabled inactive",
+        "without probe_local_member": "yes enabled inactive",
+        "EXPECTED_RESTART=no": "yes enabled inactive",
+        "RUNTIME_CHANGES=yes": "yes enabled inactive",
+        "VERB=install": "yes enabled inactive",
+    }
+    assert_decisions('ask try_restored_kubelet; show "${KUBELET_STATE_BEFORE}"', setup, table)
 
 
 def test_rollback_of_a_join_first_removes_the_member_from_the_cluster():

@@ -53,6 +53,7 @@ roll_back_journals() {
   fi
   if ((ROLLBACK_ERROR_COUNT == 0)); then
     reload_restored_runtime
+    try_restored_kubelet || return 1
   fi
   # The manifest is restored last, because kubelet starts etcd as soon as it appears.
   if [[ -n ${original_manifest} ]] && ((ROLLBACK_ERROR_COUNT == 0)); then

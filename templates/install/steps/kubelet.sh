@@ -95,6 +95,24 @@ try_unproven_kubelet() {
   fi
 }
 
+# Restarts kubelet with its restored files before `rollback` stops a healthy etcd. No preflight check has examined
+# kubelet in this run, and a kubelet that fails to start could not start etcd again.
+# Globals: KUBELET_STATE_BEFORE
+# Returns: 1, after printing an error, if kubelet does not keep running.
+try_restored_kubelet() {
+  if [[ ${VERB} != rollback || ${EXPECTED_RESTART} == no || ${RUNTIME_CHANGES} == yes ]] || ! probe_local_member; then
+    return 0
+  fi
+  if reload_systemd && control_unit kubelet.service restart && sleep 3 && is_kubelet_active; then
+    # etcd needs kubelet for its restart, even if kubelet was stopped before the change.
+    KUBELET_STATE_BEFORE="${KUBELET_STATE_BEFORE% *} active"
+    return 0
+  fi
+  report_rollback_error "kubelet does not keep running, so etcd was not restarted" \
+    "Last lines of the kubelet log:" "$(kubelet_log 5)"
+  return 1
+}
+
 # Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if the host
 # already has a manifest, a member record or a running etcd. Exits on failure.
 # Globals: those of restart_kubelet
