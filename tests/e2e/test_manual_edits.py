@@ -11,6 +11,7 @@ import pytest
 
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.record_commands import type_on_host
 from tests.support.e2e.running_cluster import HEALTH, PKI, wait_until
 
 pytestmark = pytest.mark.long("tests/shell/test_manual_edits.py covers these checks with stubs")
@@ -54,9 +55,9 @@ def test_data_restored_by_hand_survives_a_change_and_the_printed_remedy(
     assert re.search(r"- +path: /var/lib/etcd-second\n", refusal), refusal
     assert read_orders(host) == "newest"
 
-    commands = re.findall(r"^ +((?:systemctl|mv) .*)$", refusal, re.MULTILINE)
-    host.exec(["bash", "-ec", "\n".join(commands)])
-    run_bundle(host, change.bundle(0))
+    (commands,) = re.findall(r"on one host at a time:\n(.*?)\n +To discard it", refusal, re.DOTALL)
+    for command in commands.splitlines():
+        assert "not permitted" not in type_on_host(host, command).stderr
     assert read_orders(host) == "newest"
     host.exec([HEALTH, "--cluster"])
 

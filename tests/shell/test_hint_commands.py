@@ -71,9 +71,12 @@ def test_every_program_that_a_hint_tells_root_to_run_is_known():
     scripts = (
         read_template(name) for name in list_templates() if name.startswith(("install/", "shared/", "control-plane/"))
     )
-    programs = {name for script in scripts for name in re.findall(r"\b[Rr]un: ([a-z][a-z-]+) ", script)}
-    # The first runs on the workstation, and the second with the user's own kubeconfig.
-    hints = [f"Run: {program} x" for program in sorted(programs - {"bundlegen", "kubectl"})]
+    # A command follows "run:", or else its first argument is an option, a path or a number.
+    command = r"(?:\b[Rr]un: |(?:[a-z]: |printf '  )(?=\S+ [-/0-9]))([a-z][a-z-]+) (\S+)"
+    commands = {match for script in scripts for match in re.findall(command, re.sub(r"(?m)^ *#.*", "", script))}
+    # These run on the workstation, or with the user's own kubeconfig.
+    unprivileged = {"bundlegen", "ssh-keygen", "kubectl"}
+    hints = [f"Run: {program} {argument} x" for program, argument in sorted(commands) if program not in unprivileged]
     assert len(hints) > 10
     assert [line for line in write_hints("HINTS_NEED_SUDO=yes", *hints) if "sudo" not in line] == []
 

@@ -6,9 +6,9 @@
 
 # The programs that hints name and that need root.
 readonly ROOT_PROGRAMS=(
-  ausearch bash chmod chown cloud-init cp ctr df du echo firewall-cmd groupadd hostnamectl journalctl kubeadm
-  'kubectl --kubeconfig' mkdir mount mv nft podman printf rm sed sh ss swapoff sysctl systemctl systemd-analyze touch
-  truncate ufw
+  ausearch bash chmod chown cloud-init cp ctr df du echo firewall-cmd grep groupadd hostnamectl journalctl kubeadm
+  'kubectl --kubeconfig' mkdir mount mv nft pkill podman printf rm sed sh ss swapoff sysctl systemctl systemd-analyze
+  tail 'timeout 20' touch truncate ufw usermod
 )
 
 HINTS_NEED_SUDO=no   # whether the reader is not logged in as root
