@@ -166,6 +166,7 @@ def test_rollback_leaves_the_api_server_a_valid_key_pair():
         "ORIGINAL_FILES[${client}.crt]=absent": "refused",
         "ORIGINAL_FILES[/etcd/ca.crt]=absent": "refused",
         "ORIGINAL_FILES[/etcd/ca.crt]=absent; without has_api_server_manifest": "ok",
+        "given is_runtime_removed_by_rollback": "refused",
         "openssl() { false; }": "refused",
         "journal switched commit; refusing require_safe_switch_rollback": "refused",
         "journal switched; refusing require_safe_switch_rollback": "ok",

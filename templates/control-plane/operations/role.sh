@@ -105,11 +105,11 @@ require_matching_installation() {
   fi
 }
 
-# Exits if a rollback would remove the API server's etcd credentials or restore an expired client certificate.
+# Exits if a rollback would remove the API server's runtime or etcd credentials, or restore an expired certificate.
 # Arguments:
 #   The journal directories to roll back, newest first.
 require_safe_rollback() {
-  local path previous_cert
+  local path previous_cert needed=''
   if has_switch_journal "$@"; then
     require_safe_switch_rollback "$@"
     return 0
@@ -118,13 +118,19 @@ require_safe_rollback() {
     return 0
   fi
   load_rollback_state "$@"
+  if is_runtime_removed_by_rollback; then
+    needed='the container runtime'
+  fi
   for path in "${CONF[PKI_DIR]}/etcd/ca.crt" "${ETCD_CLIENT_CERT_PREFIX}".{crt,key}; do
     if [[ ${ORIGINAL_FILES[${path}]-} == absent ]] && is_needed_after_rollback "${path}" "$@"; then
-      refuse "the API server on this host needs ${path}, which would be removed" \
-        "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
-        "$(print_reset_hint)"
+      needed=${needed:-${path}}
     fi
   done
+  if [[ -n ${needed} ]]; then
+    refuse "the API server on this host needs ${needed}, which would be removed" \
+      "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
+      "$(print_reset_hint)"
+  fi
   previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
   if [[ ${previous_cert:-absent} != absent ]] \
     && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
@@ -133,7 +139,7 @@ require_safe_rollback() {
   fi
 }
 
-# Exits if an uninstall would remove the API server's etcd credentials.
+# Exits if an uninstall would remove the API server's runtime or etcd credentials.
 # Arguments:
 #   The journal directories to roll back, newest first.
 require_safe_uninstall() {
