@@ -91,7 +91,7 @@ DIFFERENCES: Final = (
     Difference("0.4.0", r"wrong store and output: restore .*: 4 -> 0", "`restore` failed if the cluster had no store"),
     Difference("0.4.0", r"missing image.*: (replace|build .*--replace).*: 0 -> 3", "a new or replaced host would lack"),
     Difference("0.4.0", r"missing image.*: build .*: 4 -> 0", "cannot notice that an image archive is missing"),
-    Difference("0.7.0", r"missing image: build .*: 4 -> 0", "intact directory of an earlier release is kept"),
+    Difference("0.8.0", r"missing image: build .*: 4 -> 0", "intact directory of an earlier release is kept"),
     Difference("0.5.0", r"missing image.*: restore .*: 3 -> 0", "a restore onto the existing hosts continues"),
     Difference("0.6.0", r"wrong output: reconcile receipts/: 2 -> 0", "it needs only the store"),
 )
