@@ -80,7 +80,7 @@ def _list_production_steps(spec: Path) -> list[str]:
         f'  echo "{SIGNER} $(cat {key}.pub)" >> {signers}',
         f"  export BUNDLEGEN_SIGN_KEY={quote_path(spec.parent.absolute() / _SIGNING_KEY)}",
         "",
-        "2. Download kubelet, containerd and the images, unless the hosts have them. This needs curl and skopeo:",
+        "2. Download kubelet, containerd and the images, which the bundles install. This needs curl and skopeo:",
         f"  {Command('downloads', spec)} > {quote_path(spec.parent / 'download.sh')}",
         f"  {download} >> {quote_path(spec)}",
         "",
