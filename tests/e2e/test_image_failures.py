@@ -48,7 +48,9 @@ def _ctr(host: Host, *args: str) -> list[str]:
 
 
 def _read_image_store(host: Host) -> dict[str, list[str]]:
-    """Return the contents of containerd's k8s.io namespace."""
+    """Return the contents of containerd's k8s.io namespace, without what only awaits the garbage collector."""
+    lease = _ctr(host, "leases", "create")[0]
+    _ctr(host, "leases", "delete", "--sync", lease)  # Blocks until the garbage collection has finished.
     list_options = {"images": "-q", "content": "-q", "leases": "-q"}
     contents = {resource: _ctr(host, resource, "list", option) for resource, option in list_options.items()}
     contents["unfinished"] = _ctr(host, "content", "active")
@@ -60,8 +62,6 @@ def _remove_stopped_containers(host: Host) -> None:
     """Collect garbage as kubelet would, if an uninstall had not removed its configuration."""
     for container in _ctr(host, "containers", "list", "-q"):
         _ctr(host, "containers", "delete", container)
-    lease = _ctr(host, "leases", "create")[0]
-    _ctr(host, "leases", "delete", "--sync", lease)  # Blocks until the garbage collection has finished.
 
 
 def _tree(host: Host) -> Tree:

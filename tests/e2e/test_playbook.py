@@ -55,10 +55,10 @@ def test_rollout_stops_at_a_broken_host_and_continues_after_the_repair(running: 
     change = running.build_with_etcd_flags(**{"max-txn-ops": "200"})
     arguments = ("-e", f"change={change.change_dir.relative_to(directory)}")
     with running.background_writer() as writer:
-        broken.exec(["chmod", "-x", "/usr/bin/kubelet"])
+        broken.exec(["chmod", "a-x", "/usr/bin/kubelet"])
         run_playbook(running, *arguments, succeeds=False)
         assert list_hosts_with_flag(running, "--max-txn-ops=200") == ["infra0"]
-        broken.exec(["chmod", "+x", "/usr/bin/kubelet"])
+        broken.exec(["chmod", "a+x", "/usr/bin/kubelet"])
         output, _ = run_playbook(running, *arguments, succeeds=True)
     print(f"rollout: {writer.report}")
     assert writer.report.harm() == ""

@@ -17,6 +17,7 @@ from tests.e2e.rig.cri_o import podman_layer
 from tests.e2e.rig.host import Host
 from tests.support import cri_o
 from tests.support.e2e.clusters import BuiltCluster, run_bundle
+from tests.support.e2e.record_commands import type_on_host
 from tests.support.e2e.running_cluster import HEALTH
 from tests.support.shell.sandbox import SHELL_TESTS_DIR
 
@@ -66,7 +67,8 @@ def test_life_of_a_member_uses_podman_on_the_image_store_of_cri_o(
     # The stub's default is another pause image than the bundle's.
     refusal = run_bundle(host, cluster.bundle(0), expect=11).stderr
     remedy = next(line for line in refusal.splitlines() if "pause_image" in line).partition("run: ")[2]
-    host.exec(["sh", "-c", remedy.partition(" && systemctl")[0]])
+    # The stub is no daemon that systemd could restart.
+    type_on_host(host, remedy.replace(" && systemctl restart crio", ""))
     run_bundle(host, cluster.bundle(0))
     list_images = [*PODMAN, "images", "--format", "{{.Repository}}:{{.Tag}}"]
     assert set(host.exec(list_images).stdout.split()) == {binaries.etcd_image, binaries.pause_image}

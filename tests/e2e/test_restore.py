@@ -97,7 +97,7 @@ def test_member_does_not_start_on_its_data_from_before_the_restore(running: Runn
     (previous_data,) = host.exec(["bash", "-c", "echo /var/lib/etcd/member.bundlegen-*"]).stdout.split()
     with running.background_writer() as writer:
         host.exec(["systemctl", "stop", "kubelet"])
-        host.exec(["pkill", "-x", "etcd"])
+        host.exec(["bash", "-c", "pkill -x etcd; while pgrep -x etcd; do sleep 0.2; done"])
         host.exec(["mv", "/var/lib/etcd/member", "/root/restored"])
         host.exec(["mv", previous_data, "/var/lib/etcd/member"])
         # The guard detects that the data belongs to a different member.

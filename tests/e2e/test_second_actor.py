@@ -19,7 +19,7 @@ from tests.support.e2e.clusters import USB_DIR
 from tests.support.e2e.control_planes import SKIP_ADDONS
 from tests.support.e2e.move import ETCDCTL, SECRET, Move, describe_site_with_every_feature, enroll
 from tests.support.e2e.old_cluster import ENCRYPTION_SETTINGS, OldCluster
-from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.running_cluster import HEALTH, wait_until
 
 pytestmark = pytest.mark.long("tests/shell/test_link.py and test_apply_config.py cover the same rule every day")
 
@@ -169,7 +169,8 @@ def test_renewal_and_rotation_keep_proxy_variables(site):
     site.change_etcd("rotate-ca")
     assert "has not loaded" in site.on(HEALTH)
     site.change_etcd("rotate-ca")
-    assert "warning" not in site.on(HEALTH)
+    # The scheduler restarts if the API server was away for longer than its lease.
+    wait_until(lambda: "warning" not in site.on(HEALTH))
 
 
 def test_restore_of_a_snapshot_that_names_a_retired_host(site):

@@ -23,7 +23,6 @@ def run_cluster_health(host, *options):
     ("name", "text", "check", "verdict"),
     [
         ("infra2/hash", '{"header":{},"hash":222,"compact_revision":"5"}', "hash", "failed"),
-        pytest.param("infra2/hash", '{"header":{},"hash":111,"compact_revision":"-1"}', "hash", "ok", marks=LONG),
         pytest.param("infra1/status", STATUS.format(78, 42, 1234, 70), "cluster-id", "failed", marks=LONG),
         pytest.param("infra1/status", STATUS.format(77, 42, 99, 70), "one-leader", "failed", marks=LONG),
         (
@@ -42,6 +41,13 @@ def test_health_fails_on_divergence_and_warns_if_not_comparable(three, name, tex
     code, _, verdicts = run_cluster_health(three)
     assert (verdicts[check], code) == (verdict, 14 if verdict == "failed" else 0)
     assert not three.path("/var/stub/hit").exists()
+
+
+@LONG
+def test_members_that_have_never_compacted_are_compared(three):
+    for name in ("hash", "infra1/hash", "infra2/hash"):
+        three.set_stub(name, '{"header":{},"hash":111,"compact_revision":"-1"}')
+    assert run_cluster_health(three)[2]["hash"] == "ok"
 
 
 @pytest.mark.parametrize(("applied_index", "verdict"), [(71, "failed"), pytest.param(90028, "warning", marks=LONG)])

@@ -170,7 +170,7 @@ class Host:
         if self.hardening is None:
             return self.exec(argv, env=env, cwd=cwd, **options)
         variables = (f"{name}={value}" for name, value in {**HUGE_PAGES_ENV, **(env or {})}.items())
-        return self.exec(["sudo", "env", f"--chdir={cwd}", *variables, *argv], as_operator=True, **options)
+        return self.exec(["sudo", "/usr/bin/env", f"--chdir={cwd}", *variables, *argv], as_operator=True, **options)
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command on the host without waiting for it. ``options`` are passed to subprocess.Popen."""
