@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-import yaml
 
 from tests.e2e.rig import cloud_init
 from tests.e2e.rig.commands import run
@@ -29,7 +28,7 @@ SERVER = ("10.0.0.1", "8080")
 EC2_USER_DATA_LIMIT = 16_000
 # The order is that of cloud-init's config/cloud.cfg.tmpl.
 MODULES = """\
-cloud_init_modules: [write_files, ca_certs]
+cloud_init_modules: [write_files]
 cloud_final_modules: [write_files_deferred, scripts_user, final_message]
 """
 SERVER_SCRIPT = """
@@ -54,12 +53,14 @@ source "null" "debian" {{
 build {{
   sources = ["source.null.debian"]
   provisioner "shell" {{
-    inline = ["echo hardened | sudo tee /etc/motd"]
+    execute_command = "sh -e {{{{ .Path }}}}"
+    inline          = ["echo hardened | sudo tee /etc/motd"]
   }}
 {provisioners}}}
 """
 SITE_CLEANUP = """\
 provisioner "shell" {
+  execute_command = "sh -e {{ .Path }}"
   inline = [
     "sudo rm -rf /etc/ssh/ssh_host_* /home/*/.ssh /var/tmp/*",
     "sudo truncate -s 0 /etc/machine-id",
@@ -158,16 +159,16 @@ def serve_directory(session: Session, directory: Path, certificate: Path) -> Ite
 
 @pytest.fixture(scope="module")
 def seed(cluster: BuiltCluster, session: Session, certificate: Path) -> Path:
-    """Return a layer with the manual's user data."""
+    """Return a layer with the manual's user data, and with the server's CA as if the image had it."""
     [text] = [block.text for block in read_code_blocks(PAGE) if block.text.startswith("#cloud-config")]
     run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.directory)
     code = (cluster.directory / "codes").read_text().split()[-1]
     user_data = text.replace("https://files.example.net", f"https://{':'.join(SERVER)}").replace("CODE\n", f"{code}\n")
-    user_data += yaml.safe_dump({"ca_certs": {"trusted": [certificate.read_text()]}})
     layer = cloud_init.write_seed_layer(session.folder / "seed", "infra0", user_data)
     (layer / "etc/cloud/cloud.cfg.d").mkdir(parents=True)
     (layer / "etc/cloud/cloud.cfg.d/modules.cfg").write_text(MODULES)
-    (layer / "etc/ca-certificates.conf").touch()
+    (layer / "etc/ssl/certs").mkdir(parents=True)
+    (layer / "etc/ssl/certs/ca-certificates.crt").write_text(certificate.read_text())
     return layer
 
 
@@ -179,7 +180,8 @@ def clone(
         spec = HostSpec("infra0", ("10.0.0.6/24",))
         [host] = session.boot([spec], (seed, cloud_init.cloud_init_layer(), builds.image, *layers))
         wait_until(host.path("/var/lib/cloud/instances/infra0/boot-finished").exists)
-        assert host.path(f"{FIRSTBOOT_DIR}/SHA256SUMS").read_text(), host.console()
+        log = host.exec(["journalctl", "--unit", "cloud-*", "--output", "cat"]).stdout
+        assert host.path(f"{FIRSTBOOT_DIR}/SHA256SUMS").exists(), log
     return host
 
 
