@@ -95,16 +95,16 @@ try_unproven_kubelet() {
   fi
 }
 
-# Restarts kubelet with its restored files before `rollback` stops a healthy etcd. No preflight check has examined
-# kubelet in this run, and a kubelet that fails to start could not start etcd again.
-# Globals: KUBELET_STATE_BEFORE
+# Verifies that kubelet starts with its restored files, before `rollback` stops a healthy etcd.
+# Only kubelet can start etcd again, and a rollback does not run the preflight checks for kubelet.
+# Globals: sets KUBELET_STATE_BEFORE.
 # Returns: 1, after printing an error, if kubelet does not keep running.
 try_restored_kubelet() {
   if [[ ${VERB} != rollback || ${EXPECTED_RESTART} == no || ${RUNTIME_CHANGES} == yes ]] || ! probe_local_member; then
     return 0
   fi
   if reload_systemd && control_unit kubelet.service restart && sleep 3 && is_kubelet_active; then
-    # etcd needs kubelet for its restart, even if kubelet was stopped before the change.
+    # Keep kubelet running, even if it was stopped before the change, because it must restart etcd.
     KUBELET_STATE_BEFORE="${KUBELET_STATE_BEFORE% *} active"
     return 0
   fi
