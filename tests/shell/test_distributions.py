@@ -62,7 +62,7 @@ def test_hints_name_the_apply_command_by_its_full_path(host):
     write_tool(host, "bundlegen-apply", "")
     assert host.run_with_fault(host.unpack(Payload()), at="daemon-reload").fault_injected
     _, text = get_verdict(host, Payload(mode="kubeadm"), "unfinished")
-    assert "/usr/local/sbin/bundlegen-apply /mnt/usb/prod-create/infra0.run -- rollback" in text
+    assert "/usr/local/sbin/bundlegen-apply /mnt/usb/test-create/infra0.run -- rollback" in text
 
 
 def test_enforcing_selinux_passes_if_the_runtime_does_not_confine_the_pod(host):
