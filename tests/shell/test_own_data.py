@@ -90,6 +90,19 @@ def test_newest_bundle_reuses_data_after_system_disk_is_replaced(host, newest):
         assert (result.returncode, host.path(DATA_MARKER).exists()) == (0, True), result.stderr
 
 
+def test_uninstall_leaves_the_data_from_before_a_restore_aside(three):
+    """In the data directory, it would hide the current data from a report and from later bundles."""
+    three.set_stub("members", member_list_json(LOCAL_MEMBER))
+    three.execute("/bin/bash", "-c", REPLACE_SYSTEM_DISK)
+    three.ensure_installed(CREATE_PAYLOAD)
+    restore_local_member(three)
+    three.write(DATA_MARKER, "x")
+    run_restore(three, "uninstall")
+    assert not three.path(MEMBER_DIR).exists()
+    older, newer = sorted(three.path(MEMBER_DIR).parent.glob("member.bundlegen-*"))
+    assert [(directory / "snap/mine").exists() for directory in (older, newer)] == [False, True]
+
+
 @pytest.mark.long("rare: a lost system disk and an upgrade")
 def test_history_check_on_new_system_disk_accepts_only_changes_that_the_cluster_ran(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
