@@ -69,18 +69,16 @@ def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
         images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
         needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or, for CRI-O, `sudo podman pull IMAGE`."
     if is_member:
-        return f"{needs} {_describe_member_ports(change)}"
+        return f"{needs} Open {describe_member_ports(change.client_port, change.peer_port)}."
     return (
         f"{needs} Enable IP forwarding, open TCP port {API_SERVER_PORT}, and allow connections to port "
         f"{change.client_port} of every member."
     )
 
 
-def _describe_member_ports(change: Outline) -> str:
-    return (
-        f"Open TCP port {change.client_port} to the members and the control planes, and port {change.peer_port} to the "
-        "members."
-    )
+def describe_member_ports(client_port: int, peer_port: int) -> str:
+    """Return what a member's firewall must be opened for."""
+    return f"TCP port {client_port} to the members and the control planes, and port {peer_port} to the members"
 
 
 def deliver_files(change: Outline) -> list[Step]:

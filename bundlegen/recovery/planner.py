@@ -19,7 +19,16 @@ from bundlegen.recovery.inputs.site import Site
 from bundlegen.recovery.no_plan import admit_no_plan
 from bundlegen.recovery.overview import summarize_recovery
 from bundlegen.recovery.result import Finding, Loss, NoPlanError, Recovery, SetAsideFile, Strategy
-from bundlegen.recovery.steps import certificates, completion, host_steps, misplaced, prerequisites, repair, restore
+from bundlegen.recovery.steps import (
+    certificates,
+    completion,
+    firewalls,
+    host_steps,
+    misplaced,
+    prerequisites,
+    repair,
+    restore,
+)
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.system.text import truncate_list
 
@@ -183,6 +192,7 @@ def _conclude(diagnosis: Recovery, runbook: Runbook, strategy: Strategy, loss: L
     site = runbook.site
     if runbook.plans and site.ca_problem and not site.is_passphrase_lost:
         return replace(diagnosis, findings=(*diagnosis.findings, _describe_unusable_ca(site)))
+    firewalls.mention_firewalls(runbook)
     completion.complete_recovery(runbook)
     return replace(
         diagnosis,

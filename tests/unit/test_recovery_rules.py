@@ -711,6 +711,20 @@ def test_members_that_were_given_up_stop_before_the_one_that_is_trusted():
     assert [step.target.name for step in recovery.steps if "stop --local" in str(step.command)] == ["db2", "db3", "db1"]
 
 
+@pytest.mark.parametrize(
+    ("fault", "advised_hosts", "advice"),
+    [
+        ("all_hosts_at_new_addresses", ["db1"], "on every member whose firewall filters by source, open TCP ports"),
+        ("host_replaced_by_blank_machine db2", ["db2"], "if this machine has a firewall, open TCP port 2379"),
+        ("wal_damaged db2", [], ""),
+    ],
+)
+def test_steps_name_the_ports_to_open_only_for_new_machines_and_addresses(fault, advised_hosts, advice):
+    steps = [step for step in break_site(fault).diagnose().steps if "firewall" in step.description]
+    assert [step.target.name for step in steps] == advised_hosts
+    assert all(advice in step.description and step.command for step in steps)
+
+
 def test_member_at_a_new_address_is_not_told_to_use_its_old_one_as_the_source():
     rehearsal = break_site("host_at_new_address db2")
     edit_report(rehearsal, "db2", checks=(read_old_check(name="source", verdict="warning", hint="Change the routes."),))

@@ -195,9 +195,9 @@ class Host:
         target.write_text(text)
         target.chmod(mode)
 
-    def put(self, source: Path, target: str = "/root/") -> str:
-        """Copy a file to the host and return its path there."""
-        if self._before_put:
+    def put(self, source: Path, target: str = "/root/", *, prepares_site: bool = True) -> str:
+        """Copy a file to the host and return its path there. By default, run the session's ``before_put`` first."""
+        if self._before_put and prepares_site:
             self._before_put(source)
         inside = f"{target}{source.name}" if target.endswith("/") else target
         self.path(inside).parent.mkdir(parents=True, exist_ok=True)

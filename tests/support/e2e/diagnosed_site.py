@@ -30,6 +30,7 @@ from tests.support.builds import make_environment
 from tests.support.e2e import control_planes
 from tests.support.e2e.bare_hosts import boot_bare_hosts, release_spec_fields
 from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.site_preparation import prepare_for_recovery_step
 
 MEMBERS = {"db1": "10.0.0.41", "db2": "10.0.0.42", "db3": "10.0.0.43"}
 CONTROL_PLANE = {"cp1": "10.0.0.21"}
@@ -199,18 +200,22 @@ class DiagnosedSite:
         print(f"{diagnosis['strategy']}: {len(steps)} steps, {visits} visits to hosts")
         for step in steps:
             print(f"  {step['address'] or step['place']}: {(step['command'] or step['description'])[-100:]}")
-            if step["command"] is None:
+            if step["command"] is None and not step["description"].startswith("Allow TCP ports"):
                 assert by_hand is not None, step
                 by_hand(step)
-            elif step["place"] == "workstation":
-                self.type(step["command"], step["exitCodes"])
-            else:
+            if step["place"] == "host":
                 self._follow_on_host(step)
+            elif step["command"] is not None:
+                self.type(step["command"], step["exitCodes"])
 
     def _follow_on_host(self, step: Mapping[str, Any]) -> None:
         (name,) = (name for name, host in self.machines.items() if f"{step['address']}/24" in host.spec.addresses)
-        for file in step["copy"]:
-            self.machines[name].put(self.directory / file)
+        files = [self.directory / file for file in step["copy"]]
+        prepare_for_recovery_step(self.session, step, files)
+        if step["command"] is None:
+            return
+        for file in files:
+            self.machines[name].put(file, prepares_site=False)
         # The test hosts have no Pod network for the add-ons.
         skipped = f" {control_planes.SKIP_ADDONS}" if step["command"].startswith("kubeadm init --config") else ""
         self.on(name, step["command"] + skipped, step["exitCodes"])

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -34,19 +34,42 @@ def prepare_for_delivery(session: Session, file: Path) -> None:
 def prepare_site(session: Session, change_dir: Path) -> None:
     """Prepare the running hosts for a change."""
     record = json.loads((change_dir / "change.json").read_text())
-    hosts = {host.address: host for host in session.hosts if host.is_up and host.spec.addresses}
+    hosts = _find_running_hosts(session)
     # A machine that was reinstalled since an earlier change is prepared in the same way again.
     for file in {change_dir / "change.json", *change_dir.parent.glob("*/change.json")}:
         earlier = json.loads(file.read_text())
         if earlier.get("number", 1) <= record.get("number", 1):
             _open_firewalls(earlier, hosts)
-    if record.get("operation") in ("add", "replace"):
-        _compact_raft_log(session, [member for member in record["membersBefore"] if member["address"] in hosts], hosts)
+    _compact_raft_log(session, record, hosts)
+
+
+def prepare_for_recovery_step(session: Session, step: Mapping[str, Any], files: Sequence[Path]) -> None:
+    """Open only the ports that a step of ``diagnose`` names. Its reader does not see the change's record."""
+    hosts = _find_running_hosts(session)
+    host, text = hosts[step["address"]], step["description"]
+    members = [other for other in hosts.values() if not other.name.startswith("cp")]
+    site = {"members": [{"address": member.address} for member in members], "controlPlanes": []}
+    if text.startswith("Allow TCP ports"):
+        for member in members:
+            open_ports(member, (2379, 2380), [host.address])
+            open_ports(host, (2379, 2380), [member.address])
+    for sentence in re.findall(r"(?:Before that, |Open its ).*?\.(?= |$)", text):
+        for opening in _OPENING.finditer(sentence):
+            sources = _resolve_sources(opening["sources"], site, list(hosts.values()))
+            for target in members if "on every member" in sentence else [host]:
+                open_ports(target, opening["ports"].split(" and "), sources)
+    for record_file in (file.with_name("change.json") for file in files if file.suffix == ".run"):
+        if record_file.exists():
+            _compact_raft_log(session, json.loads(record_file.read_text()), hosts)
 
 
 def has_received_snapshot(host: Host) -> bool:
     """Return whether a host's etcd has logged that it applied a snapshot from the leader."""
     return any('"applied snapshot"' in log.read_text() for log in host.path("/var/log/pods").glob("*/etcd/*.log"))
+
+
+def _find_running_hosts(session: Session) -> dict[str, Host]:
+    return {host.address: host for host in session.hosts if host.is_up and host.spec.addresses}
 
 
 def _open_firewalls(record: dict[str, Any], hosts: dict[str, Host]) -> None:
@@ -75,11 +98,13 @@ def _resolve_sources(text: str | None, record: dict[str, Any], hosts: Sequence[H
     return [address for name in re.split(", | and ", text) for address in groups.get(name, [name])]
 
 
-def _compact_raft_log(session: Session, members: Sequence[dict[str, str]], hosts: dict[str, Host]) -> None:
-    """Lengthen the Raft log through the first member that has a leader, unless it is already long enough."""
-    for member in members:
-        host = hosts[member["address"]]
-        if not host.path("/etc/kubernetes/manifests/etcd.yaml").exists():
+def _compact_raft_log(session: Session, record: dict[str, Any], hosts: dict[str, Host]) -> None:
+    """Before a member joins, lengthen a short Raft log through the first member that has a leader."""
+    if record.get("operation") not in ("add", "replace"):
+        return
+    for member in record["membersBefore"]:
+        host = hosts.get(member["address"])
+        if host is None or not host.path("/etc/kubernetes/manifests/etcd.yaml").exists():
             continue
         status = query_member(session, host, "endpoint", "status").get("Status", {})
         if status.get("leader") and not status.get("errors") and not status.get("isLearner"):
