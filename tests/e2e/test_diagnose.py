@@ -19,6 +19,7 @@ from tests.support import company_pki, fault_injection
 from tests.support.e2e.diagnosed_site import ETCDCTL, MEMBERS, STATE_DIR, STOP_ETCD, DiagnosedSite
 from tests.support.e2e.fault_recovery import kill_installer
 from tests.support.e2e.running_cluster import HEALTH, wait_until
+from tests.support.e2e.site_preparation import lengthen_raft_log
 
 long = pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan, and a restore runs daily")
 SECONDS_TO_EXPIRY = 150  # Must cover a build and its installation on all hosts, on a busy machine.
@@ -133,6 +134,8 @@ def test_all_members_stopped_and_unable_to_start(site):
 
 @long
 def test_diverged_data(site):
+    # Before its first Raft snapshot, a starting etcd knows no peers to compare its data with.
+    lengthen_raft_log(site.session, site.machines["db3"], f"https://{site.machines['db3'].address}:2379")
     with site.recovering("replace", "--accept-loss"):
         site.on("db3", f"{ETCDCTL} put order the-correct-value && sleep 1; {STOP_ETCD}")
         site.on("db3", "sed -i s/the-correct-value/a-different-value/g /var/lib/etcd/member/snap/db")

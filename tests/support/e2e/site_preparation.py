@@ -68,6 +68,12 @@ def has_received_snapshot(host: Host) -> bool:
     return any('"applied snapshot"' in log.read_text() for log in host.path("/var/log/pods").glob("*/etcd/*.log"))
 
 
+def lengthen_raft_log(session: Session, host: Host, client_url: str) -> None:
+    """Send the host's member so many requests that every member takes a Raft snapshot."""
+    pki = host.shared_path("/etc/kubernetes/pki/etcd")
+    session.run(["env", f"--chdir={ROOT}", sys.executable, "-m", raft_log.__name__, client_url, pki])
+
+
 def _find_running_hosts(session: Session) -> dict[str, Host]:
     return {host.address: host for host in session.hosts if host.is_up and host.spec.addresses}
 
@@ -109,7 +115,5 @@ def _compact_raft_log(session: Session, record: dict[str, Any], hosts: dict[str,
         status = query_member(session, host, "endpoint", "status").get("Status", {})
         if status.get("leader") and not status.get("errors") and not status.get("isLearner"):
             if status["raftIndex"] < raft_log.SNAPSHOT_COUNT:
-                pki = host.shared_path("/etc/kubernetes/pki/etcd")
-                module = [sys.executable, "-m", raft_log.__name__]
-                session.run(["env", f"--chdir={ROOT}", *module, member["clientURL"], pki])
+                lengthen_raft_log(session, host, member["clientURL"])
             return
