@@ -156,8 +156,11 @@ def test_air_gap_guide_produces_a_healthy_cluster(
                 commands = manual.adapt_host_block(text, ".").replace("prod-etcd", cluster.name)
                 host.exec(["bash", "-euc", f"cd {shlex.quote(str(Path(bundle_path).parent))}\n{commands}"], timeout=400)
     leader_host, follower_id = find_leader_and_follower(hosts)
+    # The manual says that a downgrade needs etcd 3.6, which the tests have only if you give them its image.
+    can_downgrade = "API version: 3.5" not in leader_host.exec(["bundlegen-etcdctl", "version"]).stdout
     for command in manual.inline_commands_for("etcdctl"):
-        leader_host.exec(["bash", "-euc", command.replace(" ID", f" {follower_id:x}")])
+        if can_downgrade or " downgrade " not in command:
+            leader_host.exec(["bash", "-euc", command.replace(" ID", f" {follower_id:x}")])
 
 
 def find_leader_and_follower(hosts: list[Host]) -> tuple[Host, int]:
