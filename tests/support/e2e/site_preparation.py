@@ -71,7 +71,10 @@ def has_received_snapshot(host: Host) -> bool:
 def lengthen_raft_log(session: Session, host: Host, client_url: str) -> None:
     """Send the host's member so many requests that every member takes a Raft snapshot."""
     pki = host.shared_path("/etc/kubernetes/pki/etcd")
-    session.run(["env", f"--chdir={ROOT}", sys.executable, "-m", raft_log.__name__, client_url, pki])
+    command = ["env", f"--chdir={ROOT}", sys.executable, "-m", raft_log.__name__, client_url, pki]
+    # If a test has just killed the leader, the requests fail until the others have elected a new one.
+    if session.run(command, check=False).returncode != 0:
+        session.run(command)
 
 
 def _find_running_hosts(session: Session) -> dict[str, Host]:
