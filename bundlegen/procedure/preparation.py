@@ -77,7 +77,7 @@ def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
 
 
 def describe_member_ports(client_port: int, peer_port: int) -> str:
-    """Return what a member's firewall must be opened for."""
+    """Describe the ports that a member's firewall must allow, and their sources."""
     return f"TCP port {client_port} to the members and the control planes, and port {peer_port} to the members"
 
 

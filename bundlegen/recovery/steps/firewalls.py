@@ -1,4 +1,4 @@
-"""The firewall rules that the machines of a recovery need, and that a change record would name."""
+"""Firewall advice for the steps of a recovery."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ undo_data_dir_creation() {
   move_aside_and_forget_member "${path}" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
 }
 
-# Moves a data directory that was moved aside back to its original path. An uninstall only moves its successor aside.
+# Moves a data directory that was moved aside back to its original path. An uninstall leaves old etcd data aside.
 # Arguments: the original path; the path that it was moved to.
 undo_move_aside() {
   local original_path=$1 moved_path=$2
@@ -75,7 +75,7 @@ undo_move_aside() {
   if [[ ${moved_path} == "${CONF[DATA_DIR]}/member" ]] && is_original_data_back "${moved_path}"; then
     return 0
   fi
-  # No etcd runs here afterward. In the data directory, outdated data would hide the current data from a report.
+  # If the old data were moved back, a later report would describe it instead of the member's most recent data.
   if [[ ${VERB} == uninstall && ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent && ${moved_path} == *.bundlegen-* ]]; then
     move_directory_aside "${original_path}" || report_rollback_error "cannot move ${original_path} aside"
     return 0
