@@ -220,7 +220,9 @@ can_kubelet_detect_cgroup_driver() {
   get_kubelet_minor_version kubelet_minor || return 1
   ((kubelet_minor >= 31)) || return 1
   if is_runtime crio; then
-    ! is_runtime_too_old_to_report_driver || return 1
+    if is_runtime_too_old_to_report_driver; then
+      return 1
+    fi
   else
     get_containerd_version containerd_version && ((containerd_version >= 2000))
   fi
