@@ -1,4 +1,7 @@
-"""What a restore says about its snapshot. Nothing here refuses one, because moving data between clusters is allowed."""
+"""Description of the snapshot that a restore uses.
+
+Nothing here refuses a snapshot, because moving data between clusters is allowed.
+"""
 
 from __future__ import annotations
 

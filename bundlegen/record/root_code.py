@@ -1,4 +1,4 @@
-"""What a change runs as root: its installer, and the services and timers that it leaves on the hosts."""
+"""The code that a change runs as root: its installer, and the services and timers that it leaves on the hosts."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ class AffectedObjects(TypedDict):
 
 
 class SnapshotDiffOutput(TypedDict):
-    """What a restore of ``old`` would do to a cluster that has the data of ``new``.
+    """The effect of restoring ``old`` on a cluster that has the data of ``new``.
 
     ``otherKeyCount`` is the number of differing keys that are not Kubernetes objects.
     """

@@ -109,7 +109,7 @@ class SnapshotMember(JsonModel):
 
 
 class SnapshotSummary(JsonModel):
-    """What an etcd snapshot contains, without the names or values of any objects."""
+    """A summary of an etcd snapshot, without the names or values of any objects."""
 
     members: tuple[SnapshotMember, ...]
     etcd_version: str | None = Field(description="the major and minor version of the cluster, or null if unknown")
@@ -127,7 +127,7 @@ class SnapshotSummary(JsonModel):
 
 
 class RestoredSnapshot(SnapshotSummary):
-    """What the snapshot of a restore contains, and how that compares with the cluster."""
+    """A summary of the snapshot that a restore uses, and its comparison with the cluster."""
 
     has_foreign_members: bool = Field(default=False, description="whether the history has none of the members")
     unknown_control_planes: tuple[str, ...] = Field(

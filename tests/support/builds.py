@@ -28,7 +28,7 @@ BUNDLEGEN_ARGV = [STANDALONE_BINARY] if STANDALONE_BINARY else [sys.executable, 
 TIMEOUT = 120
 
 _PER_RUN_VARIABLES = {"SOURCE_DATE_EPOCH", "BUNDLEGEN_SIGN_KEY", "BUNDLEGEN_CA_PASSPHRASE_FILE"}
-"""The variables that bundlegen reads anew in each run, so that a run in this process can change them."""
+"""The variables that bundlegen reads again in each run, so that a run in this process can change them."""
 
 
 def make_environment(**changes: str) -> dict[str, str]:

@@ -312,7 +312,7 @@ class Model:
         leader = self._leader.data
         log = leader.log + ((Entry(leader.position[0], write),) if write else ())
         for data in (machine.data for machine in serving):
-            # Raft never takes back what a member has applied.
+            # Raft never rolls back an entry that a member has applied.
             data.is_diverged |= data.log[: data.commit] != log[: data.commit]
             if data.log != log:
                 data.written_at = self.now
