@@ -29,6 +29,9 @@ _TIMER_PURPOSES: Final = {
     "bundlegen-maintain.timer": "defragmentation",
     "bundlegen-snapshot.timer": "snapshots",
 }
+_DEFRAGMENTATION_COST: Final = (
+    "A defragmentation stops no member, but holds its requests and watches for 10 s or more per GiB."
+)
 
 
 def list_units(cluster: Cluster, roles: Collection[layout.Role]) -> tuple[RecordUnit, ...]:
@@ -141,6 +144,8 @@ def _summarize_units(change: ChangeRecord) -> str:
         "Services": services,
     }
     sentences = [f"{label}: {', '.join(names)}." for label, names in lists.items() if names]
+    if any(unit.name == "bundlegen-maintain.timer" and unit.state == "enabled" for unit in change.units):
+        sentences.insert(1, _DEFRAGMENTATION_COST)
     if change.member_hosts and change.control_plane_hosts:
         shared = [_name_unit(unit) for unit in change.units if layout.ROLE_CONTROL_PLANE in unit.roles]
         sentences.append(f"Control planes get only: {join_with_and(shared)}.")

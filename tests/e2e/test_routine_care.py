@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable
 
 import pytest
 
-from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
-from tests.e2e.rig.watcher import etcdctl_argv
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 from tests.support.e2e.shutdown import shut_down, stop_network_at_shutdown
 
@@ -40,35 +37,6 @@ def test_maintenance_of_the_leader_hands_over_defragments_and_leaves_no_lock(run
     assert running.leader() != leader.name
     assert count_log_lines([leader], "finished defragmenting directory") == 1
     assert other.exec([ETCDCTL, "role", "list"]).stdout == ""
-
-
-@pytest.mark.long("needs its own cluster; tests/shell/test_maintenance_tables.py covers the decisions")
-def test_large_database_is_defragmented_while_the_clients_use_the_other_members(running: RunningCluster) -> None:
-    """A member that might not start again keeps running instead."""
-    other, _, leader = (running.hosts[name] for name in running.hosts_leader_last())
-    online_count = count_log_lines([other], "finished defragmenting directory")
-    etcdctl = etcdctl_argv(images.etcd_programs() / "usr/bin/etcdctl", running.cluster.endpoint(0), running.credentials)
-    fill = 'for key in $(seq 110) $(seq 40); do head -c 1000000 /dev/zero | tr \\\\0 a | "$@" put "big/$key"; done'
-    running.session.run(["bash", "-ec", fill, "fill", *etcdctl])
-    revision = json.loads(running.session.run([*etcdctl, "put", "last", "", "-w", "json"]).stdout)["header"]["revision"]
-    running.session.run([*etcdctl, "compact", "--physical", str(revision)])
-    database = leader.path("/var/lib/etcd/member/snap/db")
-    before = database.stat()
-    with running.background_writer() as writer:
-        assert "sent SIGTERM to etcd" in leader.exec([MAINTAIN], timeout=400).stdout
-    assert writer.report.harm() == "", writer.report
-    after = database.stat()
-    assert after.st_size < before.st_size
-    assert (after.st_mode, after.st_uid) == (before.st_mode, before.st_uid)
-    leader.exec([HEALTH, "--cluster", "--wait", "60"])
-    assert other.exec([ETCDCTL, "role", "list"]).stdout == ""
-
-    other.exec(["mv", "/usr/bin/kubelet", "/root/"])
-    try:
-        assert "might not start again" in other.exec([MAINTAIN], timeout=400).stdout
-    finally:
-        other.exec(["mv", "/root/kubelet", "/usr/bin/"])
-    assert count_log_lines([other], "finished defragmenting directory") == online_count + 1
 
 
 @pytest.mark.long("needs its own cluster; tests/shell/test_reboot.py covers the quorum and the shutdown")

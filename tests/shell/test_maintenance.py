@@ -21,7 +21,7 @@ etcd_write_json() {
   case $2 in
     */add) : > "${role%\"*}" ;;
     */delete) rm -f "${role%\"*}" ;;
-    */defragment) HTTP_STATUS='' ;;
+    */defragment) HTTP_STATUS='' && return 1 ;;
     */list)
       for role in bundlegen-*; do
         JSON_FIELDS[roles.$((count++))]=${role}
@@ -60,7 +60,7 @@ def test_members_that_claim_the_lock_at_once_take_turns(start, tmp_path):
     for member_id in (1, 2, 3):
         (tmp_path / f"bundlegen-maintain-{member_id}").touch()
     script = (
-        "wait_for_maintenance_lock {}; echo in >> log; command sleep 0.1; echo out >> log; release_maintenance_lock"
+        "wait_for_maintenance_lock {}; echo in >> log; command sleep 0.1; echo out >> log; withdraw_maintenance_claim"
     )
     processes = [start(script.format(member_id)) for member_id in (1, 2, 3)]
     assert [finish(process)[0] for process in processes] == [0, 0, 0]
@@ -156,9 +156,10 @@ def test_leadership_goes_to_the_voter_with_the_longest_log(start):
     assert finish(start(script)) == (0, "4\n")
 
 
-def test_lock_is_kept_while_a_defragmentation_may_still_run(start, tmp_path):
-    assert finish(start("wait_for_maintenance_lock 2; defragment_database; release_maintenance_lock"))[0] == 0
-    assert (tmp_path / "bundlegen-maintain-2").exists()
+def test_lock_is_released_although_the_defragmentation_gets_no_response(start, tmp_path):
+    script = "trap on_exit EXIT; wait_for_maintenance_lock 2; ls bundlegen-*; defragment_database"
+    status, output = finish(start(f"TRANSACTION_STATE=none; {script} && exit 1 || exit 14"))
+    assert (status, "bundlegen-maintain-2" in output, [*tmp_path.glob("bundlegen-*")]) == (14, True, [])
 
 
 def test_timer_acts_only_when_there_is_enough_to_gain(start):

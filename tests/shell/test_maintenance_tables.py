@@ -48,7 +48,7 @@ def test_only_a_serving_member_without_corruption_is_maintained():
 def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
     setup = """
     given probe_installed_member describe_connection_failure hand_over_leadership etcd_post_json measure_database
-    MEASURED_USED_BYTES=$((100 << 20)); free_kib 164*1024; without can_defragment_offline; spy defragment_offline
+    MEASURED_USED_BYTES=$((100 << 20)); free_kib 164*1024; without is_sending_snapshot
     """
     table = {
         "": "defragment_database",
@@ -62,11 +62,9 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
         "members m1 m2; ACTIVE_ALARMS=(1:NOSPACE)": "defragment_database",
         "stub hand_over_leadership 'down m2'": "refused",
         "stub hand_over_leadership 'down m2'; DOWNTIME=yes": "defragment_database",
-        "given can_defragment_offline": "defragment_offline",
-        "stub can_defragment_offline 'down m2'": "refused",
-        "stub can_defragment_offline 'down m2'; DOWNTIME=yes": "defragment_database",
-        "given can_defragment_offline; stub hand_over_leadership 'down m2'; DOWNTIME=yes": "defragment_database",
-        "given can_defragment_offline; members m1 m2; DOWNTIME=yes": "defragment_database",
+        "given is_sending_snapshot; spy hand_over_leadership": "locked",
+        "returns is_sending_snapshot 1 0": "locked",
+        "MEASURED_USED_BYTES=$((8 << 30)); free_kib 1\\<\\<30": "defragment_database",
         "without defragment_database": "unhealthy",
         "without etcd_post_json": "defragment_database unhealthy",
         "without measure_database": "defragment_database unhealthy",
@@ -74,36 +72,17 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
     assert_decisions("require_quorum_during_defragmentation; defragment_local_member", setup, table)
 
 
-def test_only_a_large_database_of_a_member_that_would_start_again_is_defragmented_offline():
+def test_snapshot_counts_as_being_sent_until_its_stream_has_ended():
     setup = """
-    given is_kubelet_active run_host_health_checks report_unit_problems print_runtime_unit run_etcdutl
-    without find_replaced_data_file; MEASURED_USED_BYTES=$((100 << 20))
-    """
-    obstacles = (
-        "MEASURED_USED_BYTES=$((MEASURED_USED_BYTES - 1))",
-        "ACTIVE_ALARMS=(1:NOSPACE)",
-        "without is_kubelet_active",
-        "given find_replaced_data_file",
-        "without run_etcdutl",
-        "stub run_host_health_checks 'CURRENT_CHECK=files; warn_about_next_start edited'",
-        "stub report_unit_problems 'fail_check broken'",
-    )
-    table = {"": "yes"} | dict.fromkeys(obstacles, "no")
-    assert_decisions("ask can_defragment_offline", setup, table)
-
-
-def test_offline_defragmentation_needs_a_stopped_member_and_always_starts_it_again():
-    setup = """
-    given stop_kubelet_and_etcd; prints kubelet_state inactive; stub control_unit 'show $2'
-    stub run_etcdutl 'show $1'; given remove_helper_container sanitize_line
-    """
-    table = {
-        "": "defrag start",
-        "without run_etcdutl": "start unhealthy",
-        "without stop_kubelet_and_etcd": "start unhealthy",
-        "prints kubelet_state active": "start unhealthy",
+    real_programs awk; started=0 handled=0
+    print_local_metrics() {
+      echo "grpc_server_started_total{grpc_method=\\"Watch\\"} 9"
+      echo "grpc_server_started_total{grpc_method=\\"Snapshot\\"} ${started}"
+      printf 'grpc_server_handled_total{grpc_code="%s",grpc_method="Snapshot"} %s\\n' OK ${handled} Canceled ${handled}
     }
-    assert_decisions("""trap '"${EXIT_HANDLERS[@]}"' EXIT; defragment_offline""", setup, table)
+    """
+    table = {"": "no", "started=1": "yes", "started=2 handled=1": "no", "started=3 handled=1": "yes"}
+    assert_decisions("ask is_sending_snapshot", setup, table)
 
 
 def test_nospace_is_cleared_only_if_every_voter_has_room():
@@ -150,10 +129,21 @@ def test_maintenance_does_not_go_on_without_its_lock():
     assert_decisions("wait_for_maintenance_lock 1", "without try_maintenance_lock", table)
 
 
-def test_maintenance_lock_is_kept_while_a_defragmentation_may_still_run():
-    setup = "MAINTENANCE_CLAIMANT=1; spy delete_maintenance_claim; without etcd_write_json"
-    table = {"HTTP_STATUS=500": "no delete_maintenance_claim", "HTTP_STATUS=": "no warning"}
-    assert_decisions("ask defragment_database; release_maintenance_lock", setup, table, real_effects=True)
+def test_both_locks_are_released_through_whichever_member_answers():
+    setup = """
+    MAINTENANCE_CLAIMANT=1 MAINTENANCE_DATE=7 RESTART_LEASE_ID=5 serving='1 2 3'
+    stub has_current_data '[[ ${serving} == *1* ]]'
+    stub etcd_request_all 'for n in 2 3; do HTTP_STATUS_BY_MEMBER[m$n]=$([[ ${serving} != *$n* ]] || echo 200); done'
+    stub etcd_write_json 'show "${2##*/}@${1##*.}"; HTTP_STATUS=200'
+    """
+    table = {
+        "": "delete@1 delete@1 revoke@1",
+        "serving=3": "delete@3 delete@3 revoke@3",
+        "serving=": "warning",
+        "returns delete_maintenance_claim 1 0": "revoke@1",
+        "MAINTENANCE_CLAIMANT=": "ok",
+    }
+    assert_decisions("release_maintenance_locks; release_maintenance_locks", setup, table, real_effects=True)
 
 
 def test_restart_lock_is_requested_once_and_awaited_while_another_host_has_it():

@@ -29,7 +29,10 @@ def test_risk_and_downtime_follow_the_warning_that_names_both_ways_to_attach_bun
         ({}, "Timers: none enabled. Installed, but off unless you enable them: health check, defragmentation."),
         (
             {"maintenance": {"timer": True}, "health": {"timer": False}},
-            "Timers: defragmentation (*-*-* 03:30:00). Disabled: health check.",
+            (
+                "Timers: defragmentation (*-*-* 03:30:00). A defragmentation stops no member, but holds its requests "
+                "and watches for 10 s or more per GiB. Disabled: health check."
+            ),
         ),
         (
             {"backup": {"schedule": "Mon 01:15"}, "health": {"timer": True}},

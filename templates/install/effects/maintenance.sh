@@ -5,11 +5,12 @@
 # claim and no other. If claims collide, the member with the greater ID withdraws.
 
 readonly MAINTENANCE_TIMEOUT_SECONDS=900 # The limit for one compaction or defragmentation.
+readonly MAINTENANCE_RELEASE_SECONDS=45  # systemd gives a canceled unit 90 seconds to exit.
 
-MAINTENANCE_CLAIMANT='' # The local member's ID, once this run may have made a claim.
+MAINTENANCE_CLAIMANT='' # The local member's ID, while this run may have a claim.
 MAINTENANCE_DATE=''     # The time in the date role that this run may have added.
-IS_DEFRAGMENTING=no     # Whether a defragmentation was requested and etcd has not responded yet.
 MAINTENANCE_HOLDER=''   # The ID of another member that had a claim during the last attempt.
+MAINTENANCE_ADDRESS=''  # The member that deletes the claims, if it is not the local one.
 
 # Makes one attempt to acquire the maintenance lock. The member list must be loaded.
 # Arguments: the local member's ID.
@@ -19,7 +20,7 @@ try_maintenance_lock() {
   local own_id=$1 id has_claim=no must_withdraw=no
   if [[ -z ${MAINTENANCE_CLAIMANT} ]]; then
     MAINTENANCE_CLAIMANT=${own_id}
-    at_exit release_maintenance_lock
+    at_exit release_maintenance_locks
   fi
   MAINTENANCE_HOLDER=''
   fetch_maintenance_claims || return 1
@@ -43,7 +44,7 @@ try_maintenance_lock() {
     add_maintenance_role "${own_id}-${MAINTENANCE_DATE}"
     add_maintenance_role "${own_id}"
   elif [[ ${has_claim} == yes && ${must_withdraw} == yes ]]; then
-    release_maintenance_lock
+    withdraw_maintenance_claim || true
   fi
   return 1
 }
@@ -87,22 +88,39 @@ release_abandoned_claim() {
   log_effect "released the abandoned maintenance lock of ${MEMBER_NAME_BY_ID[${id}]:-a former member}"
 }
 
-# Releases the maintenance lock, or withdraws this member's claim to it. A failure only prints a warning.
+# Releases the maintenance lock and the restart lock through whichever member answers. A failure only prints a warning.
+# The local member may still be defragmenting. It then fails the probes that precede any other member's pause or stop.
+# Globals: sets MAINTENANCE_ADDRESS, and clears MAINTENANCE_CLAIMANT.
+release_maintenance_locks() {
+  local REQUEST_TIMEOUT_SECONDS=3 deadline now
+  [[ -n ${MAINTENANCE_CLAIMANT} ]] || return 0
+  get_uptime_seconds now
+  deadline=$((now + MAINTENANCE_RELEASE_SECONDS))
+  # An election can outlast an attempt.
+  for _ in 1 2 3 4 5 6; do
+    if MAINTENANCE_ADDRESS=$(find_serving_address) && withdraw_maintenance_claim; then
+      release_restart_lock_at "${MAINTENANCE_ADDRESS}"
+      MAINTENANCE_CLAIMANT=''
+      return 0
+    fi
+    get_uptime_seconds now
+    ((now < deadline)) || break
+    sleep 1
+  done
+  MAINTENANCE_CLAIMANT=''
+  warn "no member has released the maintenance lock, so the others will wait for it for up to an hour" \
+    "When the cluster has a quorum again, run: $(print_tool_command maintain --scheduled)"
+}
+
+# Deletes this member's claim to the maintenance lock.
 # Globals: clears MAINTENANCE_DATE.
-release_maintenance_lock() {
+# Returns: 1 if the claim may still exist.
+withdraw_maintenance_claim() {
   if [[ " ${MAINTENANCE_DATES[${MAINTENANCE_CLAIMANT}]-}" != *" ${MAINTENANCE_DATE} "* ]]; then
     MAINTENANCE_DATES["${MAINTENANCE_CLAIMANT}"]+=${MAINTENANCE_DATE}
   fi
-  for _ in 1 2 3; do
-    # etcd finishes a defragmentation even if this run was interrupted, so the other members must keep waiting.
-    [[ ${IS_DEFRAGMENTING} == no ]] || break
-    if delete_maintenance_claim "${MAINTENANCE_CLAIMANT}"; then
-      MAINTENANCE_DATE=''
-      return 0
-    fi
-  done
-  warn "the maintenance lock was not released, so the other members will wait for it for up to an hour" \
-    "When this member is healthy again, run: $(print_tool_command maintain --scheduled)"
+  delete_maintenance_claim "${MAINTENANCE_CLAIMANT}" || return 1
+  MAINTENANCE_DATE=''
 }
 
 # Deletes a member's claim, and then its dates.
@@ -136,8 +154,8 @@ add_maintenance_role() {
 # Arguments: the role's name without MAINTENANCE_CLAIM_PREFIX.
 # Returns: 1 if the role may still exist.
 delete_maintenance_role() {
-  local suffix=$1
-  etcd_write_json "${CONF[ADDRESS]}" /v3/auth/role/delete "{\"role\":\"${MAINTENANCE_CLAIM_PREFIX}${suffix}\"}" || true
+  local suffix=$1 address=${MAINTENANCE_ADDRESS:-${CONF[ADDRESS]}}
+  etcd_write_json "${address}" /v3/auth/role/delete "{\"role\":\"${MAINTENANCE_CLAIM_PREFIX}${suffix}\"}" || true
   [[ ${HTTP_STATUS} == 200 || ${HTTP_BODY} == *'not found'* ]]
 }
 
@@ -154,25 +172,10 @@ compact_history() {
   fi
 }
 
-# Rewrites the local member's database without its unused pages. The member serves no requests until it has finished.
-# Globals: IS_DEFRAGMENTING
+# Rewrites the local member's database without its unused pages. The member serves no requests until it has finished,
+# even if this run ends earlier.
 # Returns: 1 if etcd did not confirm the request.
 defragment_database() {
-  local status=0
   local REQUEST_TIMEOUT_SECONDS=${MAINTENANCE_TIMEOUT_SECONDS}
-  IS_DEFRAGMENTING=yes
-  etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}' || status=1
-  if [[ -n ${HTTP_STATUS} ]]; then
-    IS_DEFRAGMENTING=no
-  fi
-  return "${status}"
-}
-
-# Runs etcdutl from the member's image, with access to the data directory.
-# Arguments: those of etcdutl.
-run_etcdutl() {
-  local image
-  capture_first_line image manifest_image "${POD_MANIFEST}"
-  remove_helper_container
-  run_in_image "${image}" none "${CONF[DATA_DIR]}:rw" etcdutl "$@" 9>&-
+  etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}'
 }

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Whether the local member is serving, and what it holds.
 
+readonly LINEARIZABLE_READ='{"key":"AA==","count_only":true}'
+
 # Tests whether the local member has a leader. One that reports an alarm counts, because it still votes.
 is_local_member_serving() {
   local status=0
@@ -38,4 +40,37 @@ describe_serving_member() {
   else
     printf ', with a database of %d MiB' "$((kib / 1024))"
   fi
+}
+
+# Tests whether a member answers a linearizable read. It has then applied every write that was acknowledged before.
+# Arguments: its address.
+has_current_data() {
+  local address=$1
+  etcd_post_json "${address}" /v3/kv/range "${LINEARIZABLE_READ}"
+}
+
+# Prints the address of a member that answers a linearizable read, preferably the local one.
+# Returns: 1 if there is none.
+find_serving_address() {
+  local member
+  if has_current_data "${CONF[ADDRESS]}"; then
+    printf '%s' "${CONF[ADDRESS]}"
+    return 0
+  fi
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "${LINEARIZABLE_READ}" "${OTHER_MEMBERS[@]}"
+  for member in "${OTHER_MEMBERS[@]}"; do
+    if [[ ${HTTP_STATUS_BY_MEMBER[${member}]} == 200 ]]; then
+      printf '%s' "${MEMBER_ADDRESS[${member}]}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Tests whether the local member is streaming a snapshot to any client.
+is_sending_snapshot() {
+  awk '
+    /^grpc_server_started_total[{].*grpc_method="Snapshot"/ { streams += $NF }
+    /^grpc_server_handled_total[{].*grpc_method="Snapshot"/ { streams -= $NF }
+    END { exit !(streams > 0) }' < <(print_local_metrics)
 }

@@ -33,6 +33,8 @@ do_maintain() {
   fi
   wait_for_maintenance_lock "${own_id}"
   take_restart_lock
+  # This handler precedes that of the restart lock, which asks only the local member.
+  at_exit release_maintenance_locks
 
   # Another member may have compacted the history or cleared the alarm during the wait.
   require_maintainable_member own_id
@@ -211,28 +213,30 @@ die_maintenance_failed() {
     "Check the health of etcd: ${CONF[HEALTH_COMMAND]} --cluster"
 }
 
-# Hands over leadership, defragments the local member, and waits until it has caught up with the cluster.
+# Hands over leadership, lets the local member defragment itself, and waits until it has caught up with the cluster.
+# The member keeps running, so it still votes and acknowledges the leader's entries while its own clients wait.
 defragment_local_member() {
-  local size_before=${MEASURED_FILE_BYTES} can_stop=no HEALTH_REASON='waiting for etcd to serve again'
+  local size_before=${MEASURED_FILE_BYTES} HEALTH_REASON='waiting for etcd to serve again'
   require_defragmentation_space
-  if [[ ${QUORUM_STATE} == kept ]] && can_defragment_offline; then
-    can_stop=yes
-    # Those checks took several seconds.
-    require_quorum_during_defragmentation
-  fi
+  require_no_snapshot_stream
   if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
     refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
-  if [[ ${can_stop} == yes && ${QUORUM_STATE} == kept ]]; then
-    defragment_offline
-  else
-    defragment_database || die_maintenance_failed "defragment the database"
-  fi
-  # A linearizable read returns only after the member has applied everything that was committed during its pause.
-  retry 300 0.5 etcd_post_json "${CONF[ADDRESS]}" /v3/kv/range '{"key":"AA==","count_only":true}' \
-    || die_maintenance_failed "resume serving after defragmentation"
+  require_no_snapshot_stream
+  defragment_database || die_maintenance_failed "defragment the database"
+  retry 300 0.5 has_current_data "${CONF[ADDRESS]}" || die_maintenance_failed "resume serving after defragmentation"
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
   log_info "  defragmented the database from $((size_before / 1048576)) MiB to $((MEASURED_FILE_BYTES / 1048576)) MiB"
+}
+
+# Exits with EXIT_LOCKED while the member is sending a snapshot. A defragmentation would pause it until the reader has
+# finished, however slow that is (bbolt, DB.Close).
+require_no_snapshot_stream() {
+  if is_sending_snapshot; then
+    die "${EXIT_LOCKED}" "a snapshot of this member is being taken, so the database was not defragmented" \
+      "Wait for it to finish, then run: $(print_tool_command maintain)" \
+      "If it never does, thaw or repair the file system that it is written to."
+  fi
 }
 
 # Exits unless the data directory has room for the copy of the database that a defragmentation writes.
