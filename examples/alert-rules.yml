@@ -29,6 +29,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "etcd on {{ $labels.host }} is not serving requests. Run bundlegen-health there."
+      - alert: EtcdDataReplaced
+        expr: bundlegen_health_data_replaced == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd on {{ $labels.host }} serves from a deleted file. Do not restart it. Run bundlegen-health there."
       - alert: EtcdHealthCheckFailed
         expr: bundlegen_health_checks_failed > 0
         labels: {severity: critical}

@@ -15,6 +15,7 @@ from tests.support.manual import read_code_blocks
 RULES = (ROOT / "examples/alert-rules.yml").read_text(encoding="utf-8")
 HEALTHY_VALUES = {
     "member_serves": "1x200",
+    "data_replaced": "0x200",
     "checks_failed": "0x200",
     "checks_warned": "0x200",
     "database_bytes": "1000000x200",
@@ -49,6 +50,7 @@ def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(promtool: Pat
         "EtcdNoLeader": {"etcd_server_has_leader": "0x200"},
         "EtcdFrequentElections": {"etcd_server_leader_changes_seen_total": "0+1x200"},
         "EtcdMemberNotServing": {"member_serves": "0x200"},
+        "EtcdDataReplaced": {"data_replaced": "1x200"},
         "EtcdHealthCheckFailed": {"checks_failed": "1x200"},
         "EtcdHealthCheckWarning": {"checks_warned": "1x200"},
         "EtcdDatabaseNearQuota": {"database_bytes": "2000000000x200", "database_in_use_bytes": "2000000000x200"},

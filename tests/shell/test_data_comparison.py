@@ -55,6 +55,40 @@ def test_health_finds_one_differing_write_but_no_difference_in_a_lag():
     assert_decisions(call, MEMBERS, table)
 
 
+def test_routine_check_of_a_large_database_asks_only_for_hashes_that_need_no_scan():
+    """etcd scans for any revision that it has neither compacted away nor kept a hash of."""
+    setup = r"""
+    given report_voters has_large_database; prints print_previous_compaction 40; has_compacted='m1 m2 m3'
+    etcd_request_all() {
+      local name
+      answer "$3" "${@:5}"
+      for name in "${@:5}"; do
+        if [[ $3 == */range && ${has_compacted} == *${name}* ]]; then
+          HTTP_BODY_BY_MEMBER[${name}]='required revision has been compacted'
+        elif [[ $3 == */hashkv && ($4 != *'"40"'* || ${has_compacted} != *${name}*) ]]; then
+          show "scan-${name}"
+        fi
+      done
+    }
+    """
+    scans = "scan-m1 scan-m2 scan-m3"
+    table = {
+        "": "ok checked",
+        "HASHES[m3]=2": "failed checked",
+        "reports m3 49:9:9": "failed checked",
+        "without print_previous_compaction; reports m3 49:9:9": "failed checked",
+        "without print_previous_compaction": "ok not-checked",
+        "has_compacted='m1 m2'": "ok not-checked",
+        "has_compacted='m1 m2'; HASHES[m2]=2": "failed checked",
+        "HASHES[m3]=": "ok not-checked",
+        "HASHES[m3]=2 COMPACTED[m3]=5": "ok not-checked",
+        "COMPARE_HASHES=full": f"{scans} ok checked",
+        "without has_large_database": f"{scans} ok checked",
+    }
+    call = 'report_cluster_consistency; show "${CHECK_VERDICT[-1]}" "${CHECK_STATE[-1]}"'
+    assert_decisions(call, MEMBERS + setup, table)
+
+
 def test_hashes_are_compared_at_the_highest_revision_once_all_members_have_it():
     table = {"reports m3 40:8:8 53:12:12; reports m1 52:11:11; reports m2 50:9:9 52:11:11": "52"}
     assert_decisions("fetch_member_statuses m1 m2 m3; compare_member_data; show ${HASHED_REVISION}", MEMBERS, table)

@@ -220,6 +220,7 @@ def test_metrics_match_member_state(member):
         "database_bytes": "20480",
         "quota_bytes": "2147483648",
         "alarms": "0",
+        "data_replaced": "0",
         "checks_failed": "0",
         "checks_warned": "0",
     }

@@ -59,7 +59,7 @@ CAUSES = {
     "data-mount data": "pass has_check_problem find_relocated_data_dir print_relocated_data_hint; check data-mount",
     "diverged data": "pass fetch_local_status read_member_record; MEMBER_RECORD[REVISION]=9 STATUS_REVISION=1\n"
     "report_revision_regression",
-    "replaced-data data": "deny describe_data_loss; pass has_wal find_replaced_data_file; check data",
+    "replaced-data data": "deny describe_data_loss; pass has_wal has_open_database find_replaced_data_file; check data",
     "alarms symptom": "pass has_no_alarm print_tool_command; ALARM=NOSPACE; report_alarms",
     "api-server symptom": "pass is_switch_unfinished print_finish_switch_hint; report_api_server_readiness",
     "container symptom": "check container",

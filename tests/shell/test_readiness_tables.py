@@ -162,11 +162,24 @@ def test_etcd_is_not_restarted_without_its_images():
     assert_decisions("check images sandbox-image", setup, table)
 
 
+def test_health_fails_and_sets_its_metric_while_etcd_serves_from_a_replaced_file():
+    setup = "without describe_data_loss has_diverged_data; given find_replaced_data_file has_open_database"
+    table = {
+        "": "failed 1",
+        "given describe_data_loss": "failed 1",
+        "without find_replaced_data_file": "ok 0",
+        # etcd is replacing the file itself.
+        "without has_open_database": "ok 0",
+        "returns find_replaced_data_file 0 1": "ok 0",
+    }
+    assert_decisions('health_data; show "${CHECK_VERDICT[@]}" "${METRIC_VALUES[data_replaced]}"', setup, table)
+
+
 def test_health_fails_before_a_reboot_if_etcd_would_not_find_its_data():
     setup = "without describe_data_loss find_replaced_data_file; given print_wal_summary; NEXT_START_VERDICT=failed"
     losses = (
         "given describe_data_loss",
-        "given find_replaced_data_file",
+        "given find_replaced_data_file has_open_database",
         "prints print_wal_summary true",
         "without has_wal",
     )

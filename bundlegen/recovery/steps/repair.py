@@ -20,6 +20,7 @@ from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
+from bundlegen.store.formats import is_older_version
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
 _HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED)
@@ -120,7 +121,11 @@ def _rejoin_in_turn(runbook: Runbook, fragile: Sequence[Member]) -> None:
 
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
     description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
-    guard = f"""{layout.HEALTH_COMMAND} --cluster --json | grep -o '"name": "hash", "verdict": "ok"'"""
+    installed = machine.report and machine.report.installed
+    # Before 0.10, --cluster always scanned the databases.
+    is_old = installed and is_older_version(installed.version, "0.10.0") and not machine.has_new_install
+    option = "--cluster" if is_old else "--full-hash"
+    guard = f"""{layout.HEALTH_COMMAND} {option} --json | grep -o '"name": "hash", "verdict": "ok"'"""
     runbook.add_host_step(machine, description, f"{guard} && {layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
     runbook.mark_changed(machine)
 

@@ -115,16 +115,22 @@ report_disk_space() {
   pass_check_by_default disk "${data_free_mib} MiB is free for ${CONF[DATA_DIR]}"
 }
 
-# Records the "data" verdict: whether the WAL exists and belongs to the recorded member.
+# Records the "data" verdict: whether the WAL exists and belongs to the recorded member, and whether the running etcd
+# uses the database and the WAL that are on disk.
+# Globals: METRIC_VALUES
 health_data() {
-  local reason path
+  local reason path hint=''
+  METRIC_VALUES[data_replaced]=0
+  if path=$(find_lastingly_replaced_file); then
+    METRIC_VALUES[data_replaced]=1
+    hint=$(print_rescue_hint)$'\n'
+  fi
   if reason=$(describe_data_loss); then
-    record_verdict data failed "etcd must not start here: ${reason}" "$(print_data_loss_hint)"
+    record_verdict data failed "etcd must not start here: ${reason}" "${hint}$(print_data_loss_hint)"
   elif has_diverged_data; then
     PROBLEM_CODE=diverged record_verdict data failed \
       "etcd must not start here: its data differs from that of other members" "$(print_rejoin_hint)"
-  elif has_wal && find_replaced_data_file > /dev/null && sleep 1 && path=$(find_replaced_data_file); then
-    # A defragmentation replaces the database, so a single look can be wrong.
+  elif has_wal && [[ -n ${hint} ]]; then
     PROBLEM_CODE=replaced-data PROBLEM_PATHS=${path} report_unusable_data_on_disk \
       "${path} was deleted or replaced while etcd is running"
   elif [[ ${NEXT_START_VERDICT} == failed ]] && has_wal && [[ $(print_wal_summary "${LOCAL_WAL_DIR}") == *true ]]; then
@@ -138,10 +144,22 @@ health_data() {
   fi
 }
 
+# Works like find_replaced_data_file, but ignores etcd's own replacement of its database. A defragmentation has no
+# database open while it renames its copy, and a member that has received a snapshot closes the old one at once.
+find_lastingly_replaced_file() {
+  find_replaced_data_file > /dev/null && sleep 1 && has_open_database && find_replaced_data_file
+}
+
 # Reports that the files on disk are not what the running etcd needs for its next start.
 # Arguments: the reason.
 report_unusable_data_on_disk() {
-  local reason=$1
-  record_verdict data "${NEXT_START_VERDICT}" "etcd would not start with all of its data again: ${reason}" \
-    "Do not restart etcd yet. First, save a snapshot: $(print_verb_command snapshot)"$'\n'"$(print_rejoin_hint)"
+  local reason=$1 hint
+  hint=$(print_rescue_hint)$'\n'
+  hint+=$(print_rejoin_hint 'Then, on one host at a time and while all other members are serving')
+  record_verdict data failed "etcd would not start with all of its data again: ${reason}" "${hint}"
+}
+
+# Prints the first step for a member whose complete data exists only as long as its etcd is running.
+print_rescue_hint() {
+  printf 'Do not restart etcd or this host. First, save a snapshot: %s' "$(print_verb_command snapshot)"
 }

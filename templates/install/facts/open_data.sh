@@ -28,6 +28,12 @@ find_replaced_data_file() {
   return 1
 }
 
+# Tests whether the running etcd has any file open besides its WAL segments and the one that it has preallocated.
+has_open_database() {
+  find_etcd_processes
+  grep -q -v -E '[.](wal|tmp)$' <<< "$(list_open_files "${ETCD_PIDS[0]-}")"
+}
+
 # Prints the /proc path of the running etcd's file descriptor for its database.
 # Returns: 1 if there is none.
 find_open_database() {

@@ -92,7 +92,9 @@ report_cluster_consistency() {
   fi
   pass_check_by_default cluster-id "all responding members belong to the same cluster"
   report_voters
-  if [[ ${COMPARE_HASHES} != no ]]; then
+  if [[ ${COMPARE_HASHES} == yes ]] && has_large_database; then
+    report_compaction_hashes
+  elif [[ ${COMPARE_HASHES} != no ]]; then
     report_data_hashes
   fi
 }
@@ -119,8 +121,9 @@ report_voters() {
   pass_check_by_default voters "all members have started and can vote"
 }
 
-# Records the "hash" verdict: whether all members hold the same data, down to a single write.
-# etcd 3.4 and 3.5.1 cannot provide the hash, which results in a warning.
+# Records the "hash" verdict: whether all members hold the same data, down to a single write. Above 32 MiB, it compares
+# their revisions and the hashes of a recent compaction, unless --full-hash asks for a scan that holds all writes.
+# etcd 3.4 and 3.5.1 cannot provide the hash.
 # Call fetch_member_statuses first.
 report_data_hashes() {
   local problem
@@ -134,4 +137,21 @@ report_data_hashes() {
       "Try again in a minute, or compare the hashes manually: $(print_tool_command etcdctl endpoint hashkv --cluster)"
   fi
   pass_check_by_default hash "all responding members hold the same data (revision ${HASHED_REVISION})"
+}
+
+# Does the work of report_data_hashes without a scan. Call fetch_member_statuses first.
+report_compaction_hashes() {
+  local problem remedy='Try again after two compactions, which Kubernetes requests every five minutes.'
+  remedy+=" To compare now, which holds all writes briefly, run: ${CONF[HEALTH_COMMAND]} --full-hash"
+  compare_revisions
+  read_compaction_hashes
+  if problem=$(describe_data_difference); then
+    record_divergence hash "${problem}"
+  elif ((${#HASH_BY_MEMBER[@]} == 0)); then
+    record_not_checked hash "only the revisions were compared, because no hashes of a compaction are known" "${remedy}"
+  elif problem=$(describe_uncompared_members); then
+    record_not_checked hash "${problem}" "${remedy}"
+  fi
+  pass_check_by_default hash \
+    "all responding members have the latest revision, and held the same data at revision ${HASHED_REVISION}"
 }

@@ -15,6 +15,7 @@ readonly -a METRIC_DESCRIPTIONS=(
   wal_fsyncs_total 'Number of WAL fsyncs since etcd started.'
   wal_slow_fsyncs_total 'Number of WAL fsyncs since etcd started that took over 32 ms.'
   alarms 'Whether etcd has raised an alarm.'
+  data_replaced 'Whether the running etcd uses a database or a WAL that was deleted or replaced on disk.'
   written_down_seconds 'Time at which the revision of this member was last recorded, in seconds since 1970.'
   last_snapshot_seconds 'Time of the last good scheduled snapshot, in seconds since 1970, or 0 if there is none.'
   snapshot_interval_seconds 'Time between two scheduled snapshots, in seconds.'

@@ -4,7 +4,7 @@
 # Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
 do_health() {
   local exit_code=0
-  if [[ ${NEXT_START_VERDICT} == failed ]]; then
+  if [[ ${NEXT_START_VERDICT} == failed || ${COMPARE_HASHES} == full ]]; then
     REQUIRE_ALL_MEMBERS=yes
   fi
   if [[ -n ${REPORT_FILE} ]]; then

@@ -68,6 +68,8 @@ Options for health:
   --before-reboot         Require that this host would come back, and that the cluster can spare it.
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
+  --full-hash             Compare the current data even if it exceeds 32 MiB. Implies --cluster.
+                          The cluster applies no write while the members scan their databases.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
   --report FILE           Also write a support report with versions and logs, but no secrets.
 
@@ -135,6 +137,8 @@ OPTIONS
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
+  --full-hash             Compare the current data even if it exceeds 32 MiB. Implies --cluster.
+                          The cluster applies no write while the members scan their databases.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
   --report FILE           Also write a support report: health, versions, units, mounts, recent logs
                           and receipts. It contains no private keys and no data from etcd.

@@ -16,6 +16,7 @@ readonly OPTION_TABLE=(
   '--cluster|REQUIRE_ALL_MEMBERS=yes|health'
   '--before-reboot|NEXT_START_VERDICT=failed|health'
   '--no-hash|COMPARE_HASHES=no|health'
+  '--full-hash|COMPARE_HASHES=full|health'
   '--metrics PATH.prom|METRICS_FILE|health'
   '--report OUTPUT|REPORT_FILE|health'
   '--output PATH.db|SNAPSHOT_OUTPUT|snapshot'

@@ -105,20 +105,32 @@ await_revision() {
 }
 
 # Reads the members' hashes at the highest revision that all of them have. Call compare_revisions first.
-# etcd 3.4, etcd 3.5.1 and learners provide none.
+# Each member scans its whole database, and applies no write meanwhile (etcd server/storage/mvcc/kvstore.go, hashByRev).
 # Globals: sets HASHED_REVISION and HASH_BY_MEMBER.
 # Returns: 1, without any hashes, if a compaction has made them incomparable.
 read_comparable_hashes() {
-  local name revision lowest=-1 compact_revision REQUEST_TIMEOUT_SECONDS=${HASH_TIMEOUT_SECONDS}
-  local -A compact_revisions=()
+  local name revision lowest=-1
   for name in "${COMPARED_MEMBERS[@]}"; do
     parse_number revision "${REVISION_BY_MEMBER[${name}]}" || true
     lowest=$((lowest < 0 || revision < lowest ? revision : lowest))
   done
-  HASHED_REVISION=${lowest}
-  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${lowest}\"}" \
-    "${COMPARED_MEMBERS[@]}"
-  for name in "${COMPARED_MEMBERS[@]}"; do
+  if ! read_hashes "${lowest}" "${COMPARED_MEMBERS[@]}" || [[ ${HTTP_BODY_BY_MEMBER[*]} == *compacted* ]]; then
+    HASH_BY_MEMBER=()
+    return 1
+  fi
+}
+
+# Requests the hashes of some members at a revision. etcd 3.4, etcd 3.5.1 and learners provide none.
+# Arguments: the revision; the members.
+# Globals: sets HASHED_REVISION and HASH_BY_MEMBER.
+# Returns: 1, without any hashes, if they do not start at the same compaction.
+read_hashes() {
+  local name compact_revision REQUEST_TIMEOUT_SECONDS=${HASH_TIMEOUT_SECONDS}
+  local -A compact_revisions=()
+  HASHED_REVISION=$1
+  shift
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${HASHED_REVISION}\"}" "$@"
+  for name in "$@"; do
     parse_json "${HTTP_BODY_BY_MEMBER[${name}]}" || continue
     # etcd omits fields whose value is zero, but never the header. The compacted revision is -1 before any compaction.
     compact_revision=${JSON_FIELDS[compact_revision]-0}
@@ -127,7 +139,7 @@ read_comparable_hashes() {
       compact_revisions[${compact_revision}]=yes
     fi
   done
-  if ((${#compact_revisions[@]} > 1)) || [[ ${HTTP_BODY_BY_MEMBER[*]} == *compacted* ]]; then
+  if ((${#compact_revisions[@]} > 1)); then
     HASH_BY_MEMBER=()
     return 1
   fi
