@@ -65,6 +65,7 @@ WRAPPERS = {
     "print_output_of": 1,
     "read_tool_version": 2,
     "retry": 3,
+    "run_detached": 2,
     "run_with_time_limit": 2,
     "write_private_file": 2,
     "write_snapshot": 2,
@@ -88,6 +89,7 @@ DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "link_files", "run_task_steps", "capture_first_line", "main", "on_exit",
     "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "print_output_of",
     "print_json_boolean", "read_tool_version", "run_with_time_limit", "run_with_any_etcd_image", "dump_crio_config",
+    "start_snapshot_job",
 }  # fmt: skip
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 
@@ -189,6 +191,7 @@ def test_lint_detects_the_changes_in_effects(calls: list[Call]) -> None:
     "line",
     [
         'rm -f -- "${file}"', 'systemctl restart kubelet.service', 'echo x > "${file}"', 'cat a >> b', 'kill -9 1',
+        'run_detached 3 rm a',
         'timeout 3 mv a b', 'openssl enc -d -out x', '"${program}" x', 'eval "${text}"', 'kube_ctr images tag a b',
         'etcd_post_json /v3/cluster/member/remove "{}"', 'etcd_post_json /v3/maintenance/alarm "{}"',
         "sed -i s/a/b/ file", "sed -n s/a/b/ -i file", "sed -n s/a/b/ file --in-place", "sed -n 's/a/b/w out'",

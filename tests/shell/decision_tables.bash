@@ -204,6 +204,8 @@ run_table() {
   given_programs sleep
   given log_info log_error
   stub retry '"${@:3}"'
+  stub run_detached '"${@:2}"'
+  without is_path_blocked
   stub warn "printf 'warning ' >&3"
   stub read_journal_entry 'read_stub_journal "$2"'
   stub has_journal_entry 'read_stub_journal "$2" > /dev/null'

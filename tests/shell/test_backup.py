@@ -135,6 +135,24 @@ def test_old_snapshots_are_kept_when_new_one_is_truncated(member):
     assert list_snapshots(member) == before
 
 
+@pytest.mark.parametrize("mode", ["lagging", pytest.param("waiting", marks=LONG)])
+def test_member_that_may_be_stale_takes_no_scheduled_snapshot_and_health_says_so(member, mode):
+    """A lagging member knows its leader, but cannot answer a read."""
+    member.path(BACKUP_DIR).mkdir()
+    for day in (1, 2):
+        member.path(f"{BACKUP_DIR}/{snapshot_name(day)}").write_bytes(b"good")
+    before = list_snapshots(member)
+    member.set_stub("etcd-mode", mode)
+    assert member.execute(SNAPSHOT_COMMAND, "--scheduled").returncode == 14
+    assert list_snapshots(member) == before
+    assert member.execute(SNAPSHOT_COMMAND, "--output", "/srv/by-hand.db").returncode == 0
+
+    member.set_stub("etcd-mode", "healthy")
+    assert re.search(r"warning +backup +the last scheduled snapshot failed .* stale", member.execute(HEALTH).stdout)
+    assert member.execute(SNAPSHOT_COMMAND, "--scheduled").returncode == 0
+    assert get_backup_verdict(member) == "ok"
+
+
 @pytest.mark.long("test_scheduled_snapshot_keeps_newest_and_health_reports_age covers enabling the timer")
 def test_disabling_backups_keeps_snapshots_and_rollback_reenables_timer(host):
     host.set_stub("snapshot", snapshot_response())

@@ -167,7 +167,7 @@ def test_report_never_overwrites_another_file():
     }
     assert_decisions("", setup, table)
     table = {"given can_write_support_report": "mv yes", "without can_write_support_report": "rm no"}
-    assert_effects("ask write_support_report ./report", "given_programs cat", table)
+    assert_effects("ask write_support_report ./report text", "", table)
 
 
 def test_attempt_to_write_through_the_read_only_client_ends_the_run():

@@ -38,9 +38,20 @@ def test_snapshot_neither_overwrites_a_file_nor_fills_the_disk_of_etcd():
     assert_decisions("take_snapshot ${output}", setup, table)
 
 
+def test_etcdctl_writes_only_to_a_file_system_that_the_member_needs_anyway():
+    setup = """
+    stub has_known_leader 'HTTP_STATUS=200 JSON_FIELDS[dbsize]=${bytes}'; bytes=$((8 << 20)); real_programs stat
+    """
+    table = {"dir=.": "etcdctl", "dir=. bytes=4096": "gateway", "dir=/proc": "gateway"}
+    assert_decisions("choose_snapshot_method method ${dir}; show ${method}", setup, table)
+
+
 def test_old_snapshots_are_pruned_only_after_a_new_one_was_saved():
     setup = r"""
-    isolate do_snapshot take_scheduled_snapshot copy_snapshot_away; spy take_snapshot; spy_arguments remove_old_snapshot
+    given continue_run_in_child has_current_data
+    isolate do_snapshot {take,save}_scheduled_snapshot {run,start}_snapshot_job require_current_data \
+      remove_surplus_snapshots copy_snapshot_away
+    spy take_snapshot; spy_arguments remove_old_snapshot
     SCHEDULED=yes CONF[BACKUP_DIR]=backup CONF[BACKUP_KEEP]=2; prints list_scheduled_snapshots $'a\nb\nc\n'
     """
     table = {
@@ -50,6 +61,11 @@ def test_old_snapshots_are_pruned_only_after_a_new_one_was_saved():
         "stub is_unmarked_foreign_snapshot '[[ $1 == a ]]'": "take_snapshot",
         **each_refuses("require_target_host take_lock take_snapshot"),
         "HOST_STATE_DIR=missing": "refused",
+        "without has_current_data": "unhealthy",
+        "returns has_current_data 1 1 0": "take_snapshot a",
+        "without has_current_data; given is_authentication_refusal": "take_snapshot a",
+        "without has_current_data run_etcdctl; given is_authentication_refusal": "unhealthy",
+        "returns run_detached 124": "failed",
         "given has_missing_mount": "refused",
         "without create_snapshot_dir": "refused",
         "CONF[BACKUP_DIR]=": "usage",
@@ -106,7 +122,7 @@ def test_snapshot_is_intact_only_with_whole_pages_and_their_checksum():
 
 def test_snapshot_of_stopped_data_needs_the_right_host_a_source_and_space():
     setup = """
-    isolate do_snapshot take_snapshot_{without_etcd,without_wal,onto_base} prepare_data_snapshot \\
+    isolate do_snapshot take_manual_snapshot take_snapshot_{without_etcd,without_wal,onto_base} prepare_data_snapshot \\
       require_own_or_named_data refuse_missing_snapshot_source
     prints installed_conf_value m1; prints print_snapshot_source_kib 1; stat() { echo 1; }; given warn
     stub choose_snapshot_file 'printf -v $2 ./new.db'; spy report_snapshot take_snapshot

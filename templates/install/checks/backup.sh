@@ -8,8 +8,32 @@ print_missing_mount_hint() {
   printf 'Remove it from /etc/fstab if it is no longer used, or mount it: mount %s' "${MISSING_MOUNT}"
 }
 
+readonly BLOCKED_PROGRAM_PROBLEM='is on a file system that does not respond'
+
+# Prints why root must not or cannot run the program of backup.afterSnapshot, as a verb phrase.
+# Returns: 1 if there is no reason.
+describe_after_snapshot_obstacle() {
+  local status=0
+  run_detached "${PATH_READ_TIME_LIMIT}" describe_unusable_program "${CONF[AFTER_SNAPSHOT]}" || status=$?
+  if ((status == TIMEOUT_STATUS)); then
+    printf '%s' "${BLOCKED_PROGRAM_PROBLEM}"
+  else
+    return "${status}"
+  fi
+}
+
 # Prints the remedy for a program of backup.afterSnapshot that cannot run or has failed.
+# Arguments: the problem.
 print_after_snapshot_hint() {
+  local problem=$1
+  if [[ ${problem} == "${BLOCKED_PROGRAM_PROBLEM}"* ]] \
+    || ! run_detached "${PATH_READ_TIME_LIMIT}" print_program_remedy; then
+    print_blocked_path_hint
+  fi
+}
+
+# Examines the program of backup.afterSnapshot, and prints what to do about its failure.
+print_program_remedy() {
   local path
   if path=$(find_modifiable_component "${CONF[AFTER_SNAPSHOT]}"); then
     printf 'Move the program to a directory that only root can modify. Or review it, and run: '
@@ -39,12 +63,13 @@ check_backup() {
     fail_check "backup.schedule is not a valid systemd calendar expression" \
       "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
   fi
-  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] && problem=$(describe_unusable_program "${CONF[AFTER_SNAPSHOT]}"); then
-    # A missing program must not hold up a recovery on new machines.
-    if [[ -e ${CONF[AFTER_SNAPSHOT]} ]]; then
-      fail_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint)"
+  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] && problem=$(describe_after_snapshot_obstacle); then
+    # A program that is missing or out of reach must not hold up a recovery.
+    if [[ ${problem} != "${BLOCKED_PROGRAM_PROBLEM}" ]] \
+      && run_detached "${PATH_READ_TIME_LIMIT}" test -e "${CONF[AFTER_SNAPSHOT]}"; then
+      fail_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint "${problem}")"
     else
-      warn_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint)"
+      warn_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint "${problem}")"
     fi
   fi
   pass_check_by_default backup "scheduled snapshots are saved in ${CONF[BACKUP_DIR]} (keeping ${CONF[BACKUP_KEEP]})"
@@ -72,44 +97,80 @@ get_backup_interval() {
   printf -v "${result_variable}" '%d' "$((second_seconds - first_seconds))"
 }
 
-# Records the "backup" health verdict, which warns if the newest snapshot is missing, is older than two intervals, or
-# was not copied away.
+# Records the "backup" health verdict, which warns if the backup directory does not respond, if the last scheduled run
+# has failed, or if the newest snapshot is missing, is older than two intervals, or was not copied away.
 # Globals: METRIC_VALUES
 report_backup_age() {
-  local newest interval now modified_at age problem
+  local interval problem survey status=0
   [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
-  newest=$(print_last_good_snapshot) || newest=''
-  parse_number modified_at "${newest%% *}" || true
-  newest=${newest#* }
-  get_epoch_seconds now
-  age=$((now - modified_at))
   if ! get_backup_interval interval; then
     interval=86400
     record_not_checked backup "systemd-analyze does not report the interval of the schedule, so a day is assumed" \
       "Install or repair systemd-analyze."
   fi
-  METRIC_VALUES[last_snapshot_seconds]=$((age < 0 ? 0 : modified_at))
   METRIC_VALUES[snapshot_interval_seconds]=${interval}
-  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
+  if problem=$(read_scheduled_snapshot_failure); then
+    record_verdict backup warning "the last scheduled snapshot failed ${problem}" \
+      "To see its output: journalctl -u bundlegen-snapshot -n 50"$'\n'"$(print_snapshot_retry_hint)"
+  fi
+  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] \
+    && problem=$(describe_after_snapshot_obstacle || read_after_snapshot_failure); then
+    record_verdict backup warning "${CONF[AFTER_SNAPSHOT]} ${problem}" \
+      "$(print_after_snapshot_hint "${problem}")"$'\n'"$(print_snapshot_retry_hint)"
+  fi
+  survey=$(run_detached "${PATH_READ_TIME_LIMIT}" survey_backup_dir) || status=$?
+  if ((status == TIMEOUT_STATUS)); then
+    report_blocked_backup_dir
+  else
+    report_newest_snapshot "${survey}" "${interval}"
+  fi
+}
+
+# Records the "backup" verdict for a backup directory that does not respond.
+report_blocked_backup_dir() {
+  warn_not_checked backup "${CONF[BACKUP_DIR]} does not respond, so no snapshots can be saved there" \
+    "$(print_blocked_path_hint)"
+}
+
+# Prints three lines about the backup directory, of which the first two may be empty: a missing mount, the time of the
+# last good snapshot, and where that snapshot is.
+survey_backup_dir() {
+  local newest file
+  query_file_system "${CONF[BACKUP_DIR]}" || true
+  has_missing_mount "${CONF[BACKUP_DIR]}" || true
+  newest=$(print_last_good_snapshot) || newest=''
+  file=${newest#* }
+  if [[ ! -f ${file} ]]; then
+    file="${CONF[AFTER_SNAPSHOT]} has moved or replaced ${file}"
+  fi
+  printf '%s\n' "${MISSING_MOUNT}" "${newest%% *}" "${file}"
+}
+
+# Records the "backup" verdict about the age of the newest snapshot.
+# Arguments: the output of survey_backup_dir; the interval of the schedule in seconds.
+# Globals: METRIC_VALUES
+report_newest_snapshot() {
+  local interval now saved_at age MISSING_MOUNT
+  local -a lines
+  mapfile -t lines <<< "$1"
+  parse_number interval "$2"
+  parse_number saved_at "${lines[1]-}" || true
+  MISSING_MOUNT=${lines[0]}
+  get_epoch_seconds now
+  age=$((now - saved_at))
+  METRIC_VALUES[last_snapshot_seconds]=$((age < 0 ? 0 : saved_at))
+  if [[ -n ${MISSING_MOUNT} ]]; then
     record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
       "$(print_missing_mount_hint)"
-  elif [[ -z ${newest} ]]; then
+  elif [[ -z ${lines[1]-} ]]; then
     record_verdict backup warning "there is no scheduled snapshot in ${CONF[BACKUP_DIR]} yet" \
       "Take one now: /usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age < 0)); then
-    record_verdict backup warning "${newest} is dated in the future; the clock was ahead when it was taken" \
+    record_verdict backup warning "${lines[2]} is dated in the future; the clock was ahead when it was taken" \
       "Take a new snapshot: /usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age > 2 * interval)); then
     record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
       "Check the snapshot service: systemctl status bundlegen-snapshot"
   fi
-  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] \
-    && problem=$(describe_unusable_program "${CONF[AFTER_SNAPSHOT]}" || read_after_snapshot_failure); then
-    record_verdict backup warning "${CONF[AFTER_SNAPSHOT]} ${problem}" \
-      "$(print_after_snapshot_hint)"$'\n'"$(print_snapshot_retry_hint)"
-  fi
-  if [[ ! -f ${newest} ]]; then
-    newest="${CONF[AFTER_SNAPSHOT]} has moved or replaced ${newest}"
-  fi
-  pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
+  pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${lines[2]-}"
 }

@@ -35,7 +35,9 @@ list_snapshot_candidates() {
   local -a _files=("${SNAPSHOT_OPTION}")
   if [[ -z ${SNAPSHOT_OPTION} ]]; then
     _files=(${BUNDLE_FILE:+"${BUNDLE_FILE%/*}"/*.db} "${CALLER_PWD%/}"/*.db "${HOST_STATE_DIR}"/snapshots/*.db)
-    _files+=(${CONF[BACKUP_DIR]:+"${CONF[BACKUP_DIR]}"/*.db})
+    if [[ -n ${CONF[BACKUP_DIR]} ]] && ! is_path_blocked "${CONF[BACKUP_DIR]}"; then
+      _files+=("${CONF[BACKUP_DIR]}"/*.db)
+    fi
   fi
   _candidates=()
   for _file in "${_files[@]}"; do

@@ -9,7 +9,7 @@ AFTER_SNAPSHOT_PID='' # the process that enforces the time limit, while the prog
 # Returns: 1 if the program did not run or did not succeed.
 run_after_snapshot_program() {
   local file=$1 checksum=$2 program=${CONF[AFTER_SNAPSHOT]} limit=${CONF[AFTER_SNAPSHOT_SECONDS]} status=0
-  if ! AFTER_SNAPSHOT_ERROR=$(describe_unusable_program "${program}"); then
+  if ! AFTER_SNAPSHOT_ERROR=$(describe_after_snapshot_obstacle); then
     # If this run is killed, the record stays as it is.
     record_after_snapshot_result "${file}" 'was interrupted'
     at_exit stop_after_snapshot_program
@@ -20,7 +20,7 @@ run_after_snapshot_program() {
       cd / && exec timeout --kill-after=10 "${limit}" "${program}" "${file}" "${checksum}"
     ) < /dev/null 9>&- &
     AFTER_SNAPSHOT_PID=$!
-    wait "${AFTER_SNAPSHOT_PID}" || status=$?
+    wait "${AFTER_SNAPSHOT_PID}" 2> /dev/null || status=$?
     AFTER_SNAPSHOT_PID=''
     case ${status} in
       0) AFTER_SNAPSHOT_ERROR='' ;;

@@ -57,3 +57,28 @@ forget_moved_snapshot() {
     rm -f -- "${snapshot%/*}/.${snapshot##*/}.owner"
   fi
 }
+
+# Creates and removes a directory in the given one. Unlike a read, that also blocks on a frozen file system.
+probe_snapshot_dir() {
+  local probe
+  probe=$1/.probe.db.$$.$(machine_id)
+  mkdir -- "${probe}" && rmdir -- "${probe}"
+}
+
+IS_SNAPSHOT_OUTCOME_NOTED=no # Whether this process has called note_scheduled_snapshot_outcome.
+
+# Records for the health check why this run has saved no snapshot, or deletes that record if there was no error. Only
+# the first call counts, because the program of backup.afterSnapshot has a record of its own. Errors are ignored.
+# Globals: sets IS_SNAPSHOT_OUTCOME_NOTED.
+note_scheduled_snapshot_outcome() {
+  local file=${HOST_STATE_DIR}/${FAILED_SNAPSHOT_RECORD} now
+  [[ ${IS_SNAPSHOT_OUTCOME_NOTED} == no && -d ${HOST_STATE_DIR}/bundle ]] || return 0
+  IS_SNAPSHOT_OUTCOME_NOTED=yes
+  if [[ -z ${FIRST_ERROR} ]]; then
+    rm -f -- "${file}" || true
+  else
+    get_epoch_seconds now
+    sanitize_line "${FIRST_ERROR}"
+    write_state_file "${file}" "${now} ${SANITIZED_LINE}"$'\n' || true
+  fi
+}

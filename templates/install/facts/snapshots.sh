@@ -1,5 +1,7 @@
 # shellcheck shell=bash
-# The snapshot files on this host.
+# The snapshot files on this host. The backup directory may be remote, so only a detached child may look into it.
+
+readonly FAILED_SNAPSHOT_RECORD=snapshots/.failed-snapshot # below the state directory
 
 # Prints the text that identifies this member as the owner of a snapshot. File names alone cannot, because two clusters
 # that share a directory may use the same cluster and host names.
@@ -80,12 +82,21 @@ print_last_good_snapshot() {
   [[ -n ${newest} ]] && printf '%d %s' "${saved_at}" "${newest}"
 }
 
+# Prints when and why the last scheduled run has saved no snapshot, as the end of a sentence.
+# Returns: 1 if it has saved one, or has never run.
+read_scheduled_snapshot_failure() {
+  local text failed_at error
+  read -r -n 4096 text error 2> /dev/null < "${HOST_STATE_DIR}/${FAILED_SNAPSHOT_RECORD}" || return 1
+  parse_number failed_at "${text}" || return 1
+  printf 'at %s: %s' "$(iso_time "${failed_at}")" "${error}"
+}
+
 # Prints the directories in which a deleted database may be saved, in order of preference: those for snapshots, and then
 # one on each local disk. Other users must not be able to replace it, and it must outlast a reboot.
 list_rescue_dirs() {
   local mount_point
   printf '%s\n' "${HOST_STATE_DIR}/snapshots"
-  if [[ -n ${CONF[BACKUP_DIR]} && -d ${CONF[BACKUP_DIR]} ]] && is_backup_dir_shareable; then
+  if [[ -n ${CONF[BACKUP_DIR]} ]] && is_backup_dir_shareable; then
     printf '%s\n' "${CONF[BACKUP_DIR]}"
   fi
   while IFS= read -r mount_point; do

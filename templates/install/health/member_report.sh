@@ -46,7 +46,7 @@ print_role_facts() {
   printf '"isRejoining": %s,\n' "$(print_json_boolean read_rejoin_state)"
   printf '"wasRestartTried": %s,\n' "$(print_json_boolean was_restart_tried)"
   printf '"etcd": %s,\n' "$(print_etcd_facts)"
-  printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts "${databases[@]}" | join_json_items)"
+  printf '"snapshots": [\n%s\n],\n' "$(list_reachable_snapshot_facts "${databases[@]}" | join_json_items)"
   printf '"data": %s,\n' "$(cat <&"${data_fd}")"
   # The members are asked last. Otherwise, they would seem to lack the writes that have reached this WAL since.
   printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
@@ -207,6 +207,22 @@ print_position_fields() {
     && parse_number index "${JSON_FIELDS[raftappliedindex]-}"; then
     printf ', "revision": %d, "appliedIndex": %d' "${revision}" "${index}"
   fi
+}
+
+# Works like list_snapshot_facts, but leaves out the backup directory if that does not respond.
+# Globals: may clear CONF[BACKUP_DIR].
+list_reachable_snapshot_facts() {
+  local facts
+  local -a LIVENESS_PROBE=()
+  if [[ -n ${CONF[BACKUP_DIR]} ]] && ! is_path_blocked "${CONF[BACKUP_DIR]}"; then
+    LIVENESS_PROBE=(query_file_system "${CONF[BACKUP_DIR]}")
+    if facts=$(run_detached "${TRANSFER_TIME_LIMIT}" list_snapshot_facts "$@"); then
+      printf '%s' "${facts}"
+      return 0
+    fi
+  fi
+  CONF[BACKUP_DIR]=''
+  list_snapshot_facts "$@"
 }
 
 # Prints one line of JSON for each of the newest snapshots on this machine, oldest first.

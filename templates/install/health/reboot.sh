@@ -103,7 +103,7 @@ report_quorum_during_reboot() {
   elif [[ ${QUORUM_STATE} == @(lost|unknown) ]]; then
     fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   elif is_run_in_progress; then
-    fail_check "a bundle, a snapshot or maintenance is running on this host" "Wait for it to finish."
+    fail_check "a bundle or maintenance is running on this host" "Wait for it to finish."
   fi
   for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
     if [[ ${MEMBER_NAME_BY_ID[${id}]-${CONF[HOST]}} != "${CONF[HOST]}" ]] && has_recent_maintenance_date "${id}"; then

@@ -35,6 +35,10 @@ save_open_database() {
   parse_number size "$(stat -L -c %s -- "${OPEN_DATABASE}")" || true
   mapfile -t dirs < <(list_rescue_dirs)
   for dir in "${dirs[@]}"; do
+    if [[ ${dir} == "${CONF[BACKUP_DIR]}" ]] && is_backup_dir_shareable \
+      && { is_path_blocked "${dir}" || [[ ! -d ${dir} ]]; }; then
+      continue
+    fi
     file=${dir}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-rescued.db
     remove_stale_partial_snapshots "${dir}"
     # Other snapshots leave a reserve, but this may be the only copy of the data.

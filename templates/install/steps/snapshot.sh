@@ -57,7 +57,7 @@ take_snapshot() {
   local file usable_kib method
   choose_snapshot_file "$1" file
   require_snapshot_space "${file%/*}/" usable_kib
-  choose_snapshot_method method
+  choose_snapshot_method method "${file%/*}/"
   log_info "Taking a snapshot of ${CONF[HOST]} ..."
   if ! save_snapshot "${method}" "${file}" "$((usable_kib * 1024))"; then
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${file} was not written" \
@@ -86,16 +86,18 @@ choose_snapshot_file() {
 
 # Chooses how to read the database, and warns if the member has no leader. The methods are:
 #   etcdctl  Uses gRPC. It is the fastest for a large database, and the only one that works with authentication.
-#   gateway  Uses etcd's HTTP gateway. It needs no container, so it is faster for a small database.
+#   gateway  Uses etcd's HTTP gateway. It needs no container, so it is faster for a small database. It is also for any
+#            other file system than this host needs anyway. If that hangs, etcdctl cannot be killed and keeps its stream
+#            open, so that etcd's database grows with every write. Here, the writer holds no connection.
 #   file     Copies the database file, because an etcd that has had no leader since it started serves no clients.
-# Arguments: result variable.
+# Arguments: result variable; the directory of the snapshot.
 choose_snapshot_method() {
-  local _result=$1 _method=gateway _has_leader=yes _bytes _probe_status=0 _http_status
+  local _result=$1 _dir=$2 _method=gateway _has_leader=yes _bytes _probe_status=0 _http_status
   has_known_leader "${CONF[ADDRESS]}" || _has_leader=no
   _http_status=${HTTP_STATUS}
   if [[ ${_http_status} == 200 ]]; then
     parse_number _bytes "${JSON_FIELDS[dbsize]-}" || true
-    if ((_bytes >= ETCDCTL_SNAPSHOT_MIN_BYTES)); then
+    if ((_bytes >= ETCDCTL_SNAPSHOT_MIN_BYTES)) && is_on_essential_file_system "${_dir}"; then
       _method=etcdctl
     fi
   else
@@ -160,6 +162,13 @@ require_snapshot_space() {
     refuse "${problem}" "$(print_snapshot_alternatives)"
   fi
   printf -v "${result_variable}" '%d' "${free_kib}"
+}
+
+# Tests whether the given directory is on a file system without which the member cannot work.
+is_on_essential_file_system() {
+  local dir=$1
+  is_on_etcd_file_system "${dir}" \
+    || [[ $(stat -L -c ' %d ' -- / "${HOST_STATE_DIR}" 2> /dev/null) == *" $(stat -L -c %d -- "${dir}") "* ]]
 }
 
 # Tests whether the given directory is on the same file system as etcd's data directory or WAL.

@@ -5,15 +5,50 @@
 do_snapshot() {
   if [[ ${SCHEDULED} == yes && ${WITHOUT_WAL} == yes ]]; then
     die_usage "--scheduled cannot be combined with --without-wal, because it saves only the running member"
-  elif [[ -n ${BASE_SNAPSHOT} ]]; then
+  elif [[ ${SCHEDULED} == yes && -z ${BASE_SNAPSHOT} ]]; then
+    take_scheduled_snapshot
+  elif [[ -n ${SNAPSHOT_OUTPUT} ]]; then
+    run_snapshot_job "${SNAPSHOT_OUTPUT%/*}/" 0 take_manual_snapshot
+  else
+    take_manual_snapshot
+  fi
+}
+
+# Runs a function that writes a snapshot into a directory which may be remote, and exits if it fails. It is given up as
+# soon as that directory stops responding, because etcd cannot reuse any space while it is sending a snapshot.
+# Arguments: the directory; how many seconds the function may need beyond the snapshot itself; the function.
+run_snapshot_job() {
+  local dir=$1 extra_seconds job=$3 status=0
+  local -a LIVENESS_PROBE=(probe_snapshot_dir "${dir}")
+  parse_number extra_seconds "$2" || true
+  at_exit release_lock_of_child
+  # The limit allows for both methods of reading the database, and for the verification.
+  run_detached "$((3 * SNAPSHOT_TIMEOUT_SECONDS + extra_seconds))" start_snapshot_job "${job}" || status=$?
+  if ((status == TIMEOUT_STATUS)); then
+    if [[ ${SCHEDULED} == yes ]]; then
+      at_exit note_scheduled_snapshot_outcome
+    fi
+    fail "${dir} does not respond, so the snapshot was given up" "$(print_blocked_path_hint)" \
+      "To save a snapshot on this host instead, run: $(print_snapshot_command '')"
+  elif ((status != 0)); then
+    exit "${status}"
+  fi
+}
+
+# Calls a function with the error handling of a run, in the child process of run_snapshot_job.
+# Arguments: the function.
+start_snapshot_job() {
+  local job=$1
+  continue_run_in_child
+  "${job}"
+}
+
+# Takes a snapshot from the best source that this host has, or from the one that the options select.
+take_manual_snapshot() {
+  if [[ -n ${BASE_SNAPSHOT} ]]; then
     take_snapshot_onto_base
   elif [[ ${WITHOUT_WAL} == yes ]]; then
     take_snapshot_without_wal
-  elif [[ ${SCHEDULED} == yes ]]; then
-    require_target_host
-    [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
-    take_lock
-    take_scheduled_snapshot
   elif [[ -z ${DATA_DIR_OPTION} ]] && is_serving_snapshots; then
     take_snapshot "${SNAPSHOT_OUTPUT}"
   else
@@ -190,49 +225,4 @@ print_without_wal_hint() {
 # Tests whether etcd is running at this member's address, and the user has not selected other data with --data-dir.
 is_running_member_requested() {
   [[ -z ${DATA_DIR_OPTION} && -n $(list_etcd_pids) ]] && has_address "${CONF[ADDRESS]}"
-}
-
-# Takes a snapshot into the backup directory. Only after it succeeds, deletes the oldest ones beyond backup.keep.
-take_scheduled_snapshot() {
-  local file new_file
-  local -a snapshots=()
-  if [[ -z ${CONF[BACKUP_DIR]} ]]; then
-    die_usage "--scheduled requires a backup section in the specification"
-  fi
-  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
-    refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
-  fi
-  create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "cannot create the backup directory ${CONF[BACKUP_DIR]}"
-  new_file=${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db
-  take_snapshot "${new_file}"
-  if is_backup_dir_shareable; then
-    mark_snapshot_owner "${new_file}" || warn "cannot record the owner of ${new_file}"
-  fi
-  while IFS= read -r file; do
-    if ! is_unmarked_foreign_snapshot "${file}"; then
-      snapshots+=("${file}")
-    fi
-  done < <(list_scheduled_snapshots)
-  while ((${#snapshots[@]} > CONF[BACKUP_KEEP])); do
-    remove_old_snapshot "${snapshots[0]}"
-    snapshots=("${snapshots[@]:1}")
-  done
-  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]]; then
-    copy_snapshot_away "${new_file}"
-  fi
-}
-
-# Runs the program of backup.afterSnapshot on the snapshot that was just saved. Exits with EXIT_FAILED if that fails.
-# Arguments: the snapshot.
-copy_snapshot_away() {
-  local file=$1 state='the snapshot was kept'
-  # A slow transfer must not keep bundles and maintenance waiting.
-  release_lock
-  log_info "Running ${CONF[AFTER_SNAPSHOT]} ..."
-  if ! run_after_snapshot_program "${file}" "${SAVED_SNAPSHOT_CHECKSUM}"; then
-    [[ -f ${file} ]] || state="it has removed ${file}"
-    fail "${CONF[AFTER_SNAPSHOT]} ${AFTER_SNAPSHOT_ERROR}; ${state}" \
-      "$(print_after_snapshot_hint)" "$(print_snapshot_retry_hint)"
-  fi
-  forget_moved_snapshot "${file}"
 }

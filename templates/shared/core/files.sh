@@ -147,3 +147,8 @@ get_binary_checksum() {
   get_binary_checksums _checksum_by_file "${_file}"
   printf -v "${_result}" '%s' "${_checksum_by_file[${_file}]-}"
 }
+
+# Prints a path with its symbolic links resolved. It need not exist.
+resolve_path() {
+  readlink -m -- "$1"
+}

@@ -7,6 +7,7 @@ readonly EXIT_FAILED=13 EXIT_UNHEALTHY=14 EXIT_LOCKED=15
 CALLER_PWD=''    # the directory from which the bundle was started
 CALLER_TMPDIR='' # the caller's TMPDIR, where killed runs may have left unpacked bundles
 BUNDLE_FILE=''   # the path of the bundle, if its self-extracting stub started this script
+RUN_PID=$$       # the process that runs the exit handlers
 
 # Replaces the caller's environment and umask with fixed ones, after saving the few values that the installer needs.
 # Globals: sets CALLER_PWD, CALLER_TMPDIR and BUNDLE_FILE.
@@ -71,6 +72,19 @@ begin_run() {
   if [[ -n ${SUDO_USER-} ]] || ((EUID != 0)); then
     HINTS_NEED_SUDO=yes
   fi
+  install_traps
+}
+
+# Continues the run in a child process, which has exit handlers of its own. Call it first in that child.
+# Globals: resets RUN_PID and EXIT_HANDLERS.
+continue_run_in_child() {
+  RUN_PID=${BASHPID} EXIT_HANDLERS=()
+  set -e
+  install_traps
+}
+
+# Installs the handlers for the end of the run, for errors and for signals.
+install_traps() {
   trap on_exit EXIT
   trap on_error ERR
   trap 'on_signal 1' HUP
@@ -94,7 +108,7 @@ at_exit() {
 on_exit() {
   local status=$? index
   # A signal can also reach a child that was just forked. Only the main process may roll back.
-  [[ ${BASHPID} == "$$" ]] || exit "${status}"
+  [[ ${BASHPID} == "${RUN_PID}" ]] || exit "${status}"
   # If a signal interrupted `IFS= read`, that IFS is still in effect here.
   IFS=$' \t\n'
   trap '' HUP INT TERM
@@ -114,7 +128,7 @@ on_exit() {
 # Handles the ERR trap: reports the command that failed unexpectedly, and its location.
 on_error() {
   # A failure in a subshell also fails its parent, so only the main shell reports it.
-  ((BASH_SUBSHELL == 0)) || return 0
+  [[ ${BASHPID} == "${RUN_PID}" ]] || return 0
   log_error "unexpected: the command \`${BASH_COMMAND}\` failed in ${FUNCNAME[1]-main}, line ${BASH_LINENO[0]}"
 }
 

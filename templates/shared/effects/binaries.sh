@@ -85,7 +85,8 @@ explain_runtime_state_in_use() {
   local dir=$1 real_dir path
   real_dir=$(readlink -f -- "${dir}")
   for path in "${CONF[DATA_DIR]-}" "${CONF[BACKUP_DIR]-}"; do
-    if [[ -n ${path} && $(readlink -m -- "${path}")/ == "${real_dir}"/* ]]; then
+    [[ -n ${path} ]] || continue
+    if [[ $(run_detached "${PATH_READ_TIME_LIMIT}" resolve_path "${path}")/ == "${real_dir}"/* ]]; then
       printf 'it contains %s' "${path}"
       return 0
     fi

@@ -47,9 +47,20 @@ release_lock() {
   [[ ${HOLDS_HOST_LOCK} == yes ]] || return 0
   HOLDS_HOST_LOCK=no
   rm -f -- "${ROOT}/run/bundlegen/lock"
+  exec 9>&-
   rmdir -- "${ROOT}/run/bundlegen" 2> /dev/null || true
   if [[ ${CREATED_RUN_DIR} == yes ]]; then
     rmdir -- "${ROOT}/run" 2> /dev/null || true
+  fi
+}
+
+# Releases the lock if a child that this run has given up on still holds it. The next run then locks a new file.
+release_lock_of_child() {
+  local holder_pid=''
+  read -r holder_pid 2> /dev/null < "${ROOT}/run/bundlegen/lock" || true
+  if [[ ${holder_pid} == "$$" ]]; then
+    HOLDS_HOST_LOCK=yes
+    release_lock
   fi
 }
 

@@ -1,14 +1,14 @@
 # shellcheck shell=bash
 # Writing of the support report.
 
-# Writes standard input to a file that only root and the owner of its directory can read. It replaces no file other
-# than an earlier report.
-# Arguments: the file.
+# Writes a file that only root and the owner of its directory can read. It replaces no file other than an earlier
+# report.
+# Arguments: the file; its text, without the last newline.
 # Returns: 1 if the file was not written.
 write_support_report() {
-  local file=$1 staged_file=${1%/*}/.bundlegen-report.${BASHPID}
+  local file=$1 text=$2 staged_file=${1%/*}/.bundlegen-report.${BASHPID}
   # noclobber does not write through a symbolic link that another user has planted.
-  if (set -o noclobber && cat > "${staged_file}") 2> /dev/null \
+  if (set -o noclobber && printf '%s\n' "${text}" > "${staged_file}") 2> /dev/null \
     && give_to_directory_owner "${staged_file}" \
     && flush_paths "${staged_file}" \
     && can_write_support_report "${file}" \

@@ -72,12 +72,24 @@ print_report_host_state() {
   print_report_heading Mounts
   findmnt --list --output TARGET,SOURCE,FSTYPE,VFS-OPTIONS
   print_report_heading 'Disk space'
-  timeout 10 df --local --human-readable --output=target,size,used,avail,pcent,ipcent
+  run_detached "${PATH_READ_TIME_LIMIT}" print_local_disk_space || printf 'df has failed or is blocked\n'
   print_report_heading 'Memory and load'
   grep -E '^(MemTotal|MemAvailable|SwapTotal):' /proc/meminfo
   cat /proc/loadavg
   print_report_heading 'Listening ports'
   ss -l -t -n -p
+}
+
+# Prints the space on the local file systems. df takes some FUSE mounts for local ones.
+print_local_disk_space() {
+  local type
+  local -a options=(--local)
+  while read -r _ _ type _; do
+    if is_remote_file_system "${type}"; then
+      options+=("--exclude-type=${type}")
+    fi
+  done < /proc/self/mounts
+  df "${options[@]}" --human-readable --output=target,size,used,avail,pcent,ipcent
 }
 
 # Prints the most recent lines of the logs of kubelet and the container runtime.

@@ -5,7 +5,7 @@ declare -A METRIC_VALUES=() # Values by metric name, without the bundlegen_healt
 
 # Writes all metrics with a known value to METRICS_FILE in the Prometheus text format. A failure records a warning.
 write_health_metrics() {
-  local index name value metric type text=''
+  local index name value metric type status=0 text=''
   collect_summary_metrics
   for ((index = 0; index < ${#METRIC_DESCRIPTIONS[@]}; index += 2)); do
     name=${METRIC_DESCRIPTIONS[index]}
@@ -20,8 +20,12 @@ write_health_metrics() {
     text+="# TYPE ${metric} ${type}"$'\n'
     text+="${metric}{cluster=\"${CONF[CLUSTER]}\",host=\"${CONF[HOST]}\"} ${value}"$'\n'
   done
-  if ! write_state_file "${METRICS_FILE}" "${text}"; then
-    # Records the "metrics" verdict, which warns if the file for node-exporter cannot be written.
+  run_detached "${PATH_READ_TIME_LIMIT}" write_state_file "${METRICS_FILE}" "${text}" || status=$?
+  # Records the "metrics" verdict, which warns if the file for node-exporter cannot be written.
+  if ((status == TIMEOUT_STATUS)); then
+    record_verdict metrics warning "cannot write ${METRICS_FILE}, because its directory does not respond" \
+      "$(print_blocked_path_hint)"
+  elif ((status != 0)); then
     record_verdict metrics warning "cannot write ${METRICS_FILE}" \
       "Create its directory, or choose another file with --metrics."
   fi

@@ -35,10 +35,10 @@ write_back_receipts() {
   elif ! is_refused_run; then
     return 0
   fi
-  if (enter_carried_receipts_dir && copy_receipts_here) 2> /dev/null; then
+  if run_detached "${PATH_WRITE_TIME_LIMIT}" copy_receipts_to_drive 2> /dev/null; then
     log_info "Copied the receipts to ${dir}. Take them to the workstation."
   else
-    warn "cannot write the receipts to ${dir}; the drive may be read-only, full or disconnected" "${hint}"
+    warn "cannot write the receipts to ${dir}; the drive may be read-only, full, disconnected or hanging" "${hint}"
   fi
   # Many hints only say to run the bundle again.
   if ((RUN_EXIT_STATUS != 0)) && ! is_report_script; then
@@ -47,10 +47,12 @@ write_back_receipts() {
   fi
 }
 
-# Writes all receipts of this host to the current directory, because the workstation may lack earlier ones too.
+# Writes all receipts of this host to the drive, because the workstation may lack earlier ones too. Call it in a
+# subshell.
 # Returns: 1 on failure.
-copy_receipts_here() {
+copy_receipts_to_drive() {
   local file text
+  enter_carried_receipts_dir || return 1
   for file in "${HOST_STATE_DIR}"/receipts/*.json; do
     [[ -f ${file} ]] || continue
     read_text "${file}" text

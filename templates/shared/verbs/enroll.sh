@@ -14,7 +14,8 @@ do_enroll() {
   else
     log_info "Generating spare keys for ${CONF[HOST]}, in case the recovery needs them. No key is replaced."
   fi
-  if [[ -e ${file} ]] || [[ -d ${HOST_STATE_DIR}/keys && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+  if run_detached "${PATH_READ_TIME_LIMIT}" test -e "${file}" \
+    || [[ -d ${HOST_STATE_DIR}/keys && ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     has_earlier_keys=yes
   fi
   # The openssl check needs one of the keys, and the tools check explains why there may be none.
@@ -29,8 +30,8 @@ do_enroll() {
   if [[ ${VERB} == enroll ]]; then
     establish_signer
   fi
-  if ! write_carried_file "${file}" "$(print_enrollment_json)"$'\n'; then
-    fail "cannot write ${file}" "Make sure that its directory is writable and has free space, then try again."
+  if ! run_detached "${PATH_WRITE_TIME_LIMIT}" write_carried_file "${file}" "$(print_enrollment_json)"$'\n'; then
+    fail "cannot write ${file}" "Make sure that its directory responds, is writable and has free space, then try again."
   fi
   if ((FAILED_CHECK_COUNT > 0)); then
     warn "this host is not ready for its bundle yet" \

@@ -87,7 +87,7 @@ set_option_value() {
       if [[ ${given} != /* ]]; then
         value=${CALLER_PWD}/${given}
       fi
-      if [[ ! -f ${value} || ! -r ${value} ]]; then
+      if is_path_blocked "${value}" || [[ ! -f ${value} || ! -r ${value} ]]; then
         valid_form='a readable file'
       fi
       ;;

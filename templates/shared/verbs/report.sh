@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # The `report` verb, which describes any machine for `bundlegen diagnose`, and the writing of a report.
 
+readonly INSTALLED_HEALTH_TIME_LIMIT=180 # That of release 0.9 or earlier can wait for a share forever.
+
 REPORT_FILE='' # health --report: the report to write
 
 # Implements `report`. If the hosts generate their keys, it also enrolls the machine, which saves a second visit. Like
@@ -8,6 +10,7 @@ REPORT_FILE='' # health --report: the report to write
 # Globals: sets REPORT_FILE.
 do_report() {
   local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health facts_fd
+  local status=0
   # report.run sets this to `named` for --host, and to `unknown` if it cannot tell which host the machine is.
   if [[ ${BUNDLEGEN_HOST_CHOICE-} == unknown ]]; then
     host='' name=unknown
@@ -35,16 +38,35 @@ do_report() {
   health="No bundle of ${CONF[CLUSTER]} is installed."
   if [[ -f ${installer} ]]; then
     log_info "Checking the health of this host ..."
-    health=$(run_installed_health_check "${installer}") || true
+    health=$(run_detached "${INSTALLED_HEALTH_TIME_LIMIT}" run_installed_health_check "${installer}") || status=$?
+    if ((status == TIMEOUT_STATUS)); then
+      report_unfinished_health_check
+      health=$(print_verdicts)
+    fi
   fi
   save_support_report "${host}" "${health}" "$(cat <&"${facts_fd}")"
   exec {facts_fd}<&-
   log_info "Take it to the workstation, and add its path there to: bundlegen diagnose cluster.yaml"
 }
 
+# Records the "health" verdict, which warns if the installed health check does not finish, and names the configured
+# paths that do not respond. It appears only in a report.
+report_unfinished_health_check() {
+  local key path problem="the installed health check did not finish within ${INSTALLED_HEALTH_TIME_LIMIT} s"
+  for key in BACKUP_DIR AFTER_SNAPSHOT; do
+    if path=$(installed_conf_value "${key}") && [[ -n ${path} ]] && is_path_blocked "${path}"; then
+      problem+="; ${path} does not respond"
+    fi
+  done
+  clear_verdicts
+  warn_not_checked health "${problem}" "$(print_blocked_path_hint)"
+}
+
 # Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
 require_usable_report_file() {
-  if [[ ! -d ${REPORT_FILE%/*}/ ]]; then
+  if is_path_blocked "${REPORT_FILE%/*}/"; then
+    fail "cannot write ${REPORT_FILE}" "Choose a file system that responds, such as /run."
+  elif [[ ! -d ${REPORT_FILE%/*}/ ]]; then
     die_usage "--report: the directory ${REPORT_FILE%/*} does not exist"
   fi
   if ! can_write_support_report "${REPORT_FILE}"; then
@@ -56,11 +78,12 @@ require_usable_report_file() {
 # Arguments: the host that the machine is taken for, or an empty string; the output of the health check; optionally
 #   the output of print_machine_facts.
 save_support_report() {
-  local host=$1 health=$2 facts
+  local host=$1 health=$2 facts text
   facts=${3:-$(print_machine_facts "${host}" 2> /dev/null || true)}
-  if ! print_support_report "${host}" "${health}" "${facts}" | write_support_report "${REPORT_FILE}"; then
+  if ! text=$(print_support_report "${host}" "${health}" "${facts}") \
+    || ! run_detached "${PATH_WRITE_TIME_LIMIT}" write_support_report "${REPORT_FILE}" "${text}"; then
     fail "cannot write ${REPORT_FILE}" \
-      "Choose a file system that is writable and has free space, such as /run."
+      "Choose a file system that responds, is writable and has free space, such as /run."
   fi
   log_info "Wrote ${REPORT_FILE}. It contains host names and addresses, but no private keys and no data from etcd."
 }

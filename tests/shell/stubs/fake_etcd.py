@@ -180,6 +180,9 @@ class Handler(socketserver.StreamRequestHandler):
             self.reply(400, AUTH_REFUSAL)
         elif self.path == "/v3/auth/role/list" and setting("roles"):
             self.reply(200, json.dumps({"roles": setting("roles").split()}))
+        elif self.path == "/v3/kv/range" and b'"key":"AA=="' in body:
+            has_read = mode() not in ("waiting", "mute", "lagging")
+            self.reply(*((200, '{"header":{}}') if has_read else (503, '{"message":"etcdserver: request timed out"}')))
         elif self.path == "/v3/cluster/member/list":
             # A peer returns the member list only if the test has provided one.
             self.reply(*((200, members()) if not PEER_DIR or (STUB / "members").exists() else (503, "")))

@@ -7,13 +7,47 @@ readonly SEARCH_TIME_LIMIT=20 SEARCH_DEPTH=9 REPORT_ARCHIVE_COUNT=3
 # aside. A line break in a path is printed as the byte 1.
 # Arguments: the test, as arguments of find.
 find_local_files() {
-  local dir
-  local -a skipped=(-name '*.bundlegen-*' -o -fstype nfs -o -fstype nfs4 -o -fstype cifs -o -fstype autofs)
+  run_detached "$((2 * SEARCH_TIME_LIMIT))" search_local_file_systems "$@"
+}
+
+# Does the work of find_local_files, which can block on a disk that hangs.
+# Arguments: the test, as arguments of find.
+search_local_file_systems() {
+  local dir mount_point type
+  local -a skipped=(-name '*.bundlegen-*') remote_mounts=() roots
   for dir in /dev /proc /run /sys /usr; do
-    skipped+=(-o -path "${dir}")
+    skipped+=(-o -path "${dir}" -o -path "${dir}/*")
   done
-  timeout "${SEARCH_TIME_LIMIT}" find / -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
+  while read -r _ mount_point type _; do
+    if [[ ${mount_point} != @(/|/dev/*|/proc/*|/run/*|/sys/*|/usr/*) ]] && is_remote_file_system "${type}"; then
+      printf -v mount_point %b "${mount_point//\\/\\0}"
+      remote_mounts+=("${mount_point}")
+    fi
+  done < /proc/self/mounts
+  mapfile -d '' -t roots < <(list_search_roots / "${remote_mounts[@]}")
+  timeout "${SEARCH_TIME_LIMIT}" find "${roots[@]}" -maxdepth "${SEARCH_DEPTH}" \( "${skipped[@]}" \) -prune \
     -o "$@" -type f -printf '%T@ %s %p\0' 2> /dev/null | tr '\n\0' '\001\n'
+}
+
+# Prints paths that together cover a tree except for some mounts, each followed by a null byte. find cannot skip such a
+# mount by itself, because it examines every directory before it prunes it.
+# Arguments: the top of the tree; the mount points.
+list_search_roots() {
+  local path=$1 mount_point entry holds_mount=no
+  for mount_point in "${@:2}"; do
+    if [[ ${mount_point} == "${path}" ]]; then
+      return 0
+    elif [[ ${mount_point} == "${path%/}"/* ]]; then
+      holds_mount=yes
+    fi
+  done
+  if [[ ${holds_mount} == no ]]; then
+    printf '%s\0' "${path}"
+    return 0
+  fi
+  for entry in "${path%/}"/{*,.[!.]*}; do
+    list_search_roots "${entry}" "${@:2}"
+  done
 }
 
 # Prints a path with \xHH in place of each unusual byte, so that a report can name any file exactly.

@@ -1,0 +1,87 @@
+# shellcheck shell=bash
+# The scheduled snapshot, which bundlegen-snapshot.timer takes with `snapshot --scheduled`.
+
+readonly CURRENT_DATA_ATTEMPTS=5 # How often to ask the member for a read, because an election fails one.
+
+# Takes a snapshot into the backup directory, unless a bundle or maintenance is running.
+take_scheduled_snapshot() {
+  require_target_host
+  [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
+  if [[ -z ${CONF[BACKUP_DIR]} ]]; then
+    die_usage "--scheduled requires a backup section in the specification"
+  fi
+  # A snapshot changes nothing that the lock protects, and a slow share must not keep bundles waiting.
+  take_lock
+  release_lock
+  run_snapshot_job "${CONF[BACKUP_DIR]}" "${CONF[AFTER_SNAPSHOT_SECONDS]}" save_scheduled_snapshot
+}
+
+# Saves a current snapshot. Only after that succeeds, deletes the oldest ones beyond backup.keep, and copies it away.
+save_scheduled_snapshot() {
+  local file
+  at_exit note_scheduled_snapshot_outcome
+  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
+    refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
+  fi
+  create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "cannot create the backup directory ${CONF[BACKUP_DIR]}"
+  require_current_data
+  file=${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db
+  take_snapshot "${file}"
+  note_scheduled_snapshot_outcome
+  if is_backup_dir_shareable; then
+    mark_snapshot_owner "${file}" || warn "cannot record the owner of ${file}"
+  fi
+  remove_surplus_snapshots
+  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]]; then
+    copy_snapshot_away "${file}"
+  fi
+}
+
+# Exits with EXIT_UNHEALTHY unless the local member proves that it has every acknowledged write. Knowing a leader is no
+# proof, because a member can lag far behind it.
+require_current_data() {
+  local attempt
+  for ((attempt = 1; attempt <= CURRENT_DATA_ATTEMPTS; attempt++)); do
+    if ((attempt > 1)); then
+      sleep 2
+    fi
+    if has_current_data "${CONF[ADDRESS]}"; then
+      return 0
+    fi
+    # With authentication, the gateway refuses every request, but etcdctl works.
+    if is_authentication_refusal && run_etcdctl none '' get health > /dev/null 2>&1; then
+      return 0
+    fi
+  done
+  die "${EXIT_UNHEALTHY}" "this member does not answer a read, so its data may be stale and no snapshot was taken" \
+    "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster" \
+    "To save its data anyway, outside the backups, run: $(print_snapshot_command '')"
+}
+
+# Deletes the oldest scheduled snapshots of this machine beyond backup.keep.
+remove_surplus_snapshots() {
+  local file
+  local -a snapshots=()
+  while IFS= read -r file; do
+    if ! is_unmarked_foreign_snapshot "${file}"; then
+      snapshots+=("${file}")
+    fi
+  done < <(list_scheduled_snapshots)
+  while ((${#snapshots[@]} > CONF[BACKUP_KEEP])); do
+    remove_old_snapshot "${snapshots[0]}"
+    snapshots=("${snapshots[@]:1}")
+  done
+}
+
+# Runs the program of backup.afterSnapshot on the snapshot that was just saved. Exits with EXIT_FAILED if that fails.
+# Arguments: the snapshot.
+copy_snapshot_away() {
+  local file=$1 state='the snapshot was kept'
+  log_info "Running ${CONF[AFTER_SNAPSHOT]} ..."
+  if ! run_after_snapshot_program "${file}" "${SAVED_SNAPSHOT_CHECKSUM}"; then
+    [[ -f ${file} ]] || state="it has removed ${file}"
+    fail "${CONF[AFTER_SNAPSHOT]} ${AFTER_SNAPSHOT_ERROR}; ${state}" \
+      "$(print_after_snapshot_hint "${AFTER_SNAPSHOT_ERROR}")" "$(print_snapshot_retry_hint)"
+  fi
+  forget_moved_snapshot "${file}"
+}
