@@ -23,6 +23,7 @@ from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.status.contradictions import list_clock_warnings
 from bundlegen.status.store_evidence import list_ledger_warnings
+from bundlegen.status.unsafe_installer import list_unsafe_installer_warnings
 from bundlegen.store import external_ca, history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.passphrases import MissingPassphraseError
@@ -43,7 +44,7 @@ class ChangePreview(NamedTuple):
         base: The base bundle, if it was requested.
         issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
             only the history of the store is available.
-        warnings: The warnings that the build would print.
+        warnings: The warnings that the build would print, and the one about an unsafe installer on the hosts.
     """
 
     plan: Plan
@@ -100,6 +101,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *(lapses.warn_about_lapses(plan, lapsed) if lapsed else ()),
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),
+            *list_unsafe_installer_warnings(history),
             *review_snapshot(plan, history, settings.snapshot).warnings,
         ),
     )

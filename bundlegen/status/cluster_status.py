@@ -26,6 +26,7 @@ from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.status import contradictions
 from bundlegen.status.open_steps import find_open_cluster_steps
 from bundlegen.status.store_evidence import list_ledger_warnings, list_missing_file_warnings
+from bundlegen.status.unsafe_installer import list_unsafe_installer_warnings
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
@@ -81,6 +82,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         warnings += (
             *list_missing_file_warnings(store, history),
             *map(UrgentWarning, list_cancellation_warnings(history)),
+            *list_unsafe_installer_warnings(history),
         )
     if fork := ChangeGraph(history).find_fork():
         # Only the changes that both sides share are certain.
