@@ -21,11 +21,13 @@ from tests.support.e2e.shutdown import shut_down
 
 DATABASE_MIB = int(os.environ.get("BUNDLEGEN_BENCH_DEFRAGMENTATION_MIB", "1024"))
 SETTLE_SECONDS = 3  # Long enough for an election, so that the client sees the end of a stall.
-REBOOT_GOAL, OPERATION_GOAL = 0.05, 1.0
+REBOOT_GOAL, OPERATION_GOAL, HEALTH_GOAL = 0.05, 1.0, 0.1
 
 POWER_CUT = "The leader loses power"
 REBOOTS = ("The leader reboots", "A follower reboots")
 DEFRAGMENTATION = f"A defragmentation of {DATABASE_MIB} MiB"
+HEALTH_CHECK = f"A routine health check of {DATABASE_MIB} MiB"
+FULL_HASH = "The same with --full-hash"
 API_RESTART = "The only API server restarts for a new CA or other members"
 
 Steps = Iterator[tuple[str, Callable[[], object]]]
@@ -85,6 +87,13 @@ def add_and_remove(site: Site) -> Steps:
     site.session.discard([leader])
 
 
+def check_health(site: Site) -> Steps:
+    site.fill_database(DATABASE_MIB)
+    site.compact_twice()
+    yield HEALTH_CHECK, site.check_health
+    yield FULL_HASH, partial(site.check_health, "--full-hash")
+
+
 def defragment(site: Site) -> Steps:
     site.fill_database(DATABASE_MIB)
     yield DEFRAGMENTATION, site.defragment
@@ -98,6 +107,7 @@ OPERATIONS: dict[str, Callable[[Site], Steps]] = {
     "ca": rotate_ca,
     "upgrade": upgrade,
     "members": add_and_remove,
+    "health": check_health,
     "defragmentation": defragment,
 }
 SIDES = {"bundlegen": Site, "by-hand": ManualSite}
@@ -157,6 +167,8 @@ def print_ratios(rows: dict[str, Delays]) -> None:
     for row, delays in rows.items():
         if row in REBOOTS:
             print(f"  {row}: event delay {delays.event / cut.event:.3f} of the power cut's (goal {REBOOT_GOAL})")
-        if row not in (POWER_CUT, DEFRAGMENTATION, API_RESTART):
+        if row == HEALTH_CHECK:
+            print(f"  {row}: longest write {delays.write / cut.stall:.3f} of that stall (goal {HEALTH_GOAL})")
+        elif row not in (POWER_CUT, DEFRAGMENTATION, FULL_HASH, API_RESTART):
             ratio = max(delays.write, delays.event) / cut.stall
             print(f"  {row}: longest delay {ratio:.2f} of that stall (goal {OPERATION_GOAL})", flush=True)

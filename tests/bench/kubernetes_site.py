@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import os
+import re
 from functools import partial
 from pathlib import Path
 
@@ -45,7 +46,7 @@ class Site:
     def __init__(self, session: Session, programs: Binaries, directory: Path) -> None:
         """Boot the hosts, install the members, and initialize the control plane."""
         directory.mkdir()
-        self.session, self._programs = session, programs
+        self.session, self._programs, self._is_filled = session, programs, False
         self.etcd_settings = {"imageTag": OLD_TAG, "extraArgs": {"quota-backend-bytes": str(8 << 30)}}
         self.cluster = BuiltCluster.make(
             directory,
@@ -97,12 +98,28 @@ class Site:
         wait_until(lambda: self.control_plane.exec(ready, check=False).returncode == 0, timeout=300)
 
     def fill_database(self, mib: int) -> None:
-        """Add keys of the size of a large Kubernetes object, outside of the API server's prefix."""
+        """Add keys of the size of a large Kubernetes object, outside of the API server's prefix, unless it has them."""
+        if self._is_filled:
+            return
+        self._is_filled = True
         host, value = next(iter(self.members.values())), base64.b64encode(os.urandom(_OBJECT_BYTES * 3 // 4)).decode()
         puts = "".join(f"put filler/NUMBER/{index} {value}\n" for index in range(_OBJECTS_IN_MIB))
         host.write("/root/transaction", f"\n{puts}\n\n")
         write = f'sed "s|/NUMBER/|/$number/|" /root/transaction | {ETCDCTL} txn > /dev/null'
         run_script(host, f"for number in $(seq {mib}); do {write}; done", timeout=3600)
+
+    def compact_twice(self) -> None:
+        """Leave the members as ten minutes of the API server's regular compactions do."""
+        revision = f"$({ETCDCTL} put filler/tick '' -w fields | sed -n 's/^\"Revision\" : //p')"
+        for _ in range(2):
+            run_script(next(iter(self.members.values())), f"{ETCDCTL} compact --physical {revision}", timeout=900)
+            wait_until(lambda: len({find_last_compaction(host) for host in self.members.values()}) == 1, timeout=900)
+
+    def check_health(self, *options: str) -> None:
+        """Run the check of a record's last step on every member, and require that it has compared the data."""
+        for host in self.members.values():
+            report = host.exec([layout.HEALTH_COMMAND, "--cluster", *options], timeout=300).stdout
+            assert re.search(r"ok +hash +all responding members", report), report
 
     def install_certificates(self, change: BuiltCluster) -> None:
         """Install a change that restarts nothing."""
@@ -188,6 +205,9 @@ class ManualSite(Site):
         edit = f"sed -E 's|(--etcd-servers=).*|\\1{endpoints}|' {API_MANIFEST} > /root/api.yaml"
         self.restart_api_server(f"{edit}; mv /root/api.yaml {API_MANIFEST}")
 
+    def check_health(self, *options: str) -> None:
+        run_script(self.list_leader_last()[0], f"{ETCDCTL} endpoint {'hashkv' if options else 'health'} --cluster")
+
     def defragment(self) -> None:
         for host in self.list_leader_last():
             run_script(host, f"{ETCDCTL} defrag; {_WAIT_FOR_MEMBER}", timeout=1000)
@@ -199,6 +219,12 @@ class ManualSite(Site):
 
 def get_address(host: Host) -> str:
     return host.spec.addresses[0].partition("/")[0]
+
+
+def find_last_compaction(host: Host) -> int:
+    """Return the revision of the last compaction that a member has finished."""
+    logs = "".join(log.read_text() for log in sorted(host.path("/var/log/pods").glob("*/etcd/*.log")))
+    return max(map(int, re.findall(r'"finished scheduled compaction","compact-revision":(\d+)', logs)), default=0)
 
 
 def run_script(host: Host, script: str, timeout: float = 400) -> None:
