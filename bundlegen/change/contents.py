@@ -13,6 +13,7 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import install_script
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
+from bundlegen.bundle.member import etcd_image
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
@@ -208,6 +209,7 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         **derived_fields,
         format=1,
         after=None if plan.prior_history.latest is None else plan.prior_history.latest.name,
+        etcd_image_before=etcd_image(plan.previous_cluster) if plan.previous_cluster else "",
         members_before=_build_previous_member_records(plan),
         members=builder.build_member_records(plan.cluster, bootstrap_settings_by_member(plan.members)),
         differences=tuple(SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences),

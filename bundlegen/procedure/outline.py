@@ -65,6 +65,8 @@ class Outline:
 
     Attributes:
         snapshot: The SHA-256 of the snapshot to restore, if known.
+        previous_kubernetes_version: The version before the change. For the first change, it is the same.
+        previous_etcd_tag: The tag of the etcd image before the change, or empty for the first change.
         hosts: The hosts that have a bundle, in order of execution.
         members_before: The members before the change, including former members that may still be running.
         endpoints: The client URLs of the members after the change.
@@ -85,6 +87,9 @@ class Outline:
     moves_in: bool
     snapshot: str
     kubernetes_version: str
+    previous_kubernetes_version: str
+    etcd_tag: str
+    previous_etcd_tag: str
     client_port: int
     peer_port: int
     data_dir: str
@@ -135,6 +140,11 @@ class Outline:
         """Whether the members have other addresses after the change than before."""
         return {member.address for member in self.members} != {member.address for member in self.members_before}
 
+    @property
+    def upgrades_packages(self) -> bool:
+        """Whether the operator has to install a new kubelet and kubeadm on the members."""
+        return "kubernetesVersion" in self.edited_fields and not all(host.has_binaries for host in self.member_hosts)
+
     def was_member(self, host: OutlineHost) -> bool:
         """Return whether a previous member had the name and the address of ``host``."""
         return OutlineHost(host.name, host.address) in self.members_before
@@ -166,6 +176,7 @@ def outline_record(change: ChangeRecord) -> Outline:
     """Return the outline of a change that was built."""
     compared_hosts = change.compared_with.hosts if change.compared_with and change.after else ()
     replaced_files = {host.name: frozenset(file.path for file in host.files) for host in compared_hosts}
+    old_values = {edit.field: edit.old for edit in change.differences}
     return Outline(
         cluster=change.cluster,
         operation=change.operation,
@@ -173,6 +184,9 @@ def outline_record(change: ChangeRecord) -> Outline:
         moves_in=change.moves_in,
         snapshot=change.snapshot,
         kubernetes_version=change.kubernetes_version,
+        previous_kubernetes_version=old_values.get("kubernetesVersion", change.kubernetes_version),
+        etcd_tag=_extract_tag(change.etcd_image),
+        previous_etcd_tag=_extract_tag(change.etcd_image_before),
         client_port=change.ports.client,
         peer_port=change.ports.peer,
         data_dir=change.data_dir,
@@ -192,6 +206,10 @@ def outline_record(change: ChangeRecord) -> Outline:
         image_parts=tuple(part.name for part in change.images.parts) if change.images else (),
         payload_file=change.payload.file if change.payload else "",
     )
+
+
+def _extract_tag(image: str) -> str:
+    return image.rpartition("/")[2].partition(":")[2]
 
 
 def _outline_host(host: RecordHost, replaced_files: frozenset[str]) -> BundleHost:

@@ -11,6 +11,7 @@ from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight
 from bundlegen.procedure.rollback import roll_back, roll_back_with_bundles
 from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, do_on_hosts, make_optional, run_bundles, wait_for_members
+from bundlegen.procedure.way_back import roll_back_upgrade
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.formatting import quorum_size
 from bundlegen.record.procedure import Procedure, Step
@@ -60,7 +61,7 @@ def list_upgrade_steps(change: Outline) -> Procedure:
     """Return the procedure that installs new versions."""
     note = "Upgrade the leader last; a bundle's `-- preflight` reports which member it is. Do not skip any host."
     preflight_note = ""
-    if "kubernetesVersion" in change.edited_fields and not all(host.has_binaries for host in change.member_hosts):
+    if change.upgrades_packages:
         note += (
             f" Immediately before a host runs its bundle, install kubelet and kubeadm {change.kubernetes_version} "
             "there, and wait until the member is healthy again. Never do this on two hosts at once, because a kubelet "
@@ -68,7 +69,7 @@ def list_upgrade_steps(change: Outline) -> Procedure:
         )
         preflight_note = "The checks fail while kubeadm is too old, so repeat them after you upgrade it on the host."
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
-    return _assemble(change, steps, preflight_note=preflight_note)
+    return _assemble(change, steps, preflight_note=preflight_note, rollback=roll_back_upgrade(change))
 
 
 def list_renew_steps(change: Outline) -> Procedure:

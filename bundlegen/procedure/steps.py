@@ -124,7 +124,7 @@ def expect_line(line: str) -> tuple[str, ...]:
 
 
 def wait_for_members(
-    change: Outline, hosts: Sequence[OutlineHost], description: str = "Check the health of the cluster."
+    change: Outline, hosts: Sequence[OutlineHost], description: str = "Check the health of the cluster.", note: str = ""
 ) -> list[Step]:
     """Return the step in which ``hosts`` check that all members are healthy."""
     return do_on_hosts(
@@ -132,6 +132,7 @@ def wait_for_members(
         description,
         f"{layout.HEALTH_COMMAND} --cluster --wait 60",
         kind="wait-for-members",
+        note=note,
         parallel=True,
         expected_output=(WILDCARD, f"The cluster {change.cluster} is healthy: all members answer."),
     )

@@ -252,6 +252,9 @@ class ChangeRecord(RecordModel):
     kubernetes_version: str
     manifest: Literal["kubeadm", "rendered"]
     etcd_image: str
+    etcd_image_before: str = Field(
+        default="", description="the etcd image before the change; empty for the first change, and before 0.10"
+    )
     ca_key_host: str | None = Field(description="the host whose bundle contains the CA key, or null")
     ports: RecordPorts
     data_dir: str

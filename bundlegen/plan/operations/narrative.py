@@ -15,6 +15,8 @@ from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
+from bundlegen.procedure.outline import outline_record
+from bundlegen.procedure.way_back import find_downgrade_target
 from bundlegen.record.address_change import describe_address_change
 from bundlegen.record.blocks import parse_blocks
 from bundlegen.record.difference_subject import CertificateField, parse_subject
@@ -28,6 +30,7 @@ from bundlegen.system.text import format_timestamp, pluralize
 _TEMPLATE_GLOBALS: Final = {
     "client_base_name": API_SERVER_CLIENT_BASE_NAME,
     "effect_descriptions": EFFECT_DESCRIPTIONS,
+    "find_downgrade_target": lambda change: find_downgrade_target(outline_record(change)),
     "format_snapshot_time": format_time,
     "format_timestamp": format_timestamp,
     "join_with_and": join_with_and,

@@ -44,8 +44,8 @@ def find_upgrade_blockers(before: Cluster, after: Cluster, alternative: str = ""
         message = f"etcd would be downgraded ({tags}), which is not supported"
         hint = (
             f"keep etcd.imageTag: {before.etcd_tag}; to undo an upgrade, follow the rollback plan in its record, which "
-            "keeps the data while a member has the earlier version, and at any time from etcd 3.6; failing that, "
-            f"restore a snapshot that was taken before it: {Command('restore', SPEC, '--snapshot', 'FILE')}"
+            "keeps all writes; failing that, restore a snapshot that was taken before it: "
+            f"{Command('restore', SPEC, '--snapshot', 'FILE')}"
         )
     elif new_major != major or new_minor > minor + 1:
         message = f"etcd would skip a minor version ({tags}) and fail to start"
