@@ -157,10 +157,11 @@ def test_air_gap_guide_produces_a_healthy_cluster(
                 host.exec(["bash", "-euc", f"cd {shlex.quote(str(Path(bundle_path).parent))}\n{commands}"], timeout=400)
     leader_host, follower_id = find_leader_and_follower(hosts)
     # The manual says that a downgrade needs etcd 3.6, which the tests have only if you give them its image.
-    can_downgrade = "API version: 3.5" not in leader_host.exec(["bundlegen-etcdctl", "version"]).stdout
+    minor = int(leader_host.exec(["bundlegen-etcdctl", "version"]).stdout.rpartition("API version: 3.")[2])
     for command in manual.inline_commands_for("etcdctl"):
-        if can_downgrade or " downgrade " not in command:
-            leader_host.exec(["bash", "-euc", command.replace(" ID", f" {follower_id:x}")])
+        if minor >= 6 or " downgrade " not in command:
+            adapted = command.replace(" ID", f" {follower_id:x}").replace("enable 3.6", f"enable 3.{minor - 1}")
+            leader_host.exec(["bash", "-euc", adapted])
 
 
 def find_leader_and_follower(hosts: list[Host]) -> tuple[Host, int]:

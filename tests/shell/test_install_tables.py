@@ -286,7 +286,7 @@ def test_upgrade_moves_up_by_at_most_one_minor_version_from_a_recent_patch():
 
 def test_upgrade_waits_for_alarms_downgrades_and_v2_requests():
     setup = """
-    given is_etcd_restart_needed fetch_etcd_status; prints find_last_v2_request 16
+    given is_etcd_restart_needed; without is_downgrade_enabled; prints find_last_v2_request 16
     files data/member/snap/0000000000000002-0000000000000010.snap
     ETCD_CLUSTER_VERSION=3.5.0 CONF[ETCD_IMAGE]=etcd:3.6.5-0
     """
@@ -294,7 +294,7 @@ def test_upgrade_waits_for_alarms_downgrades_and_v2_requests():
         "": "ok",
         "without has_no_alarm": "refused",
         "down m1 m2; only_for 10.0.0.3 has_no_alarm": "ok",
-        "JSON_FIELDS[downgradeinfo.enabled]=true": "refused",
+        "given is_downgrade_enabled": "refused",
         "prints find_last_v2_request 17": "refused",
         "prints find_last_v2_request 17; ETCD_CLUSTER_VERSION=3.6.0": "ok",
     }

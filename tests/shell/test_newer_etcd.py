@@ -54,7 +54,9 @@ def test_add_retries_after_an_error_without_the_error_field(beside_two):
     host.set_stub("members", member_list_json())
     host.set_stub("refuse-add", "14 etcdserver: unhealthy cluster\n")
     host.set_stub("refuse-promote", "9 etcdserver: can only promote a learner member which is in sync with leader\n")
-    host.expect_exit(0, add_payload())
+    image = f"registry.k8s.io/etcd:{RELEASES[0]}-0"
+    host.set_stub("images", f"{host.read_stub('images')}{image}\n")
+    host.expect_exit(0, add_payload(conf={"ETCD_IMAGE": image, "ETCD_IMAGE_EXACT": "yes"}))
     assert read_member_names(host) == {*THREE_MEMBERS}
     host.expect_exit(0, remove_payload("infra0", name="3-remove"), "--no-snapshot")
     assert read_member_names(host) == {*PEER_NAMES}

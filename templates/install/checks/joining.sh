@@ -91,10 +91,67 @@ can_add_member() {
   is_cluster_stable "${address_var}" "${OTHER_MEMBERS[@]}"
 }
 
+# Succeeds unless the other listed members report that etcd would reject a new member on this host. It does so during a
+# downgrade, and if the member is older than the cluster version (etcd server/etcdserver/cluster_util.go,
+# allowedVersionRange). The member list must be loaded.
+# Arguments: the etcd image of the new member.
+# Globals: on failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+would_etcd_admit() {
+  local image=$1 id member version other_version cluster_version='' newer_count=0
+  local -a others=()
+  for id in "${MEMBER_IDS[@]}"; do
+    if [[ ${PEER_URL_BY_ID[${id}]} != "${LOCAL_PEER_URL}" && ${MEMBER_NAME_BY_ID[${id}]-} != "${CONF[HOST]}" ]]; then
+      register_member "${MEMBER_NAME_BY_ID[${id}]-${id}}" "$(address_of_url "${PEER_URL_BY_ID[${id}]}")" member
+      others+=("${member}")
+    fi
+  done
+  # etcd 3.5 has no such field. If no other member is newer, the downgrade ends by itself (see request_learner).
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/status '{}' "${others[@]}"
+  for member in "${others[@]}"; do
+    if parse_json "${HTTP_BODY_BY_MEMBER[${member}]}" && [[ ${JSON_FIELDS[leader]-} == [1-9]* ]] \
+      && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
+      MEMBERSHIP_ERROR='a downgrade is enabled, so etcd would not admit a new member'
+      MEMBERSHIP_HINT=$(print_cancel_downgrade_hint "${MEMBER_NAME[${member}]}")
+      return 1
+    fi
+  done
+
+  ((${#others[@]} > 0)) && version=$(get_image_version "${image%@*}") || return 0
+  for member in "${others[@]}"; do
+    query_etcd_version "${MEMBER_ADDRESS[${member}]}" other_version || continue
+    if is_newer_etcd_minor "${other_version}" "${version}"; then
+      newer_count=$((newer_count + 1))
+      cluster_version=${ETCD_CLUSTER_VERSION}
+    fi
+  done
+  # If all other members are newer, etcd raises the cluster version as soon as this host's member has left.
+  if ((newer_count == ${#others[@]})) || is_newer_etcd_minor "${cluster_version}" "${version}"; then
+    MEMBERSHIP_ERROR="the other members have a newer minor version, so they would not admit etcd ${version}"
+    MEMBERSHIP_HINT="This host needs a bundle with their version. $(print_diagnose_hint)"
+    return 1
+  fi
+}
+
+# Succeeds if this bundle's member can be added (see can_add_member), and etcd would admit it. A member that moves or
+# has already joined needs no admission.
+# Arguments: optionally, the variable that receives the address of a healthy voting member.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+can_join_cluster() {
+  local image
+  can_add_member "$@" || return 1
+  if [[ ${TASK} == move ]]; then
+    return 0
+  elif has_wal && find_member_id "${LOCAL_PEER_URL}" _ && { [[ ${TASK} != replace ]] || ! find_lost_member _; }; then
+    return 0
+  fi
+  get_etcd_image image
+  would_etcd_admit "${image}"
+}
+
 # Checks that this host can join the cluster, and that it has not already joined and then lost its data.
 check_joining() {
   local member_id KEY_SOURCE=bundle
-  if ! can_add_member; then
+  if ! can_join_cluster; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   elif find_member_id "${LOCAL_PEER_URL}" member_id && [[ -n ${MEMBER_NAME_BY_ID[${member_id}]-} ]]; then
     # etcd lists a member's name only after that member has started.

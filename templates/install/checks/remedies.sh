@@ -86,18 +86,39 @@ print_steps_to_drop_change() {
   printf -- '- Revert any edits that change %s made to the specification, and build this change again.' "${canceled}"
 }
 
+# Prints how to cancel a downgrade, and how to go back later.
+# Arguments: the name of a member that runs the newer version, because etcdctl 3.5 lacks the command.
+print_cancel_downgrade_hint() {
+  local name=$1
+  printf 'Cancel it, which loses no writes. Run this on %s: %s\n' \
+    "${name}" '/usr/local/sbin/bundlegen-etcdctl downgrade cancel'
+  printf 'To go back later, start the rollback plan of the upgrade again once every member is healthy.'
+}
+
 # Prints the steps that return the cluster to the etcd version from before an upgrade that cannot be rolled back yet.
-# From 3.6, etcd can lower its cluster version by one minor version (etcd.io, Downgrade etcd from v3.6 to v3.5).
+# From 3.6, etcd can lower its cluster version by one minor version, but only while every member answers (etcd
+# server/etcdserver/version/monitor.go).
+# Globals: overwrites those of find_voters and probe_members, so call it in a subshell.
 print_steps_to_restore_previous_version() {
-  local version minor opening='To return to the previous version'
+  local version minor unhealthy opening='To return to the previous version'
   if version=$(get_image_version "${CONF[ETCD_IMAGE]%@*}") && parse_number minor "$(get_etcd_minor "${version}")" \
     && ((minor >= 6)); then
+    find_voters "${MEMBERS[@]}"
+    probe_members_after_election "${VOTERS[@]}"
+    unhealthy=$(describe_unhealthy_members "${VOTERS[@]}")
+    if [[ -n ${unhealthy} ]]; then
+      printf 'Going back keeps all writes, but every member must be healthy first:%s.\n' "${unhealthy}"
+      printf 'Repair the cluster, and then run this command again. %s' "$(print_diagnose_hint)"
+      return 0
+    fi
     printf 'To return to etcd 3.%d and keep all writes:\n' "$((minor - 1))"
-    printf -- '- On one member, lower the cluster version: %s\n' \
-      "$(print_tool_command etcdctl downgrade enable "3.$((minor - 1))")"
-    printf -- '- Wait until every member shows that storage version: %s\n' \
-      "$(print_tool_command etcdctl endpoint status --cluster -w table)"
-    printf -- '- Roll back the upgrade on one host at a time.\n'
+    if ! is_downgrade_enabled "${MEMBER_ADDRESS[${VOTERS[0]}]}"; then
+      printf -- '- On one member, lower the cluster version: %s\n' \
+        "$(print_tool_command etcdctl downgrade enable "3.$((minor - 1))")"
+    fi
+    printf -- '- Wait until every member shows the storage version 3.%d.0: %s\n' \
+      "$((minor - 1))" "$(print_tool_command etcdctl endpoint status --cluster -w table)"
+    printf -- '- Roll back the upgrade on one host at a time. etcd ends the downgrade after the last one.\n'
     opening='Only if etcd refuses that'
   fi
   printf '%s, restore a snapshot from before the upgrade. All later writes are lost.\n' "${opening}"

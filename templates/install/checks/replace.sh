@@ -4,7 +4,7 @@
 # Checks that all other members are healthy, and that the member to replace or move is not running anywhere else.
 check_replaceable() {
   local previous_address is_responding=no hint KEY_SOURCE=bundle
-  if ! can_add_member; then
+  if ! can_join_cluster; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
     return 0
   fi

@@ -94,6 +94,13 @@ explain_rollback_version_conflict() {
     if read_cluster_version && explain_version_too_old "${previous_version}"; then
       return 0
     fi
+    # A member converts its data some seconds after a downgrade has lowered the cluster version.
+    if query_etcd_version "${CONF[ADDRESS]}" _ && [[ ${JSON_FIELDS[storage]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] \
+      && is_newer_etcd_minor "${JSON_FIELDS[storage]}" "${previous_version}"; then
+      printf 'the storage version of this member is %s, so the previous etcd %s would not start after a rollback' \
+        "${JSON_FIELDS[storage]}" "${previous_version}"
+      return 0
+    fi
     for member in "${MEMBERS[@]}"; do
       query_etcd_version "${MEMBER_ADDRESS[${member}]}" _ || continue
       if explain_version_too_old "${previous_version}"; then
@@ -121,7 +128,7 @@ get_etcd_version_before() {
 # Returns: 0 if it printed the message, otherwise 1.
 explain_version_too_old() {
   local previous_version=$1
-  (($(get_etcd_minor "${ETCD_CLUSTER_VERSION}") > $(get_etcd_minor "${previous_version}"))) || return 1
+  is_newer_etcd_minor "${ETCD_CLUSTER_VERSION}" "${previous_version}" || return 1
   printf 'the cluster version is already %s, so the previous etcd %s would not start after a rollback' \
     "${ETCD_CLUSTER_VERSION}" "${previous_version}"
 }

@@ -85,7 +85,7 @@ check_versions() {
 
   if ((target_minor < cluster_minor || target_minor > cluster_minor + 1)); then
     fail_check "cannot upgrade from cluster version ${ETCD_CLUSTER_VERSION} to etcd ${tag}" \
-      "Upgrade by one minor version at a time. Downgrades are not supported."
+      "Upgrade by one minor version at a time. To go back, follow the rollback plan of the earlier upgrade."
   elif [[ -n ${outdated_members} ]]; then
     hint="Upgrade all members to 3.${cluster_minor}.${min_patch} or a later patch release first:"$'\n'
     hint+=$(print_steps_before_upgrade "set etcd.imageTag to that patch release")
@@ -122,9 +122,8 @@ check_alarms() {
       hint+=$(print_steps_before_upgrade 'increase quota-backend-bytes in etcd.extraArgs')
     fi
     fail_check "all alarms must be cleared before an upgrade, but the alarm status is ${ALARM}" "${hint}"
-  elif fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
-    fail_check "a cluster downgrade is in progress" \
-      "Wait for it to finish, or cancel it: $(print_tool_command etcdctl downgrade cancel)"
+  elif is_downgrade_enabled "${address}"; then
+    fail_check "a cluster downgrade is in progress" "$(print_cancel_downgrade_hint 'a member with the newer version')"
   fi
   pass_check_by_default alarms "etcd has no active alarms, and no downgrade is in progress"
 }

@@ -17,12 +17,25 @@ query_etcd_version() {
   printf -v "${version_var}" '%s' "${JSON_FIELDS[etcdserver]}"
 }
 
+# Tests whether a member confirms that a downgrade is enabled. Unlike its status, this also works with etcd 3.5.
+# Arguments: the member's address.
+is_downgrade_enabled() {
+  local address=$1
+  read_http_response < <(send_tls_request "${address}" "${CONF[PEER_PORT]}" GET /downgrade/enabled) \
+    && [[ ${HTTP_STATUS} == 200 && ${HTTP_BODY} == true ]]
+}
+
 # Prints the minor number of an etcd version: 5 for 3.5.15.
 # Arguments: a version that matches ETCD_VERSION_PATTERN.
 get_etcd_minor() {
   local minor_and_patch=${1#3.} minor
   parse_number minor "${minor_and_patch%%.*}" || true
   printf '%d' "${minor}"
+}
+
+# Tests whether the first etcd version has a higher minor number than the second. An empty version has none.
+is_newer_etcd_minor() {
+  (($(get_etcd_minor "$1") > $(get_etcd_minor "$2")))
 }
 
 # Prints the etcd version in an image tag: 3.5.15 for etcd:v3.5.15-0.

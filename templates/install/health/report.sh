@@ -183,14 +183,19 @@ report_leader() {
   report_downgrade
 }
 
-# Records the "cluster-version" verdict, which warns while a downgrade is enabled, because that blocks any upgrade.
-# Call has_known_leader first.
+# Records the "cluster-version" verdict, which warns while a downgrade is enabled, because that blocks any upgrade and
+# any new member. Call probe_cluster_health and has_known_leader first.
 report_downgrade() {
-  local target=${JSON_FIELDS[downgradeinfo.targetversion]-}
+  local target=${JSON_FIELDS[downgradeinfo.targetversion]-} hint='It ends once you have rolled back every member.'
   [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]] || return 0
   [[ ${target} =~ ^${ETCD_VERSION_PATTERN}$ ]] || target='an earlier version'
+  if [[ ${HEALTH_LEVEL} == cluster ]]; then
+    hint+=' To keep this version instead, cancel it'
+  else
+    hint='It cannot end while a member is down, and no member can rejoin. Cancel it before you repair that member'
+  fi
   record_verdict cluster-version warning "a downgrade of etcd to ${target} is enabled" \
-    "Roll back the upgrade on every member, or cancel the downgrade: $(print_tool_command etcdctl downgrade cancel)"
+    "${hint}: $(print_tool_command etcdctl downgrade cancel)"
 }
 
 # Prints the health report as a JSON document.

@@ -19,7 +19,7 @@ join_cluster() {
   local member_id voter_address started_at
   get_uptime_seconds started_at
   while true; do
-    can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+    can_join_cluster voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
     find_member_id "${LOCAL_PEER_URL}" member_id || member_id=''
     # A voting member from an earlier run is not journaled, so that a rollback of this run does not remove it.
     if [[ -n ${member_id} && ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && has_wal; then
@@ -42,9 +42,16 @@ join_cluster() {
 # Returns: 1 if another attempt would not help, or if the time is up.
 request_learner() {
   local voter_address=$1 started_at time_limit now status=0
+  local request="{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}"
   parse_number started_at "$2" || true
   parse_number time_limit "$3" || true
-  request_member_change "${voter_address}" add "{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}" || status=$?
+  # etcd would accept the request, but reject the member. A member that has not started keeps a downgrade from ending.
+  if is_downgrade_enabled "${voter_address}"; then
+    MEMBER_CHANGE_ERROR='a downgrade is enabled, which ends only when every listed member runs the previous version'
+    status=2
+  else
+    request_member_change "${voter_address}" add "${request}" || status=$?
+  fi
   get_uptime_seconds now
   if ((status == 0)); then
     # A success counts even at the last moment, but the caller must not repeat it forever.

@@ -185,6 +185,13 @@ require_capable_peers() {
   done
 }
 
+# Exits if etcd would not admit this host's member again. Call survey_peers first.
+require_admission() {
+  local image
+  capture_first_line image manifest_image "$(find_member_manifest)"
+  would_etcd_admit "${image}" || refuse "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+}
+
 # Exits if the local data has writes that the other members lack, as after their disks were reverted, unless
 # --accept-loss was given. Call read_data_position and then survey_peers first: in that order, a member of a working
 # cluster is never ahead.

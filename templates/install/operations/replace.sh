@@ -26,7 +26,7 @@ retire_replaced_member_data() {
 # Checks the other members again first, and exits with EXIT_FAILED if they are unhealthy or the removal fails.
 remove_lost_member() {
   local member_id voter_address
-  can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+  can_join_cluster voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   find_lost_member member_id || return 0
   if [[ ${JOURNALED_ITEMS[${member_id}]-} != gone ]]; then
     journal_append gone "${member_id}"

@@ -29,6 +29,7 @@ recreate_member() {
     take_restart_lock
   fi
   require_capable_peers "${is_serving}"
+  require_admission
   require_peers_up_to_date
   require_rejoin_space
   keep_open_database

@@ -4,6 +4,7 @@
 
 # The only requests that this client sends. etcd's gRPC gateway uses POST for reads as well as for writes.
 readonly READ_ONLY_REQUESTS=(
+  'GET /downgrade/enabled'
   'GET /health'
   'GET /members'
   'GET /metrics'

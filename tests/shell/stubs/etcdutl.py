@@ -13,6 +13,7 @@ import hashlib
 import pathlib
 import sys
 
+import versions  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 import wal  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 
 STUB = pathlib.Path("/var/stub")
@@ -32,6 +33,9 @@ if arguments == ["version"]:
     print(f"{program} version: {version}\nAPI version: 3.5")
     sys.exit()
 if arguments[0].startswith("--cacert="):
+    words = [word for word in arguments if not word.startswith("--")]
+    if versions.is_active() and words[0] in ("downgrade", "endpoint"):
+        sys.exit(versions.run_etcdctl(words, versions.read_server_version("10.0.0.6")))
     if arguments[-3:-1] == ["snapshot", "save"]:
         if not (STUB / "etcdctl-snapshot").exists():
             sys.exit("Error: etcdserver: permission denied")

@@ -22,6 +22,7 @@ Files in /var/stub:
     roles: The names in the role list.
     metrics: Additional lines for /metrics. The word INCREASING stands for a value that grows.
     release: A version such as 3.6.14, whose response formats all members use instead of those of 3.5.
+    cluster-version: If it exists, the versions are those of versions.py.
     stale: If it exists, certificates are no longer reloaded.
     mismatches: Gets one line for each connection that failed because a key did not match its certificate.
 """
@@ -38,6 +39,7 @@ import threading
 import time
 
 import member_list  # type: ignore[import-not-found]  # A sibling module in the sandbox.
+import versions  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 import wal  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 from etcd_responses import DEFAULT_RESPONSES, DEFAULT_VERSION, REASONS, UNKNOWN_FLAG_ERROR, convert_to_release  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 
@@ -69,6 +71,8 @@ def mode():
 
 
 def in_release_format(body):
+    if versions.is_active() and body.startswith("{"):
+        return json.dumps(versions.convert_response(json.loads(body), address), separators=(",", ":"))
     release_file = STUB / "release"
     if not release_file.exists() or not body.startswith("{"):
         return body
@@ -170,6 +174,11 @@ class Handler(socketserver.StreamRequestHandler):
             self.reply(200, f"# HELP x\n{cluster_version()}{leader}{extra}\n")
         elif self.path == "/members":
             self.reply_to_peer()
+        elif self.path == "/downgrade/enabled" and self.server.pair == "peer":
+            is_enabled = (
+                versions.read_state()["target"] if versions.is_active() else "targetVersion" in setting("status")
+            )
+            self.reply(200, "true" if is_enabled else "false")
         elif self.path == "/version" and isinstance(self.connection, ssl.SSLSocket):
             self.reply(200, setting("version") or DEFAULT_VERSION)
         else:
@@ -334,6 +343,13 @@ if ARGUMENTS.get("broken") == "later":
 if ARGUMENTS.get("broken"):
     print(UNKNOWN_FLAG_ERROR.format("broken"), file=sys.stderr)
     sys.exit(2)
+if "stub-version" in ARGUMENTS:
+    (STUB / f"version-{address}").write_text(ARGUMENTS["stub-version"])
+if versions.is_active() and not PEER_DIR:
+    server = ARGUMENTS.get("stub-version") or os.environ["STUB_IMAGE"].rpartition(":")[2]
+    is_joining = ARGUMENTS.get("initial-cluster-state") == "existing" and not any(member_dir().glob("wal/*.wal"))
+    if error := versions.find_start_error(server, is_joining=is_joining):
+        sys.exit(error)
 if not PEER_DIR:
     create_wal(ARGUMENTS["name"])
     if ARGUMENTS["listen-client-urls"].endswith(":0"):
