@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-from bundlegen.recovery import findings
+from bundlegen.recovery import downgrade, findings
 from bundlegen.recovery.assessment import moving_in, report_selection
 from bundlegen.recovery.assessment.cluster_state import Survey, survey_cluster
 from bundlegen.recovery.data import claims, consent, rivals, sources
@@ -56,7 +56,7 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
 
 def _choose_remedy(survey: Survey) -> Recovery:
     site, runbook = survey.site, Runbook(survey)
-    problems = tuple(findings.list_findings(runbook))
+    problems = (*findings.list_findings(runbook), *downgrade.list_findings(survey))
     dates = [report_selection.date_report(report, site.now) for report in survey.reports]
     diagnosis = Recovery(
         outcome="needs-input",
@@ -120,8 +120,10 @@ def _ask(diagnosis: Recovery, runbook: Runbook, questions: prerequisites.Inquiry
 
 def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     survey = runbook.survey
-    if question := consent.ask_before_repair(survey):
+    if question := consent.ask_before_repair(survey) or downgrade.ask_about_rollback(survey, diagnosis.findings):
         return _ask(diagnosis, runbook, prerequisites.Inquiry(question=question))
+    downgrade.cancel_downgrade(runbook)
+    diagnosis = replace(diagnosis, notes=(*diagnosis.notes, *downgrade.list_notes(survey)))
     _prepare_site(runbook, survey.lost)
     fragile = repair.list_fragile_members(survey)
     repair.repair_cluster(runbook, fragile)
