@@ -69,9 +69,9 @@ test-vm: ## run the tests on a real kernel in QEMU (needs root; slow without KVM
 	@.ci/setup vm
 	$(PYTEST) --exitfirst --verbose --durations=0 -o faulthandler_timeout=0 tests/vm
 
-test-versions: ## run a cluster's life on test hosts with your downloads (needs root): make test-versions SPEC=FILE
+test-versions: ## run a cluster's life with your downloads (needs root): make test-versions SPEC=FILE [PREVIOUS=FILE]
 	@.ci/setup test
-	@.venv/bin/python -m tests.e2e.own_versions "$(SPEC)"
+	@.venv/bin/python -m tests.e2e.own_versions "$(SPEC)" $(if $(PREVIOUS),"$(PREVIOUS)")
 
 test-default-versions: ## download the default versions, and run make test-versions on them (needs root and internet)
 	@.ci/setup test

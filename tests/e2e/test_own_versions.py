@@ -17,19 +17,22 @@ from tests.support.builds import make_spec_data, write_spec
 from tests.support.e2e.bare_hosts import containerd_archive
 
 
-def write_downloads(directory: Path, binaries: Binaries) -> Path:
+def write_downloads(
+    directory: Path, binaries: Binaries, etcd_tag: str = "", etcd_suite: str = images.ETCD_SUITE
+) -> Path:
     """Lay out the files as the download script does, and return a specification that uses them."""
     architecture = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
     containerd, runc = (
         identify_executable(file.name, [file.read_bytes()]).version.removeprefix("v")
         for file in (rootfs() / "usr/bin/containerd", rootfs() / "usr/sbin/runc")
     )
+    image = f"registry.k8s.io/etcd:{etcd_tag}" if etcd_tag else binaries.etcd_image
     files = {
         f"kubelet-{binaries.version}": binaries.kubelet,
         f"kubeadm-{binaries.version}": binaries.kubeadm,
         f"containerd-static-{containerd}-linux-{architecture}.tar.gz": containerd_archive(),
         f"runc-v{runc}": rootfs() / "usr/sbin/runc",
-        archive_file_name(binaries.etcd_image): etcd_image.archive(binaries.etcd_image),
+        archive_file_name(image): etcd_image.archive(image, etcd_suite),
         archive_file_name(binaries.pause_image): images.pause_archive(binaries.pause_image),
     }
     (directory / "downloads" / architecture).mkdir(parents=True)
@@ -38,15 +41,19 @@ def write_downloads(directory: Path, binaries: Binaries) -> Path:
     section = {
         "directory": "downloads", "architecture": architecture, "containerdVersion": containerd, "runcVersion": runc,
     }  # fmt: skip
-    return write_spec(directory, make_spec_data(kubernetesVersion=binaries.version, binaries=section))
+    etcd = {"etcd": {"imageTag": etcd_tag}} if etcd_tag else {}
+    return write_spec(directory, make_spec_data(kubernetesVersion=binaries.version, binaries=section, **etcd))
 
 
 @pytest.mark.long("takes minutes; other tests cover each of the operations")
 def test_every_stage_passes(binaries: Binaries, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    status = own_versions.main(write_downloads(tmp_path, binaries))
+    """Debian has no etcd 3.6, so this is a patch upgrade. tests/shell/test_downgrade.py runs the other way back."""
+    previous = write_downloads(tmp_path / "previous", binaries, "3.5.24-0", "trixie")
+    status = own_versions.main(write_downloads(tmp_path, binaries, "3.5.30-0"), previous)
     output = capsys.readouterr().out
     assert status == 0, output
     assert f"kubelet {binaries.version}" in output
+    assert "rollback passed" in output
     assert not (tmp_path / "pki").exists()
 
 
