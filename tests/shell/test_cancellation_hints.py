@@ -43,3 +43,9 @@ def test_health_names_a_downgrade_that_is_enabled():
     setup = 'downgrade() { parse_json "{\\"downgradeInfo\\":{$1}}"; }'
     table = {"downgrade ''": "ok", """downgrade '"enabled":true,"targetVersion":"3.5.0"'""": "warning"}
     assert_decisions('report_downgrade; show "${CHECK_VERDICT[@]}"', setup, table)
+
+
+def test_health_advises_finishing_a_downgrade_only_if_every_member_answers():
+    setup = "advises_rollback() { [[ ${CHECK_HINT[0]} == *'rolled back'* ]]; }"
+    table = {"HEALTH_LEVEL=cluster": "yes", "HEALTH_LEVEL=member": "no"}
+    assert_decisions("JSON_FIELDS[downgradeinfo.enabled]=true; report_downgrade; ask advises_rollback", setup, table)

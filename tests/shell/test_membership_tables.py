@@ -1,5 +1,7 @@
 """Decision tables for the steps that add, remove and re-create members."""
 
+import pytest
+
 from tests.support.shell.decision_tables import assert_decisions, each_refuses
 
 
@@ -96,7 +98,7 @@ def test_rejoin_gives_up_the_data_only_after_every_guard():
         "ABSENT_PEERS=m5; refusing add_own_learner": "remove_own_member refused",
         "given has_rejoined_wal": "ok",
         **each_refuses("require_rejoinable_host require_capable_peers require_peers_up_to_date require_rejoin_space"),
-        **each_refuses("read_data_position begin_rejoin"),
+        **each_refuses("require_admission read_data_position begin_rejoin"),
     }
     assert_decisions("do_rejoin", setup, table)
 
@@ -284,3 +286,45 @@ def test_departure_is_journaled_so_that_a_rollback_does_not_restart_the_member()
     setup = "given hand_over_leadership remove_origin_marker remove_member"
     table = {"": "write_journal yes", "without write_journal": "no"}
     assert_decisions("ask leave_cluster error journal", setup, table)
+
+
+def test_admission_is_denied_only_on_evidence():
+    setup = """
+    declare -A versions=([10.0.0.2]=3.6.14 [10.0.0.3]=3.6.14)
+    answer_version() {
+      [[ -n ${versions[$1]} ]] && printf -v "$2" %s "${versions[$1]}" && ETCD_CLUSTER_VERSION=${cluster}
+    }
+    stub query_etcd_version 'answer_version "$@"'
+    stub etcd_request_all 'HTTP_BODY_BY_MEMBER=([m2]="" [m3]=${status})'
+    image=etcd:3.6.11-0 cluster=3.6.0 status='' enabled='"downgradeInfo":{"enabled":true}'
+    fetch_member_list
+    """
+    table = {
+        "": "yes",
+        """status='{"leader":"2",'${enabled}'}'""": "no",
+        # A member without a leader may have missed the cancellation.
+        """status='{'${enabled}'}'""": "yes",
+        "image=etcd:3.7.1-0": "yes",
+        "image=etcd:latest": "yes",
+        "image=etcd:3.5.26-0@sha256:0123": "no",
+        "image=etcd:3.5.26-0 cluster=3.5.0": "no",
+        "image=etcd:3.5.26-0 cluster=3.5.0; versions[10.0.0.3]=3.5.26": "yes",
+        "image=etcd:3.5.26-0 cluster=3.5.0; versions[10.0.0.2]=''": "yes",
+        "image=etcd:3.5.26-0; versions[10.0.0.2]=''": "no",
+        "image=etcd:3.5.26-0; without query_etcd_version": "yes",
+    }
+    assert_decisions('ask would_etcd_admit "${image}"', setup, table)
+
+
+@pytest.mark.parametrize("step", ["join_cluster", "remove_lost_member"])
+def test_step_asks_again_whether_etcd_would_admit_the_member(step):
+    setup = """
+    given can_add_member; without has_wal has_journal_entry find_member_id; CACHED_ETCD_IMAGE=etcd
+    stub journal_append 'show journaled; exit'; stub find_lost_member 'member_id=1'
+    """
+    assert_decisions(step, setup, {"given would_etcd_admit": "journaled", "without would_etcd_admit": "failed"})
+
+
+def test_member_that_moves_needs_no_admission():
+    setup = "given can_add_member; without has_wal would_etcd_admit; CACHED_ETCD_IMAGE=etcd"
+    assert_decisions("ask can_join_cluster", setup, {"TASK=move": "yes", "TASK=replace": "no"})
