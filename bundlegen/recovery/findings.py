@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from bundlegen.recovery.assessment import problems, report_selection
@@ -66,6 +66,8 @@ def _list_member_findings(runbook: Runbook, member: Member) -> Iterator[Finding]
         is_explained = has_cause or lacks_peers
         if etcd.error_class and member.report:
             is_explained = etcd.error_class in ("disk", "full-disk") and member.report.has_failed("disk", "data-dir")
+        # The steps wait for a stalled member, so the operator must know of it whatever the cause is.
+        is_explained &= member.condition is not Condition.STALLED
         yield Finding(name, member.state, f"{name} {member.reason}.", member.is_startable and is_explained)
     yield from causes
 
@@ -129,7 +131,7 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
     """Yield every failed check with the host's remedy, and every member that another one could not reach."""
     for name, report in survey.assignment.by_host.items():
         # If a member is down, its own finding says so.
-        is_down = not report.etcd.is_running and (report.api_server is None or not survey.serving_members)
+        is_down = not report.etcd.is_running and (report.api_server is None or not survey.members_with_leader)
         failures = (check for check in report.checks if check.verdict == "failed")
         for check in failures:
             is_repeated = check.name != "diagnosis" or bool(report.etcd.error_class)
@@ -149,6 +151,32 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
                 f"the address translation and the routes of all members for TCP ports {ports.client} and {ports.peer}."
             )
             yield Finding(survey.find_target(subject).name, "unreachable", message)
+
+
+def add_failed_checks(survey: Survey, findings: Sequence[Finding]) -> tuple[Finding, ...]:
+    """Return ``findings`` with one for each failed check of a member that they do not quote yet.
+
+    Each follows the other findings about its member. It counts as a consequence if one of those, or an alarm, says
+    what is wrong with the member, unless that is only that it has stalled.
+    """
+    result = list(findings)
+    for member in survey.members:
+        report = member.report
+        if report is None:
+            continue
+        own = [finding for finding in findings if finding.host == member.name]
+        has_cause = bool(report.etcd.alarms) or any(finding.kind != "missed-change" for finding in own)
+        for check in report.checks:
+            message = f'The check {check.name} on {member.name} reports: "{check.text}".'
+            if check.verdict != "failed" or any(finding.message.startswith(message) for finding in own):
+                continue
+            is_consequence = has_cause and check.kind != "note"
+            is_consequence &= (member.condition, check.name) != (Condition.STALLED, "member")
+            positions = [index for index, finding in enumerate(result, start=1) if finding.host == member.name]
+            # The other hints point to further checks, or could contradict the steps.
+            message = _quote(member.name, check) if check.kind == "note" else message
+            result.insert(max(positions, default=0), Finding(member.name, "check", message, is_consequence))
+    return tuple(result)
 
 
 def list_failed_runs(survey: Survey) -> Iterator[Finding]:

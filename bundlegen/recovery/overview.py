@@ -24,19 +24,22 @@ def _judge_service(survey: Survey) -> Answer:
     unknown = [member for member in survey.members if member.condition is Condition.UNKNOWN]
     if survey.has_quorum(survey.serving_members):
         has_alarm = any(report.etcd.alarms for report in survey.serving_reports)
-        return Answer("yes", f"{count} have a leader{', but an alarm blocks writes' if has_alarm else ''}")
+        return Answer("yes", f"{count} have answered a read{', but an alarm blocks writes' if has_alarm else ''}")
     if unknown and not survey.reports and survey.has_quorum(unknown):
         return Answer("unknown", "there is no report yet")
     is_seen = any(peer.is_healthy for report in survey.reports for peer in report.peers)
-    if is_seen or survey.serving_reports or survey.has_quorum([*unknown, *survey.serving_members]):
-        return Answer("unknown", f"the reports show a leader on {count}")
+    candidates = [member for member in survey.members_with_leader if member not in survey.stalled_members]
+    if is_seen or survey.serving_reports or survey.has_quorum([*unknown, *candidates]):
+        return Answer("unknown", f"{count} have answered a read")
+    if survey.has_quorum(survey.members_with_leader):
+        return Answer("no", f"{count} have answered a read")
     return Answer("no", "no quorum")
 
 
 def _judge_downtime(survey: Survey, recovery: Recovery, serving: Answer) -> Answer:
     if serving.value == "no":
         return Answer("no", "already down")
-    targets = [member.target for member in survey.serving_members]
+    targets = [member.target for member in survey.members_with_leader]
     steps = [(number, step) for number, step in enumerate(recovery.steps, start=1) if step.target in targets]
     # A host gives up the quorum only with this option.
     if numbers := [number for number, step in steps if "--accept-downtime" in (step.command or "").split()]:
@@ -91,7 +94,7 @@ def _list_machines(survey: Survey) -> Iterator[MachineRow]:
             continue
         copies = tuple(_describe_copy(survey, copy) for copy in notable if copy.report is report)
         change = report.installed.change if report.installed else ""
-        is_failing = state in ("serving", "control-plane") and report.has_failed("member", "api-server")
+        is_failing = state in ("serving", "stalled", "control-plane") and report.has_failed("member", "api-server")
         yield MachineRow(target, "failing" if is_failing else state, change, copies)
 
 

@@ -51,7 +51,10 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         baseline = rivals.list_baseline(survey)
         leads = [rivals.describe_lead(survey, copy, baseline) for copy in rivals.list_newer_copies(survey, baseline)]
         recovery = replace(recovery, notes=(*leads, *recovery.notes), has_warnings=recovery.has_warnings or bool(leads))
-    return replace(recovery, notes=tuple(dict.fromkeys(recovery.notes)), overview=summarize_recovery(survey, recovery))
+    recovery = replace(recovery, findings=findings.add_failed_checks(survey, recovery.findings))
+    messages = {finding.message for finding in recovery.findings if not finding.is_consequence}
+    notes = tuple(note for note in dict.fromkeys(recovery.notes) if note not in messages)
+    return replace(recovery, notes=notes, overview=summarize_recovery(survey, recovery))
 
 
 def _choose_remedy(survey: Survey) -> Recovery:
@@ -160,7 +163,7 @@ def _require_outage(survey: Survey) -> None:
     """Raise NoPlanError if a restore would take down a quorum that serves, and that the operator has not given up."""
     serving = [
         member
-        for member in survey.serving_members
+        for member in survey.members_with_leader
         if member.name not in survey.lost and not (member.report and member.report.has_outdated_wal)
         if member not in survey.members_serving_from_memory
     ]

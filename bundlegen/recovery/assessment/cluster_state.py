@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import takewhile
 from typing import Final
 
 from bundlegen.addresses import format_url_host
@@ -84,14 +85,52 @@ class Survey:
         return self.find_target(report).name in self.lost
 
     @cached_property
-    def serving_members(self) -> Sequence[Member]:
-        """The members that have a leader of the cluster, whatever else is wrong with them."""
+    def members_with_leader(self) -> Sequence[Member]:
+        """The members that claim a leader of the cluster. They may be serving, whatever else is wrong with them."""
         return [
             member
             for member in self.members
             if member.condition is Condition.UNREPORTED
             or (member.report and member.report.etcd.has_leader and not self.serves_other_cluster(member.report))
         ]
+
+    @cached_property
+    def serving_members(self) -> Sequence[Member]:
+        """The members that have a leader of the cluster, and have answered a read."""
+        return [item for item in self.members_with_leader if item.report is None or self.has_answered_read(item.report)]
+
+    @cached_property
+    def stalled_members(self) -> Sequence[Member]:
+        """The members that run on their own data and answer no read, or no request at all."""
+        return [
+            member
+            for member in self.members
+            if member.is_running and (report := member.report)
+            if self._is_stalled(report) or (report.etcd.is_silent and not self.has_answered_read(report))
+        ]
+
+    def has_answered_read(self, report: Report) -> bool:
+        """Return whether a member has answered a read from its own host, or from another one that is recent enough.
+
+        If its own host's read has timed out, an earlier read may be from before the member stalled.
+        """
+        if report.has_answered_read:
+            return True
+        witnesses = [other for other in self.reports if not is_from_earlier_round(other, report, self.site.now)]
+        if report.has_read_timeout:
+            witnesses = [*takewhile(lambda other: other is not report, witnesses)][:1]
+        views = (peer for other in witnesses for peer in other.peers if peer.address in report.machine.addresses)
+        return any(view.is_healthy for view in views)
+
+    def _is_stalled(self, report: Report) -> bool:
+        """Return whether a member claims a leader, but its read has failed, and nothing else explains that."""
+        if not (report.etcd.has_leader and report.has_failed("member")) or self.has_answered_read(report):
+            return False
+        # With an alarm, the health check tries no read. Listing the alarms then stands for it, if any host can do so.
+        is_untried = bool(report.etcd.alarms) and not any(other.follows_leader for other in self.reports)
+        is_untried |= problems.needs_bundle(report) or has_expired_certificates(report, self.site.now)
+        # An edit can lock out the host's own requests, which a rule of its own deals with.
+        return report.has_read_timeout or not (is_untried or report.edited_files)
 
     @cached_property
     def control_planes(self) -> tuple[Target, ...]:
@@ -109,7 +148,8 @@ class Survey:
         reports = [report for report in self.reports if not any(report is other for other in given_up)]
         counts = Counter(data.cluster_id for report in reports for data in (report.data, report.recorded_data) if data)
         counts = counts or Counter(report.data.cluster_id for report in self.reports if report.data)
-        serving = {report.data.cluster_id for report in reports if report.data and report.etcd.has_leader}
+        with_leader = (report for report in reports if report.etcd.has_leader and not report.has_read_timeout)
+        serving = {report.data.cluster_id for report in with_leader if report.data}
         ranks = {key: (key in serving, self.site.cluster_generations.get(key, 0), counts[key]) for key in counts}
         return sorted(key for key, rank in ranks.items() if rank == max(ranks.values()))
 
@@ -126,8 +166,9 @@ class Survey:
 
     @cached_property
     def serving_reports(self) -> Sequence[Report]:
-        """The reports of the machines that have a leader of the cluster."""
-        return [report for report in self.reports if report.etcd.has_leader and self.has_own_data(report)]
+        """The reports of the machines that have a leader of the cluster, and have not stalled."""
+        own = (report for report in self.reports if self.has_own_data(report))
+        return [report for report in own if report.etcd.has_leader and not self._is_stalled(report)]
 
     @cached_property
     def members_running_from_memory(self) -> Sequence[Member]:
@@ -474,6 +515,8 @@ class Survey:
         is_locked_out = report.has_failed("member") and not (report.etcd.alarms or report.has_failed("network"))
         if report.etcd.has_leader and report.edited_files and (is_locked_out or self.has_lowered_quota(report)):
             return Condition.WAITING, "has a leader, but its files were edited, and its own host's requests fail"
+        if report.installed is not None and self._is_stalled(report):
+            return Condition.STALLED, "runs and claims a leader, but has not answered a read"
         return _judge_process(report, report.data)
 
     def _judge_unreported(self, address: str) -> tuple[Condition, str]:

@@ -15,6 +15,8 @@ class Condition(Enum):
     SERVING = auto()
     UNREPORTED = auto()
     """It has no report, but another member sees it healthy."""
+    STALLED = auto()
+    """It runs with its data and claims a leader, but answers no read."""
     WAITING = auto()
     """It runs with its data, but has no leader."""
     STOPPED = auto()
@@ -37,9 +39,8 @@ class Condition(Enum):
     UNKNOWN = auto()
 
 
-_STARTABLE: Final = frozenset(
-    {Condition.SERVING, Condition.UNREPORTED, Condition.WAITING, Condition.STOPPED, Condition.DOWN, Condition.NEW}
-)
+_RUNNING: Final = frozenset({Condition.SERVING, Condition.UNREPORTED, Condition.STALLED, Condition.WAITING})
+_STARTABLE: Final = _RUNNING | {Condition.STOPPED, Condition.DOWN, Condition.NEW}
 
 
 class Member(NamedTuple):
@@ -71,7 +72,7 @@ class Member(NamedTuple):
     @property
     def is_running(self) -> bool:
         """Whether its etcd runs on its own data, with or without a leader."""
-        return self.condition in (Condition.SERVING, Condition.UNREPORTED, Condition.WAITING)
+        return self.condition in _RUNNING
 
     @property
     def has_intact_data(self) -> bool:

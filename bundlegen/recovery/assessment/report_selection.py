@@ -265,7 +265,7 @@ def _list_outnumbered(site: Site, reports: Sequence[Report]) -> Iterator[SetAsid
 
     for report in reports:
         voters = {member.address for member in report.etcd.members if not member.is_learner}
-        if not report.etcd.has_leader or report.data is None or not voters:
+        if not report.etcd.has_leader or report.has_read_timeout or report.data is None or not voters:
             continue
         opposing = [
             other

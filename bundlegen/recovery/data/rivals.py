@@ -81,7 +81,7 @@ def list_other_clusters(survey: Survey) -> list[DataCopy]:
 
 def list_baseline(survey: Survey) -> list[DataCopy]:
     """Return the data with which the cluster would go on if nobody intervened."""
-    answering = (member for member in survey.serving_members if member.report and member.report.is_healthy)
+    answering = (member for member in survey.members_with_leader if member.report and member.report.is_healthy)
     startable = (member for member in survey.members if member.is_startable)
     return survey.list_data_dirs(answering) or list_oldest_majority(survey) or survey.list_data_dirs(startable)
 

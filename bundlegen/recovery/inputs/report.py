@@ -411,6 +411,25 @@ class Report(JsonModel):
         return self.is_healthy or any(alarm.member_id not in ("", "0") for alarm in self.etcd.alarms)
 
     @property
+    def has_answered_read(self) -> bool:
+        """Whether this report shows that the member has completed a request that needs the leader.
+
+        ``has_leader`` does not show that, because it stays true on a member whose disk has stalled. The check member
+        reads on the metrics port first, so it finds a TLS error only after a read has succeeded.
+        """
+        checks = (check for check in self.checks if check.name == "member")
+        return self.follows_leader or any(check.verdict == "ok" or check.code == "tls-error" for check in checks)
+
+    @property
+    def has_read_timeout(self) -> bool:
+        """Whether the member claims a leader, and its host has waited for a read in vain.
+
+        For a member that has a leader, the check network fails with its own code only in that case.
+        """
+        has_timeout = any((check.code, check.verdict) == ("network", "failed") for check in self.checks)
+        return self.etcd.has_leader and has_timeout and self.has_failed("member") and not self.has_answered_read
+
+    @property
     def has_usable_wal(self) -> bool:
         """Whether nothing shows that etcd cannot replay the machine's WAL."""
         is_damaged = self.etcd.is_data_damaged and not self.disagrees_with_peer

@@ -71,6 +71,14 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     views = [peer for other in serving for peer in report.peers if peer.address in other.machine.addresses]
     if views and not report.etcd.has_leader and not any(view.is_reachable for view in views):
         _open_ports(runbook, machine, _describe_blocked([view.address for view in views]))
+    if member.condition is Condition.STALLED:
+        description = (
+            f"Find out why etcd answers no read, and remove the cause. Look for {_STARVATION}, and for a firewall or "
+            "an MTU that drops packets. A failed snapshot of a virtual machine can leave a file system frozen "
+            "(fsfreeze --unfreeze MOUNT_POINT). If the cause is on this host and you cannot remove it, give up this "
+            f"member's data: run diagnose again with --lost {member.name}."
+        )
+        runbook.add_manual_step(machine, description, "bundlegen-health reports that this member is serving.")
     return len(runbook.steps) > step_count
 
 
@@ -273,6 +281,22 @@ def wait_for_quorum(runbook: Runbook, machine: Machine) -> None:
     read = f"{layout.ETCDCTL_COMMAND} get health > /dev/null"
     command = f"timeout {_WAIT_SECONDS} sh -c 'until {read}; do sleep 2; done'"
     runbook.add_host_step(machine, "Wait until the cluster has a quorum.", command, "Exit status 0.")
+
+
+@contextmanager
+def wait_for_members(runbook: Runbook, members: Sequence[Member]) -> Iterator[None]:
+    """Precede the steps of the block, if it adds any, with those that wait until each of ``members`` answers."""
+    start = len(runbook.steps)
+    # The read is refused if authentication is enabled, and the health check fails while an alarm is active.
+    read = f"{layout.ETCDCTL_COMMAND} get health > /dev/null || {layout.ETCDCTL_COMMAND} endpoint health"
+    command = f"timeout {_WAIT_SECONDS} sh -c 'until {read}; do sleep 2; done'"
+    description = "Wait until the member answers a read. Do not continue otherwise, because the quorum may need it."
+    for member in members:
+        runbook.add_host_step(runbook.get_member_machine(member), description, command, "Exit status 0.")
+    end = len(runbook.steps)
+    yield
+    if len(runbook.steps) == end:
+        del runbook.steps[start:]
 
 
 def wait_for_all_members(runbook: Runbook, machine: Machine) -> None:

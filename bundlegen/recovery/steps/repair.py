@@ -22,7 +22,8 @@ from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
-_HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED)
+_HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED, Condition.STALLED)
+"""The conditions in which a member needs no start. A stalled one serves again after the first step on its host."""
 
 
 def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
@@ -58,20 +59,49 @@ def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
     # A member that only needs new certificates gets them first, so that a restarted member can connect to it.
     # The other running members come next, because the quorum may depend on them once the stopped members have started.
     # Serving members restart last in each group, because the quorum may depend on every one of them.
-    for member in sorted(
+    ordered = sorted(
         startable,
         key=lambda item: (not _can_install_in_place(runbook, item), not item.is_running, item.condition in _HEALTHY),
-    ):
-        _start_member(runbook, member, has_remedy=member in attended)
+    )
+    with host_steps.wait_for_members(runbook, _list_stalled_members_before_new_ca(runbook)):
+        for member in ordered:
+            _start_member(runbook, member, has_remedy=member in attended)
     host_steps.reconnect_members(runbook, startable, has_other_steps=len(runbook.steps) > step_count or bool(attended))
+    with host_steps.wait_for_members(runbook, survey.stalled_members):
+        follower = _repair_with_quorum(runbook, broken, fragile, can_rejoin=can_rejoin)
+    follower.follow_remaining_steps()
 
+
+def _list_stalled_members_before_new_ca(runbook: Runbook) -> list[Member]:
+    """Return the stalled members that can answer before the serving ones get a CA that replaces theirs at once.
+
+    No other valid installation is touched before the quorum is back. A member that has the new CA must wait for it.
+    """
+
+    def lacks_new_ca(member: Member) -> bool:
+        machine = runbook.get_member_machine(member)
+        has_missed_it = any(change.ca_round == "now" for change in runbook.list_missed_changes(machine))
+        return has_missed_it and not certificates.has_expired(runbook, machine)
+
+    survey = runbook.survey
+    if not survey.has_quorum([*filter(lacks_new_ca, survey.serving_members)]):
+        return []
+    return [member for member in survey.members if member.condition is Condition.STALLED and lacks_new_ca(member)]
+
+
+def _repair_with_quorum(
+    runbook: Runbook, broken: Sequence[Member], fragile: Sequence[Member], *, can_rejoin: bool
+) -> Follower:
+    """Add the members' steps that need a quorum. Return the follower that has the remaining steps."""
+    survey = runbook.survey
+    startable = [member for member in survey.members if member.is_startable]
     first = runbook.get_member_machine([*startable, *fragile][0])
     has_wrong_list = bool(survey.former_members or survey.phantom_members or survey.wrong_peer_urls)
     needs_quorum = len(startable) < len(survey.members) or has_wrong_list or survey.is_database_full
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         host_steps.wait_for_quorum(runbook, first)
     with host_steps.suspend_authentication(runbook):
-        if survey.has_refuted_alarm and serving is None:
+        if survey.has_refuted_alarm and not any(member.condition is Condition.SERVING for member in startable):
             _clear_refuted_alarm(runbook, first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
@@ -95,7 +125,7 @@ def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
         _rejoin_in_turn(runbook, fragile)
         for member in survey.members:
             _catch_up(runbook, member)
-    follower.follow_remaining_steps()
+    return follower
 
 
 def list_fragile_members(survey: Survey) -> list[Member]:
@@ -105,7 +135,7 @@ def list_fragile_members(survey: Survey) -> list[Member]:
         member
         for member in survey.members_serving_from_memory
         if (report := member.report) and report.installed and report.has_payload and not report.interrupted_change
-        if member.name not in survey.lost and member in survey.serving_members and not report.has_failed("past")
+        if member.name not in survey.lost and member in survey.members_with_leader and not report.has_failed("past")
     ]
     is_needed = not survey.has_quorum(running) and survey.has_quorum(running + fragile)
     return fragile if is_needed and len(survey.members) >= 3 else []
@@ -162,7 +192,10 @@ def _hold_back_damaged_member(runbook: Runbook, member: Member) -> None:
             "majority has those of the bundles again."
         )
         data_steps.stop_member(runbook, machine, description, accepts_downtime=True)
-    if member.condition is not Condition.WAITING or runbook.survey.serving_reports or machine.open_change:
+    # A stalled member may restore the quorum as soon as it answers again.
+    has_stalled_member = any(other.condition is Condition.STALLED for other in runbook.survey.members)
+    is_outage = not (runbook.survey.serving_reports or has_stalled_member)
+    if member.condition is not Condition.WAITING or not is_outage or machine.open_change:
         return
     if report and _needs_repair(runbook, member):
         purpose = "undo the edits" if report.edited_files else "repair its files"
@@ -226,9 +259,8 @@ def _list_hosts_without_bundle(runbook: Runbook, startable: Sequence[Member]) ->
     for member in startable:
         machine = runbook.get_member_machine(member)
         missed = runbook.list_missed_changes(machine)
-        if member.condition is Condition.NEW or (
-            member.condition is Condition.SERVING and _can_run(runbook, member, missed) and missed
-        ):
+        has_leader = member.condition in (Condition.SERVING, Condition.STALLED)
+        if member.condition is Condition.NEW or (has_leader and _can_run(runbook, member, missed) and missed):
             continue
         needs_bundle = missed or _needs_repair(runbook, member) or certificates.has_expired(runbook, machine)
         if needs_bundle and certificates.needs_new_bundle(runbook, machine):

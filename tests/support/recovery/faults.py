@@ -536,3 +536,12 @@ PARTIAL_LOSSES = {
     "wal_moved": lambda model, host: damage_data(model, host, "no-wal", "moved"),
     "data_archived": data_archived,
 }
+
+
+def member_stalled(model, host):
+    if (machine := find_member(model, host)) and model.is_running(machine):
+        machine.is_stalled = True
+
+
+# A test of its own combines a stall with each of the FAULTS.
+ALL_FAULTS = {**FAULTS, **PARTIAL_LOSSES, "member_stalled": member_stalled}

@@ -100,6 +100,7 @@ class Machine:
         has_foreign_key: Whether someone has overwritten the peer key.
         unmounted: ``data`` or ``certificates`` if that disk is not mounted.
         obstacle: ``known`` if the health check has a remedy for what keeps etcd from starting, or ``unknown``.
+        is_stalled: Whether its etcd still claims a leader, but completes no request. That ends with the process.
         is_rejoining: Whether ``rejoin`` has taken it out of the cluster, and has yet to add it again.
     """
 
@@ -116,6 +117,7 @@ class Machine:
     is_started: bool = False
     is_damaged: bool = False
     is_cut_off: bool = False
+    is_stalled: bool = False
     is_rejoining: bool = False
     has_old_installer: bool = False
     unmounted: str = ""
@@ -250,6 +252,7 @@ class Model:
         if machine.data is not None:
             self.moved_aside.add(machine.address)
         machine.data, machine.record = data, (data.cluster_id, data.member_id)
+        machine.is_stalled = False
 
     def mark_installed(self, machine: Machine, host: str, built: Built, *, is_complete: bool = True) -> None:
         machine.host, machine.installed, machine.open_change, machine.failed_runs = host, built, "", []
@@ -294,13 +297,15 @@ class Model:
             machine
             for machine in self.machines
             if self.is_running(machine) and self.has_member_data(machine)
-            if not self.has_expired(machine) and not machine.is_cut_off
+            if not self.has_expired(machine) and not machine.is_cut_off and not machine.is_stalled
         ]
         groups = ([machine for machine in ready if machine.installed.ca == other.installed.ca] for other in ready)
         return next((group for group in groups if len(group) >= self.quorum), [])
 
     def replicate(self, write: int = 0) -> None:
         """Let a quorum elect a leader if it has none, append a write if there is one, and copy the leader's log."""
+        for machine in self.machines:
+            machine.is_stalled &= self.is_running(machine)
         serving = self.list_serving()
         if not serving:
             self._leader = None

@@ -145,13 +145,17 @@ def _describe_etcd(model: Model, machine: Machine, checks: list[dict[str, str]])
         checks.append(describe_check("diagnosis", kind, code=code, text=f"etcd exited with: {error}", hint=hint))
         return {"fatalError": error, "errorClass": error_class}
     is_serving = machine in model.list_serving()
-    facts = {"is_running": True, "has_leader": is_serving}
+    facts = {"is_running": True, "has_leader": is_serving or machine.is_stalled}
+    if machine.is_stalled:
+        checks += [describe_check(name, "symptom", text="its reads time out") for name in ("member", "network")]
+    elif is_serving and machine.data.is_full:
+        checks.append(describe_check("member", "symptom", text="etcd reports: ALARM NOSPACE"))
     if model.has_member_data(machine) and not model.has_expired(machine):
         facts["members"] = [{"id": key, "address": address} for address, key in model.listed.items()]
     if is_serving and model.has_authentication:
         checks.append(describe_check("requests", "note", verdict="warning", hint="To disable it: etcdctl auth disable"))
     if is_serving and machine.data.is_full:
-        facts["alarms"] = [{"type": "NOSPACE"}]
+        facts["alarms"] = [{"type": "NOSPACE", "member_id": machine.data.member_id}]
     return facts
 
 

@@ -11,7 +11,7 @@ from datetime import timedelta
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.result import NoLoss, Recovery
-from tests.support.recovery.faults import FAULTS, PARTIAL_LOSSES
+from tests.support.recovery.faults import ALL_FAULTS
 from tests.support.recovery.model import Machine, Model
 from tests.support.recovery.observations import describe_site, write_report
 from tests.support.recovery.operator import HiddenFaultError, StepError, carry_out, has_hidden_fault
@@ -45,7 +45,7 @@ class Rehearsal:
         host = host or self.random.choice(list(self.model.spec))
         self.transcript.append(f"fault: {fault} {host}")
         self.model.now += timedelta(minutes=self.random.choice((1, 5, 300)))
-        (FAULTS | PARTIAL_LOSSES)[fault](self.model, host)
+        ALL_FAULTS[fault](self.model, host)
         self.model.replicate()
         self.model.write(2)
         self.is_current = False
