@@ -174,7 +174,7 @@ def make_amend_command(change: HistoryEntry, request: Request) -> Command:
     """Return the command that corrects ``change``, with the options of the user's ``request`` where they apply."""
     request = _repeat_request(change, request)
     # The history does not record the path that goes with each of these two options.
-    options = format_options(request.model_copy(update={"signed": False, "signer": ""}))
+    options = format_options(request.model_copy(update={"signed": False, "signer": ""}), is_typed=True)
     return Command(request.operation or "build", SPEC, *request.hosts, "--amend", change.name, *shlex.split(options))
 
 

@@ -44,6 +44,7 @@ class ChangePreview(NamedTuple):
         issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
             only the history of the store is available.
         warnings: The warnings that the build would print.
+        notes: The description of the snapshot of a restore.
     """
 
     plan: Plan
@@ -54,6 +55,7 @@ class ChangePreview(NamedTuple):
     base: BundlePlan | None
     issuance_messages: tuple[str, ...] | None
     warnings: tuple[str, ...]
+    notes: tuple[str, ...] = ()
 
 
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
@@ -76,6 +78,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))
     if plan.outcome.name == "regenerate" and plan.existing_entry is not None:
         store_warnings += (regeneration.format_regeneration_warning(plan.existing_entry),)
+    snapshot = review_snapshot(plan, history, settings.snapshot, store)
     extras = BundleExtras(payload)
     bundles = tuple(render_bundles(plan, None, extras))
     previous = {}
@@ -100,8 +103,9 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *(lapses.warn_about_lapses(plan, lapsed) if lapsed else ()),
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),
-            *review_snapshot(plan, history, settings.snapshot).warnings,
+            *snapshot.warnings,
         ),
+        notes=snapshot.notes,
     )
 
 

@@ -14,9 +14,12 @@ from bundlegen.errors import VerificationError
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import snapshot_section
+from bundlegen.recovery.inputs.site import compute_member_ids
 from bundlegen.snapshot.contents import open_snapshot
-from bundlegen.store.entries import RestoredSnapshot, SnapshotMember
+from bundlegen.store import store_json
+from bundlegen.store.entries import RestoredSnapshot, SnapshotMember, SnapshotOrigin
 from bundlegen.store.history import History
+from bundlegen.store.private_files import STORE_JSON
 from bundlegen.system.console import UrgentWarning
 
 
@@ -28,7 +31,7 @@ class SnapshotReview(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
-def review_snapshot(plan: Plan, history: History, argument: str | None) -> SnapshotReview:
+def review_snapshot(plan: Plan, history: History, argument: str | None, store: Path) -> SnapshotReview:
     """Describe the snapshot of a restore, from the file that ``--snapshot`` names or else from an earlier build."""
     if not plan.request.snapshot:
         return SnapshotReview()
@@ -42,7 +45,9 @@ def review_snapshot(plan: Plan, history: History, argument: str | None) -> Snaps
             warnings.append(f"the snapshot has the right checksum, but cannot be described: {error.message}")
     notes = []
     if summary is not None:
-        summary = summary.model_copy(update={"has_foreign_members": _has_foreign_members(summary, plan.prior_history)})
+        origin = _find_origin(summary, plan.prior_history, store)
+        is_foreign = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, plan.prior_history))
+        summary = summary.model_copy(update={"origin": origin, "has_foreign_members": is_foreign})
         notes.append(f"{name}: {snapshot_section.summarize_snapshot(summary)}")
         warnings += _warn_about_doubts(summary, name, plan)
     # A repeated build writes the same record, whether or not either build had the file.
@@ -64,6 +69,30 @@ def _read_summary(path: Path, plan: Plan) -> RestoredSnapshot:
     with open_snapshot(path) as snapshot:
         unknown = tuple(host.name for host in plan.cluster.control_planes if not snapshot.has_node(host.name))
         return RestoredSnapshot(**dict(snapshot.summary), unknown_control_planes=unknown)
+
+
+def _find_origin(summary: RestoredSnapshot, history: History, store: Path) -> SnapshotOrigin:
+    """Return whether a snapshot has the ID of a member with which a change has started or restored the cluster.
+
+    Those IDs follow from the token. Members that join later get IDs that the store cannot know, but etcd remembers the
+    first ones even after they were removed.
+    """
+    info = store_json.load_store_info(store / STORE_JSON, store.name)
+    if info is None or not summary.member_ids or not history.builds:
+        return "unknown"
+    is_complete = not (history.superseded_number or history.may_have_unrecorded_predecessor)
+    has_shared_token = False
+    # The hosts complete the token of a move-in themselves.
+    for build in (build for build in history.builds if build.operation in ("create", "restore")):
+        is_complete &= not build.moves_in
+        fixed_token = build.spec.get("etcd", {}).get("initialClusterToken")
+        member_ids = compute_member_ids(build.members[0].initial_cluster, build.token or fixed_token or info.token)
+        if any(f"{int.from_bytes(member_id):x}" in summary.member_ids for member_id in member_ids):
+            if not fixed_token:
+                return "own"
+            # Every site that was built from the same specification has these IDs.
+            has_shared_token = True
+    return "foreign" if is_complete and not has_shared_token else "unknown"
 
 
 def _has_foreign_members(summary: RestoredSnapshot, history: History) -> bool:

@@ -10,7 +10,7 @@ from bundlegen.diff import compare
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.snapshot import report
 from bundlegen.snapshot.comparison import compare_snapshots
-from bundlegen.snapshot.contents import is_snapshot
+from bundlegen.snapshot.contents import is_snapshot, require_unpacked
 from bundlegen.system.console import Console
 
 EXIT_DIFFERENT = 1
@@ -21,6 +21,8 @@ JsonOutput: TypeAlias = compare.DiffOutput | report.SnapshotDiffOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print the differences between two bundles, changes or snapshots. Return 1 if there are any, else 0."""
+    require_unpacked(arguments.old_path)
+    require_unpacked(arguments.new_path)
     if is_snapshot(arguments.old_path) or is_snapshot(arguments.new_path):
         return _compare_snapshots(arguments, console)
     comparison = compare.compare_paths(arguments.old_path, arguments.new_path)

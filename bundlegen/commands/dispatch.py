@@ -84,6 +84,9 @@ def run_command(arguments: Arguments, console: Console) -> int:
             if translated is None:
                 raise
             raise translated from error
+        except MemoryError as error:
+            error_class = VerificationError if arguments.command in _VERIFYING_COMMANDS else ToolError
+            raise error_class("out of memory", hint="use a machine with more memory") from error
     return exit_code
 
 

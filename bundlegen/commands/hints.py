@@ -25,4 +25,5 @@ def capture_invocation(arguments: Arguments) -> Invocation:
         pki=arguments.pki,
         options=options,
         accepted_options={name: list_options(definition) for name, definition in COMMAND_DEFINITIONS.items()},
+        snapshot=arguments.snapshot,
     )

@@ -16,6 +16,7 @@ JsonOutput: TypeAlias = inspection.InspectOutput | report.SnapshotOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print the contents of a bundle or a snapshot. Return 6 if a bundle differs from what bundlegen generates."""
+    contents.require_unpacked(arguments.bundle)
     if contents.is_snapshot(arguments.bundle):
         return _describe_snapshot(arguments, console)
     bundle = reader.read_bundle(arguments.bundle, look_into_images=True)

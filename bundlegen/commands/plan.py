@@ -92,6 +92,8 @@ def run(arguments: Arguments, console: Console) -> int:
             preview = preview_change(arguments.spec, request, build_settings(arguments))
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, arguments.operation, console)
+    for note in preview.notes:
+        console.info(note)
     warnings = list(preview.warnings)
     for warning in warnings:
         console.warn(warning)

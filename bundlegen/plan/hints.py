@@ -72,7 +72,7 @@ def format_unconfirmed_change_hint(cluster: str, change: str) -> str:
 def format_new_store_hint(change: str, request: Request, store: Path, *extra_options: str) -> str:
     """Return the instructions for building the first change again with another CA. No CA is ever deleted."""
     request = restrict_to_operation(request, request.operation)
-    options = format_options(request.model_copy(update={"signed": False, "signer": ""}))
+    options = format_options(request.model_copy(update={"signed": False, "signer": ""}), is_typed=True)
     build = Command(request.operation or "build", SPEC, *shlex.split(options), *extra_options)
     template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
     move = f'mv {quote_path(store)} "$(mktemp -d {template})"'

@@ -12,6 +12,7 @@ from typing import Any, Final
 from bundlegen.errors import UsageError
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.system.invocation import get_invocation
 from bundlegen.system.text import strip_invisible_characters
 
 DIGEST_PREFIX: Final = "sha256:"
@@ -117,8 +118,15 @@ def restrict_to_operation(request: Request, operation: str) -> Request:
     return request.model_copy(update={"base": False, "signer": "", "signers": ()})
 
 
-def format_options(request: Request) -> str:
-    """Return the command-line options that correspond to ``request``. ``--sign-key`` appears without its value."""
+def format_options(request: Request, *, is_typed: bool = False) -> str:
+    """Return the command-line options that correspond to ``request``. ``--sign-key`` appears without its value.
+
+    Args:
+        request: The options.
+        is_typed: Whether the request is that of the running command. Its snapshot then keeps the name that the user
+            has typed, because a build cannot describe or judge a snapshot from its checksum.
+    """
+    snapshot = (is_typed and get_invocation().snapshot) or f"{DIGEST_PREFIX}{request.snapshot}"
     options = [f"--{'ticket' if name == 'id' else name} {shlex.quote(text)}" for name, text in request.ticket if text]
     values: dict[str, bool | int | str | None] = {
         "--seal": request.seal,
@@ -131,7 +139,7 @@ def format_options(request: Request) -> str:
         "--extension": request.extension,
         "--by": request.by,
         "--now": request.now,
-        "--snapshot": request.snapshot and f"{DIGEST_PREFIX}{request.snapshot}",
+        "--snapshot": request.snapshot and shlex.quote(snapshot),
         "--sign-key": request.signed,
     }
     options += [name if value is True else f"{name} {value}" for name, value in values.items() if value]

@@ -15,6 +15,7 @@ from bundlegen.system.text import format_size, pluralize, truncate_line, truncat
 _MAX_NAMED_MEMBERS: Final = 5
 _MAX_LABEL_LENGTH: Final = 80
 _MAIN_KINDS: Final = ("namespaces", "nodes", "pods", "secrets")
+_ORIGINS: Final = {"own": "this one", "foreign": "another", "unknown": "unknown"}
 _UNKNOWN_CONTENTS: Final = (
     "Unknown, because the build had no file that it could read. Describe it with `bundlegen inspect SNAPSHOT`."
 )
@@ -37,6 +38,7 @@ def list_facts(summary: SnapshotSummary) -> tuple[tuple[str, str], ...]:
     return (
         ("Taken", format_time(summary)),
         ("Members", ", ".join(_list_member_labels(summary)) or "unknown"),
+        ("Member IDs", ", ".join(truncate_list(summary.member_ids, _MAX_NAMED_MEMBERS)) or "unknown"),
         ("etcd version", summary.etcd_version or "unknown"),
         ("Revision", str(summary.revision)),
         ("Size", format_size(summary.size)),
@@ -45,11 +47,11 @@ def list_facts(summary: SnapshotSummary) -> tuple[tuple[str, str], ...]:
     )
 
 
-def summarize_snapshot(summary: SnapshotSummary) -> str:
-    """Describe a snapshot in three sentences."""
+def summarize_snapshot(summary: RestoredSnapshot) -> str:
+    """Describe a snapshot in four sentences."""
     kinds = ", ".join(f"{kind}: {summary.objects[kind]}" for kind in _MAIN_KINDS if kind in summary.objects)
     return (
-        f"Taken: {format_time(summary)}. Members: {format_members(summary)}. "
+        f"Taken: {format_time(summary)}. Cluster: {_ORIGINS[summary.origin]}. Members: {format_members(summary)}. "
         f"etcd {summary.etcd_version or '(unknown version)'}, revision {summary.revision}, "
         f"{format_size(summary.size)}, {pluralize(summary.object_count, 'Kubernetes object')}"
         f"{f' ({kinds})' if kinds else ''}, {pluralize(summary.other_key_count, 'other key')}."
@@ -58,7 +60,9 @@ def summarize_snapshot(summary: SnapshotSummary) -> str:
 
 def list_doubts(summary: RestoredSnapshot, cluster: str, *, has_control_planes: bool) -> Iterator[str]:
     """Yield the reasons to believe that a restore has the wrong snapshot, worded to follow its name."""
-    if summary.has_foreign_members:
+    if summary.origin == "foreign":
+        yield f"may be from another cluster, whatever its members are called: none has an ID that {cluster} has had"
+    elif summary.has_foreign_members:
         yield f"may be from another cluster: none of its members was ever in the history of {cluster}"
     if has_control_planes and not summary.object_count:
         yield "has no Kubernetes objects, although the specification lists control planes"

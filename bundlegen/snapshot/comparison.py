@@ -38,6 +38,14 @@ class SnapshotComparison(NamedTuple):
         """Whether any key or value differs."""
         return bool(self.other_key_count or any(self.groups.values()))
 
+    @property
+    def same_cluster(self) -> Literal["yes", "no", "unknown"]:
+        """Whether the member IDs show that both snapshots are from one cluster. A restore starts a new cluster."""
+        old_ids, new_ids = set(self.old.summary.member_ids), set(self.new.summary.member_ids)
+        if not (old_ids and new_ids):
+            return "unknown"
+        return "no" if old_ids.isdisjoint(new_ids) else "yes"
+
 
 def compare_snapshots(old_path: Path, new_path: Path) -> SnapshotComparison:
     """Compare two snapshots.

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
+import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from hashlib import sha256
@@ -17,10 +17,10 @@ from urllib.parse import urlsplit
 
 from bundlegen.errors import VerificationError
 from bundlegen.snapshot import kubernetes_keys, leases
-from bundlegen.snapshot.etcd_database import Database, DatabaseError, is_database
+from bundlegen.snapshot.etcd_database import Database, DatabaseError, Entry, is_database
 from bundlegen.snapshot.keyspace import Keyspace
+from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
 from bundlegen.store.entries import SnapshotMember, SnapshotSummary
-from bundlegen.system import file_types
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import sanitize_line, truncate_line
 
@@ -29,6 +29,8 @@ _CHECKSUM_SIZE: Final = 32
 SECTOR_SIZE: Final = 512
 _BLOCK_SIZE: Final = 1 << 20
 _MAX_MEMBERS: Final = 1000
+_MAX_REMOVED_MEMBERS: Final = 5000
+_MEMBER_ID: Final = re.compile("[0-9a-f]{1,16}")
 _MAX_MEMBER_SIZE: Final = 1 << 14
 _MAX_NAME_LENGTH: Final = 253
 _MAX_KINDS: Final = 5000
@@ -72,8 +74,10 @@ class SnapshotFile:
         for group, count in self._groups.items():
             kinds[_clean_name(kubernetes_keys.format_kind(group, with_prefix=with_prefix))] += count
         version = database.read_cluster_version()
+        members = [*_read_members(database)]
         return SnapshotSummary(
-            members=tuple(sorted(_read_members(database), key=lambda member: (member.name, member.address))),
+            members=tuple(sorted((member for member, _ in members), key=lambda member: (member.name, member.address))),
+            member_ids=_collect_member_ids(database, members),
             etcd_version=None if version is None else f"{version[0]}.{version[1]}",
             revision=self.keyspace.revision,
             size=database.size,
@@ -104,12 +108,19 @@ def hash_if_intact(stream: IO[bytes]) -> str | None:
 def is_snapshot(path: Path) -> bool:
     """Return whether ``path`` is a readable file that starts like an etcd database, or is named like one.
 
-    The name lets a compressed or damaged snapshot get an error about snapshots instead of one about bundles.
+    The name only lets a file of unknown content get an error about snapshots instead of one about bundles.
     """
     with suppress(OSError), open_regular_file(path) as stream:
         is_script = stream.read(2) == b"#!"
         return is_database(stream) or (".db" in path.suffixes and not is_script)
     return False
+
+
+def require_unpacked(path: Path) -> None:
+    """Raise VerificationError if ``path`` is a compressed, archived or encrypted file, whatever it contains."""
+    with suppress(OSError), open_regular_file(path) as stream:
+        if packing := detect_packing(path, stream):
+            raise VerificationError(f"{path} is {packing.description}", hint=packing.hint)
 
 
 @contextmanager
@@ -121,13 +132,15 @@ def open_snapshot(path: Path, *, verify: bool = False) -> Iterator[SnapshotFile]
         verify: Whether to verify its checksum, if it has one. That takes longer than everything else.
 
     Raises:
-        VerificationError: The file is unreadable, compressed, damaged or of another kind.
+        VerificationError: The file is unreadable, packed, damaged or of another kind.
     """
+    require_unpacked(path)
     with translate_read_errors(path), open_regular_file(path) as stream:
-        if compression := file_types.detect_compression(stream.read(SECTOR_SIZE)):
-            description, command = compression
-            hint = f"decompress it first: {command} {shlex.quote(str(path))}"
-            raise VerificationError(f"{path} is {description}", hint=hint)
+        if not is_database(stream):
+            raise VerificationError(
+                f"{path} is not an intact snapshot: the file does not start like an etcd database",
+                hint=f"{UNKNOWN_FORMAT_HINT}; otherwise, copy the file again, or use another snapshot",
+            )
         snapshot = SnapshotFile(path, stream)
         if verify and snapshot.summary.size % SECTOR_SIZE and hash_if_intact(stream) is None:
             raise DatabaseError("the checksum at the end of the file is incorrect")
@@ -141,19 +154,45 @@ def translate_read_errors(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise VerificationError(f"cannot read {path}: {error.strerror}", hint="specify a readable file") from error
+    except MemoryError as error:
+        raise VerificationError(f"cannot read {path}: out of memory", hint="use a machine with more memory") from error
     except DatabaseError as error:
         hint = "copy the file again, or use another snapshot"
         raise VerificationError(f"{path} is not an intact snapshot: {error}", hint=hint) from error
 
 
-def _read_members(database: Database) -> Iterator[SnapshotMember]:
-    """Yield the members that can be read. A restore discards this list, so it may be damaged in a usable snapshot."""
+def _read_members(database: Database) -> Iterator[tuple[SnapshotMember, str]]:
+    """Yield the members that can be read, each with its ID in hexadecimal or an empty string.
+
+    A restore discards this list, so it may be damaged in a usable snapshot.
+    """
     with suppress(DatabaseError):
         for _, value, _, _ in islice(database.list_bucket(b"members", _MAX_MEMBER_SIZE), _MAX_MEMBERS):
             with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
                 member = json.loads(value)
                 name, address = member.get("name", ""), urlsplit(member["peerURLs"][0]).hostname or ""
-                yield SnapshotMember(name=_clean_name(name), address=_clean_name(address))
+                member_id = f"{member['id']:x}" if isinstance(member.get("id"), int) else ""
+                yield SnapshotMember(name=_clean_name(name), address=_clean_name(address)), member_id
+
+
+def _collect_member_ids(database: Database, members: Sequence[tuple[SnapshotMember, str]]) -> tuple[str, ...]:
+    """Return the IDs of all members since the cluster was created or restored, or none if some may be missing.
+
+    A snapshot has no cluster ID. But etcd keeps the ID of each removed member, so the IDs of the first members are in
+    every snapshot of their cluster (etcd, server/etcdserver/api/membership/cluster.go, RemoveMember).
+    """
+    if not members or any(member.replaces_members for member, _ in members):
+        return ()
+    entries: Iterable[Entry] = ()
+    with suppress(DatabaseError):  # Without the bucket, no member was removed.
+        entries = database.list_bucket(b"members_removed", 0)
+    try:
+        removed = [*islice(entries, _MAX_REMOVED_MEMBERS + 1)]
+    except DatabaseError:
+        return ()
+    ids = {member_id for _, member_id in members} | {key.decode("ascii", "replace") for key, *_ in removed}
+    is_complete = len(removed) <= _MAX_REMOVED_MEMBERS and all(map(_MEMBER_ID.fullmatch, ids))
+    return tuple(sorted(ids)) if is_complete else ()
 
 
 def _clean_name(name: str) -> str:

@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 _DEFAULT_PREFIX: Final = b"/registry"
 _SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
 _DEFAULT_NAMESPACE: Final = b"/namespaces/default"
+_SERVICE_RANGE: Final = b"/ranges/serviceips"
+"""A key that an API server writes for itself, and that no object can have."""
 _RESOURCE_NAMES: Final = {
     "apiextensions.k8s.io/customresourcedefinitions": "customresourcedefinitions",
     "apiregistration.k8s.io/apiservices": "apiservices",
@@ -45,7 +47,19 @@ class ObjectGroup(NamedTuple):
 def find_prefixes(keys: Collection[bytes]) -> set[bytes]:
     """Return the default prefix, and any other that has the namespaces which every API server creates."""
     candidates = (key.removesuffix(_SYSTEM_NAMESPACE) for key in keys if key.endswith(_SYSTEM_NAMESPACE))
-    return {_DEFAULT_PREFIX, *(prefix for prefix in candidates if prefix + _DEFAULT_NAMESPACE in keys)}
+    prefixes = {_DEFAULT_PREFIX}
+    for prefix in sorted(prefix for prefix in candidates if prefix + _DEFAULT_NAMESPACE in keys):
+        if prefix + _SERVICE_RANGE in keys or not _is_object_directory(prefix + b"/namespaces", prefixes, keys):
+            prefixes.add(prefix)
+    return prefixes
+
+
+def _is_object_directory(directory: bytes, prefixes: Collection[bytes], keys: Collection[bytes]) -> bool:
+    """Return whether a directory named ``namespaces`` is a namespace or a custom resource below one of ``prefixes``."""
+    group = parse_directory(directory, prefixes)
+    if group is None:
+        return False
+    return not group.namespace or group.prefix.encode() + b"/namespaces/namespaces" in keys
 
 
 def count_objects(keys: Iterable[bytes], prefixes: Collection[bytes]) -> Counter[ObjectGroup]:

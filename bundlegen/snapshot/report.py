@@ -43,11 +43,13 @@ class AffectedObjects(TypedDict):
 class SnapshotDiffOutput(TypedDict):
     """The effect of restoring ``old`` on a cluster that has the data of ``new``.
 
-    ``otherKeyCount`` is the number of differing keys that are not Kubernetes objects.
+    ``otherKeyCount`` is the number of differing keys that are not Kubernetes objects. ``sameCluster`` follows from the
+    member IDs.
     """
 
     format: Literal[1]
     changed: bool
+    sameCluster: Literal["yes", "no", "unknown"]
     old: DescribedSnapshot
     new: DescribedSnapshot
     remove: list[AffectedObjects]
@@ -85,9 +87,19 @@ def list_comparison_warnings(comparison: SnapshotComparison) -> list[str]:
     old, new = comparison.old, comparison.new
     warnings = [*list_file_warnings(old.path, old.summary), *list_file_warnings(new.path, new.summary)]
     old_members, new_members = ({member.address for member in side.summary.cluster_members} for side in (old, new))
-    if old_members and new_members and old_members.isdisjoint(new_members):
+    if comparison.same_cluster == "no":
+        warnings.append(
+            f"{old.path} and {new.path} have no member ID in common, so they are from different clusters, or from "
+            "before and after a restore"
+        )
+        return warnings
+    if comparison.same_cluster == "unknown" and old_members and new_members and old_members.isdisjoint(new_members):
         warnings.append(f"{old.path} and {new.path} have no member in common, so they may be from different clusters")
-    elif old.summary.revision > new.summary.revision:
+        return warnings
+    if comparison.same_cluster == "unknown":
+        path = new.path if old.summary.member_ids else old.path
+        warnings.append(f"it is unknown whether the snapshots are from the same cluster: {path} has no member IDs")
+    if old.summary.revision > new.summary.revision:
         warnings.append(f"{old.path} has a later revision than {new.path}; name the snapshot to restore first")
     return warnings
 
@@ -104,6 +116,7 @@ def comparison_to_json(comparison: SnapshotComparison) -> SnapshotDiffOutput:
     return {
         "format": 1,
         "changed": comparison.changed,
+        "sameCluster": comparison.same_cluster,
         "old": {"path": str(comparison.old.path), "snapshot": _dump(comparison.old.summary)},
         "new": {"path": str(comparison.new.path), "snapshot": _dump(comparison.new.summary)},
         "remove": list_groups("remove"),

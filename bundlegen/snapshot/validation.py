@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from pathlib import Path
 from typing import Final
 
@@ -14,8 +13,8 @@ from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.snapshot import etcd_database
 from bundlegen.snapshot.contents import SECTOR_SIZE, hash_if_intact
+from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
 from bundlegen.spec.load import load_existing_spec
-from bundlegen.system import file_types
 
 _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
 
@@ -43,23 +42,18 @@ def check_snapshot_file(path: Path, spec: Path) -> str:
     """Check that ``path`` is a usable snapshot, and return the hexadecimal SHA-256 of the file.
 
     Raises:
-        UsageError: The file is unreadable, compressed, incomplete, not a snapshot, or from a newer etcd.
+        UsageError: The file is unreadable, packed, incomplete, not a snapshot, or from a newer etcd.
     """
     try:
         with path.open("rb") as stream:
             size = stream.seek(0, os.SEEK_END)
-            stream.seek(0)
-            compression = file_types.detect_compression(stream.read(SECTOR_SIZE))
+            packing = detect_packing(path, stream)
             digest = hash_if_intact(stream)
             is_database, version = etcd_database.is_database(stream), etcd_database.read_cluster_version(stream)
     except OSError as error:
         raise UsageError(f"--snapshot {path}: {error.strerror}", hint="specify a readable file") from error
-    if compression is not None:
-        description, command = compression
-        raise UsageError(
-            f"--snapshot {path}: the file is {description}",
-            hint=f"decompress it first: {command} {shlex.quote(str(path))}",
-        )
+    if packing is not None:
+        raise UsageError(f"--snapshot {path}: the file is {packing.description}", hint=packing.hint)
     if is_database and size % SECTOR_SIZE == 0:
         raise UsageError(
             f"--snapshot {path}: this is etcd's database file (member/snap/db) or an incomplete copy of a snapshot; it "
@@ -67,9 +61,10 @@ def check_snapshot_file(path: Path, spec: Path) -> str:
             hint=f"{_format_take_snapshot_hint(spec)}; for data in another location, add --data-dir DIR",
         )
     if digest is None:
+        unpack = "" if is_database else f"{UNKNOWN_FORMAT_HINT}; otherwise, "
         raise UsageError(
             f"--snapshot {path}: not an intact snapshot; the checksum at the end of the file is missing or incorrect",
-            hint=f"copy the file again, or {_format_take_snapshot_hint(spec)}",
+            hint=f"{unpack}copy the file again, or {_format_take_snapshot_hint(spec)}",
         )
     if version is not None:
         _require_readable_version(path, version, spec)

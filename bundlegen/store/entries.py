@@ -52,6 +52,7 @@ ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_
 CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
 Feature: TypeAlias = Literal["encrypted-ca-key", "intermediate-ca", "renewed-ca"]
 Protection: TypeAlias = Literal["sealing", "signature", "image-signer", "ca-key-encryption"]
+SnapshotOrigin: TypeAlias = Literal["own", "foreign", "unknown"]
 StoredKeySet: TypeAlias = Annotated[
     dict[Keyword, Annotated[str, Field(pattern=r"^[A-Za-z0-9+/=]+$")]], Field(min_length=1)
 ]
@@ -107,11 +108,19 @@ class SnapshotMember(JsonModel):
         """Whether the name is that of the etcd which the installer runs to save the data of a member that is down."""
         return self.name.startswith("bundlegen-copy-")
 
+    @property
+    def replaces_members(self) -> bool:
+        """Whether that etcd has started a cluster of its own, as it does to save a database without its WAL."""
+        return self.is_temporary and self.address == "127.0.0.1"
+
 
 class SnapshotSummary(JsonModel):
     """A summary of an etcd snapshot, without the names or values of any objects."""
 
     members: tuple[SnapshotMember, ...]
+    member_ids: tuple[str, ...] = Field(
+        default=(), description="the IDs of the present and former members; empty if unknown, and before 0.10"
+    )
     etcd_version: str | None = Field(description="the major and minor version of the cluster, or null if unknown")
     revision: int
     size: int = Field(description="the size of the file")
@@ -123,13 +132,18 @@ class SnapshotSummary(JsonModel):
     @property
     def cluster_members(self) -> tuple[SnapshotMember, ...]:
         """The members that tell which cluster the data is from. Saving a database without its WAL replaces them."""
-        return tuple(member for member in self.members if not (member.is_temporary and member.address == "127.0.0.1"))
+        return tuple(member for member in self.members if not member.replaces_members)
 
 
 class RestoredSnapshot(SnapshotSummary):
     """A summary of the snapshot that a restore uses, and its comparison with the cluster."""
 
-    has_foreign_members: bool = Field(default=False, description="whether the history has none of the members")
+    origin: SnapshotOrigin = Field(
+        default="unknown", description="whether the member IDs are those of this cluster; unknown before 0.10"
+    )
+    has_foreign_members: bool = Field(
+        default=False, description="whether the origin is foreign, or unknown and the history has none of the members"
+    )
     unknown_control_planes: tuple[str, ...] = Field(
         default=(), description="the control planes in the specification that have no Node of their name in it"
     )

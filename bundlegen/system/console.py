@@ -135,6 +135,9 @@ class Console:
         try:
             with pause_activity():
                 print(text, flush=True)
+        except UnicodeEncodeError:
+            encoding = sys.stdout.encoding
+            self._write(text.encode(encoding, "backslashreplace").decode(encoding))
         except BrokenPipeError:
             sys.stdout = None  # This turns print() into a no-op and prevents another error at exit.
         except OSError as error:

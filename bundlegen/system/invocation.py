@@ -36,6 +36,7 @@ class Invocation:
         pki: The directory of the PKI stores.
         options: The value of each context option that differs from its default. A flag has the value None.
         accepted_options: The options that each command accepts.
+        snapshot: The value of ``--snapshot``, as the user has typed it.
     """
 
     spec: Path | None = None
@@ -44,6 +45,7 @@ class Invocation:
     pki: Path = DEFAULT_PKI
     options: Mapping[str, str | Path | None] = field(default_factory=dict)
     accepted_options: Mapping[str, Collection[str]] = field(default_factory=dict)
+    snapshot: str | None = None
 
 
 _invocations: Final = [Invocation()]

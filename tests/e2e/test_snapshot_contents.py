@@ -223,3 +223,14 @@ def test_revision_is_that_of_etcd_after_a_compaction_and_a_restore(moments, tmp_
             0,
             0,
         )
+
+
+def test_member_ids_include_those_that_etcd_has_removed(tmp_path):
+    with open_local_kubernetes(tmp_path) as site:
+        site.start_etcd("default")
+        add = ("member", "add", "other", "--learner", "--peer-urls=https://127.0.0.1:2390", "--write-out=json")
+        response = json.loads(site.etcdctl(*add))
+        site.etcdctl("member", "remove", f"{response['member']['ID']:x}")
+        member_ids = run_json("inspect", site.save_snapshot("a.db"))["snapshot"]["memberIds"]
+        assert member_ids == sorted(f"{member['ID']:x}" for member in response["members"])
+        assert len(member_ids) == 2

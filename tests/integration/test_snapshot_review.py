@@ -3,13 +3,19 @@
 import gzip
 import hashlib
 import json
+import os
+import re
+import shlex
 import shutil
+import subprocess
+import sys
+from unittest.mock import Mock
 
 import pytest
 
 from tests.support.builds import make_spec_data, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
-from tests.support.etcd_database import make_snapshot_with_writes, read_real_snapshot
+from tests.support.etcd_database import compute_member_id, make_snapshot_with_writes, read_real_snapshot
 
 FOREIGN = "may be from another cluster"
 EMPTY = "has no Kubernetes objects"
@@ -52,7 +58,7 @@ def test_restore_describes_the_snapshot_and_records_only_counts(tmp_path):
     for text in (output, read_record(site)):
         assert "Members: infra0 (10.0.0.6). etcd 3.5, revision 244" in text
         assert "nodes: 2" in text
-        assert FOREIGN not in text
+        assert FOREIGN in text, "another store has started that cluster"
         assert EMPTY not in text
     assert "widgets.example.com: 1" in read_record(site, "CHANGE.md")
     assert json.loads(read_record(site, "change.json"))["snapshotSummary"]["unknownControlPlanes"] == ["cp9"]
@@ -145,3 +151,129 @@ def test_files_that_are_not_snapshots_get_a_clear_message(site):
     ):
         result = run(site, *command.split())
         assert (result.returncode, message in result.stderr) == (status, True), result.stderr
+
+
+def compute_founder_id(site, change=0):
+    """Return the ID that etcd gives to infra0 when the change with this index starts the cluster."""
+    lines = map(json.loads, (site / "pki/prod/changes.jsonl").read_text().splitlines())
+    token = [line["token"] for line in lines if line["entry"] == "change"][change]
+    token = token or json.loads((site / "pki/prod/store.json").read_text())["initialClusterToken"]
+    return compute_member_id("10.0.0.6", token)
+
+
+def preview(site, snapshot):
+    (site / "other.db").write_bytes(snapshot)
+    return succeed(site, "plan", "restore", "--snapshot", "other.db", "--new").stderr
+
+
+def test_cluster_of_a_snapshot_follows_from_its_member_ids_and_not_from_names(site):
+    founder = compute_founder_id(site)
+    restore(site, make_snapshot_with_writes(POD, ids=[founder]))
+    assert "Cluster: this one" in read_record(site)
+    for members, ids, removed, answer in (
+        ([("infra0", "10.0.0.6")], [founder], [], "this one"),
+        ([("infra0", "10.0.0.6")], [compute_founder_id(site, 1)], [], "this one"),
+        ([("renamed", "10.9.0.6")], [7], [founder], "this one"),
+        ([("infra0", "10.0.0.6")], [compute_member_id("10.0.0.6", "twin")], [], "another"),
+        ([("infra0", "10.0.0.6")], [7], [8], "another"),
+        ([("bundlegen-copy-12", "127.0.0.1")], [7], [], "unknown"),
+        ([], [], [], "unknown"),
+    ):
+        output = preview(site, make_snapshot_with_writes(POD, members, ids=ids, removed_ids=removed))
+        assert (f"Cluster: {answer}" in output, FOREIGN in output) == (True, answer == "another"), output
+
+
+def test_record_warns_about_the_snapshot_of_a_twin_site(site):
+    restore(site, make_snapshot_with_writes(POD, ids=[compute_member_id("10.0.0.6", "twin")]))
+    summary = json.loads(read_record(site, "change.json"))["snapshotSummary"]
+    assert (summary["origin"], summary["hasForeignMembers"], FOREIGN in read_record(site)) == ("foreign", True, True)
+
+
+@pytest.mark.parametrize("start", ["adopt", "move in", "fixed token"])
+def test_cluster_is_unknown_if_the_store_cannot_derive_ids_that_only_it_has(tmp_path, start):
+    if start == "adopt":
+        create_site(tmp_path)
+        (tmp_path / "pki").rename(tmp_path / "lost")
+        shutil.rmtree(tmp_path / "out")
+        for directory in ("pki", "pki/prod"):
+            (tmp_path / directory).mkdir(mode=0o700)
+        (tmp_path / "lost/prod/ca").rename(tmp_path / "pki/prod/ca")
+    write_spec(tmp_path, make_spec_data(1, etcd={"initialClusterToken": "shared"} if start == "fixed token" else {}))
+    succeed(tmp_path, {"adopt": "adopt", "move in": "restore", "fixed token": "build"}[start], "cluster.yaml")
+    write_spec(tmp_path, make_spec_data(1))
+    ids = [compute_member_id("10.0.0.6", "shared")]
+    output = preview(tmp_path, make_snapshot_with_writes(POD, ids=ids))
+    assert ("Cluster: unknown" in output, FOREIGN in output) == (True, False), output
+    assert FOREIGN in preview(tmp_path, make_snapshot_with_writes(POD, [("staging7", "10.9.0.6")], ids=[7]))
+
+
+def test_command_that_corrects_a_restore_keeps_the_snapshot_file(site):
+    restore(site, make_snapshot_with_writes(POD))
+    (site / "the day.db").write_bytes(make_snapshot_with_writes(POD, [("staging7", "10.9.0.6")]))
+    refusal = run(site, "restore", "cluster.yaml", "--snapshot", "the day.db").stderr
+    command = re.findall(r"bundlegen (restore [^;)\n]*--amend[^;)\n]*)", refusal)[-1]
+    assert FOREIGN in succeed(site, *shlex.split(command)).stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "packer", "description"),
+    [
+        ("night.gz", "gzip -c night", "gzip"),
+        ("no suffix", "gzip -c night", "gzip"),
+        ("night.db", "xz -c night", "xz"),
+        ("night.tgz", "tar -cz night", "tar archive"),
+        ("night.tar", "tar -c night", "tar archive"),
+    ],
+)
+def test_every_command_prints_the_command_that_unpacks_a_snapshot(site, name, packer, description):
+    snapshot = make_snapshot_with_writes(POD)
+    (site / "night").write_bytes(snapshot)
+    (site / name).write_bytes(subprocess.run(packer.split(), cwd=site, capture_output=True, check=True).stdout)
+    (site / "night").unlink()
+    hints = set()
+    for command in (["inspect"], ["diff", name], ["diff", "out/prod/create"], ["restore", "cluster.yaml", "--snapshot"]):
+        error = json.loads(run(site, *command, name, "--json").stdout)["errors"][0]
+        assert description in error["message"]
+        hints.add(error["hint"])
+    (hint,) = hints
+    subprocess.run(["sh", "-c", hint.partition(": ")[2]], cwd=site, check=True)
+    assert snapshot in [path.read_bytes() for path in site.iterdir() if path.is_file()]
+
+
+@pytest.mark.parametrize(
+    ("head", "command"),
+    [
+        (b"age-encryption.org/v1\n-> X25519 ", "age --decrypt --identity KEY_FILE --output night.db night.db.age"),
+        (b"-----BEGIN AGE ENCRYPTED FILE-----\n", "age --decrypt"),
+        (b"-----BEGIN PGP MESSAGE-----\n", "gpg --output night.db"),
+        (b"\x8c\x0d\x04\x09\x03", "gpg --output night.db"),
+        (b"\x85\x01\x8c\x03", "gpg --output night.db"),
+        (b"Salted__", "openssl enc -d"),
+    ],
+)
+def test_every_command_names_an_encrypted_snapshot(site, head, command):
+    (site / "night.db.age").write_bytes(head + bytes(range(256)) * 4)
+    for words in (["inspect"], ["diff", "night.db.age"], ["restore", "cluster.yaml", "--snapshot"]):
+        output = run(site, *words, "night.db.age").stderr
+        assert ("is encrypted with" in output, command in output) == (True, True), output
+
+
+def test_diff_escapes_a_name_that_the_output_cannot_encode(tmp_path):
+    (tmp_path / "a.db").write_bytes(make_snapshot_with_writes([]))
+    (tmp_path / "b.db").write_bytes(make_snapshot_with_writes([("/registry/roles/x/\u65e5".encode(), b"1")]))
+    result = subprocess.run(
+        [sys.executable, "-m", "bundlegen", "diff", "a.db", "b.db"],
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONIOENCODING": "latin-1"},
+        capture_output=True,
+        check=False,
+    )
+    assert (b"\\u65e5" in result.stdout, b"Traceback" in result.stderr) == (True, False)
+
+
+@pytest.mark.parametrize("target", ["contents.Keyspace", "comparison._group_keys", "report.format_comparison"])
+def test_diff_that_runs_out_of_memory_does_not_exit_as_for_differences(tmp_path, monkeypatch, target):
+    (tmp_path / "a.db").write_bytes(make_snapshot_with_writes(POD))
+    monkeypatch.setattr(f"bundlegen.snapshot.{target}", Mock(side_effect=MemoryError))
+    result = run(tmp_path, "diff", "a.db", "a.db")
+    assert (result.returncode, "memory" in result.stderr, "Traceback" in result.stderr) == (6, True, False)

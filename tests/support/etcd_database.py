@@ -79,17 +79,30 @@ def encode_field(number: int, value: bytes | int) -> bytes:
 
 
 def make_snapshot_with_writes(
-    writes: Sequence[tuple[bytes, bytes | None]], members: Sequence[tuple[str, str]] = (("infra0", "10.0.0.6"),)
+    writes: Sequence[tuple[bytes, bytes | None]],
+    members: Sequence[tuple[str, str]] = (("infra0", "10.0.0.6"),),
+    *,
+    ids: Sequence[int] = (),
+    removed_ids: Sequence[int] = (),
 ) -> bytes:
-    """Return a snapshot with these names and addresses, after writes from revision 2 on. None deletes a key."""
+    """Return a snapshot with these names and addresses, after writes from revision 2 on. None deletes a key.
+
+    Without ``ids``, the members have none that can be read.
+    """
     keys = {}
     for revision, (key, value) in enumerate(writes, start=2):
         if value is None:
             keys[make_revision(revision) + b"t"] = encode_field(1, key)
         else:
             keys[make_revision(revision)] = encode_field(1, key) + encode_field(3, revision) + encode_field(5, value)
-    entries = {
-        b"%x" % number: json.dumps({"name": name, "peerURLs": [f"https://{address}:2380"]}).encode()
-        for number, (name, address) in enumerate(members)
-    }
-    return make_snapshot("3.5.0", key=keys, members=entries, meta={})
+    entries = {}
+    for index, (name, address) in enumerate(members):
+        member = {"name": name, "peerURLs": [f"https://{address}:2380"], **({"id": ids[index]} if ids else {})}
+        entries[b"%x" % member.get("id", index)] = json.dumps(member).encode()
+    removed = {b"%x" % member_id: b"removed" for member_id in removed_ids}
+    return make_snapshot("3.5.0", key=keys, members=entries, members_removed=removed, meta={})
+
+
+def compute_member_id(address: str, token: str) -> int:
+    """Return the ID of a member that has started a cluster with ``token``."""
+    return int.from_bytes(hashlib.sha1(f"https://{address}:2380{token}".encode(), usedforsecurity=False).digest()[:8])

@@ -89,11 +89,43 @@ def test_comparison_goes_by_values_and_only_counts_leases_and_events(write):
 
 
 def test_comparison_warns_about_the_wrong_order_and_another_cluster(write):
-    old, new = write([]), write([(b"a", b"1")], "b.db")
-    foreign = write([], "c.db", members=[("infra0", "10.9.0.6")])
+    old, new = write([], ids=[1]), write([(b"a", b"1")], "b.db", ids=[1])
+    foreign = write([], "c.db", members=[("infra0", "10.9.0.6")], ids=[2])
     assert report.list_comparison_warnings(compare_snapshots(old, new)) == []
     assert "later revision" in report.list_comparison_warnings(compare_snapshots(new, old))[0]
     assert "different clusters" in report.list_comparison_warnings(compare_snapshots(foreign, new))[0]
+
+
+@pytest.mark.parametrize(
+    ("options", "answer", "warning"),
+    [
+        ({"members": [("renamed", "10.9.0.6")], "ids": [2], "removed_ids": [1]}, "yes", None),
+        ({"ids": [2]}, "no", "different clusters"),
+        ({"members": [("bundlegen-copy-1", "127.0.0.1")], "ids": [2]}, "unknown", "unknown"),
+        ({"members": []}, "unknown", "unknown"),
+        *(({"ids": [member_id]}, "unknown", "unknown") for member_id in (-1, 2**64)),
+    ],
+)
+def test_comparison_tells_clusters_apart_by_member_ids(write, options, answer, warning):
+    output = report.comparison_to_json(compare_snapshots(write([], ids=[1]), write([], "b.db", **options)))
+    assert output["sameCluster"] == answer
+    assert [warning in text for text in output["warnings"]] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    ("directory", "kind"),
+    [
+        (b"configmaps/namespaces", "configmaps"),
+        (b"example.com/namespaces", "namespaces.example.com"),
+        (b"example.com/widgets/namespaces", "widgets.example.com"),
+    ],
+)
+@pytest.mark.parametrize("prefix", [b"/registry", b"/shop"])
+def test_objects_that_are_named_like_the_first_namespaces_are_no_second_cluster(write, prefix, directory, kind):
+    names = [b"namespaces/namespaces"] if kind != "namespaces.example.com" else []
+    names += [parent + name for parent in (b"namespaces", directory) for name in (b"/default", b"/kube-system")]
+    summary = summarize(write([(b"%b/%b" % (prefix, name), b"v") for name in names]))
+    assert summary.objects == {"namespaces": len(names) - 2, kind: 2}
 
 
 def test_names_cannot_control_the_terminal_or_add_lines(write):

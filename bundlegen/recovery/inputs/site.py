@@ -205,8 +205,13 @@ def get_etcd_version(cluster: Cluster) -> tuple[int, int]:
     return (parse_etcd_version(cluster.etcd_tag) or (0, 0, 0))[:2]
 
 
-def compute_cluster_id(initial_cluster: str, token: str) -> str:
-    """Return the ID that etcd gives to a new cluster, in hexadecimal (etcd api/membership, computeMemberID, genID)."""
+def compute_member_ids(initial_cluster: str, token: str) -> list[bytes]:
+    """Return the sorted IDs that etcd gives to the members of a new cluster (etcd api/membership, computeMemberID)."""
     urls = (member.partition("=")[2] for member in initial_cluster.split(","))
-    member_ids = sorted(hashlib.sha1(f"{url}{token}".encode(), usedforsecurity=False).digest()[:8] for url in urls)
+    return sorted(hashlib.sha1(f"{url}{token}".encode(), usedforsecurity=False).digest()[:8] for url in urls)
+
+
+def compute_cluster_id(initial_cluster: str, token: str) -> str:
+    """Return the ID that etcd gives to a new cluster, in hexadecimal (etcd api/membership, genID)."""
+    member_ids = compute_member_ids(initial_cluster, token)
     return f"{int.from_bytes(hashlib.sha1(b''.join(member_ids), usedforsecurity=False).digest()[:8]):x}"

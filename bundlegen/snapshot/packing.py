@@ -1,0 +1,74 @@
+"""Compressed, archived and encrypted files, which are recognized by their content and not by their name."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Final, NamedTuple
+
+from bundlegen.system import file_types
+from bundlegen.system.invocation import quote_path
+
+UNKNOWN_FORMAT_HINT: Final = "if it is compressed or encrypted in another way, unpack it first"
+_HEAD_SIZE: Final = 4096
+_ENCRYPTED_FORMATS: Final = (
+    (
+        rb"age-encryption\.org/|\s*-----BEGIN AGE ENCRYPTED",
+        "age",
+        "age --decrypt --identity KEY_FILE --output {output} {file}",
+    ),
+    # A binary message starts with a session key packet, in the old or the new format (RFC 9580 sections 4.2 and 5).
+    (
+        rb"\s*-----BEGIN PGP MESSAGE|[\x84\xc1].[\x03\x06]|[\x85\xc1]..[\x03\x06]|[\x8c\xc3].[\x04-\x06]",
+        "GnuPG",
+        "gpg --output {output} --decrypt {file}",
+    ),
+    (rb"Salted__|U2FsdGVk", "OpenSSL", "openssl enc -d CIPHER_OPTIONS -in {file} -out {output}"),
+    (rb"\$ANSIBLE_VAULT;", "Ansible Vault", "ansible-vault decrypt --output {output} {file}"),
+)
+"""The start of a file, the tool that has encrypted it, and the command that decrypts it."""
+_ENCRYPTED_SUFFIXES: Final = (".age", ".asc", ".enc", ".gpg", ".pgp", ".vault")
+_SUFFIX_BY_FILTER: Final = {"gunzip": ".gz", "unzstd": ".zst", "unxz": ".xz", "bunzip2": ".bz2", "unlz4": ".lz4"}
+"""These commands derive the name of their result from the suffix, and most refuse a file that lacks it."""
+
+
+class Packing(NamedTuple):
+    """How a file is packed, worded to follow "is", and the hint with the command that unpacks it."""
+
+    description: str
+    hint: str
+
+
+def detect_packing(path: Path, stream: IO[bytes]) -> Packing | None:
+    """Return how the file at ``path`` is compressed, archived or encrypted, or None if no such format is recognized."""
+    stream.seek(0)
+    head, file = stream.read(_HEAD_SIZE), quote_path(path)
+    unpacked = quote_path(f"{path}.unpacked")
+    for pattern, tool, command in _ENCRYPTED_FORMATS:
+        if re.match(pattern, head, re.DOTALL):
+            output = quote_path(path.with_suffix("")) if path.suffix in _ENCRYPTED_SUFFIXES else unpacked
+            command = _keep_private(command.format(file=file, output=output))
+            return Packing(f"encrypted with {tool}", f"decrypt it first: {command}")
+    compression = file_types.detect_compression(head)
+    if compression is None:
+        return None
+    description, command = compression
+    if command == "gunzip" and _is_gzipped_tar_archive(head):
+        description, command = f"a tar archive, {description}", "tar xzf"
+    if path.suffix != _SUFFIX_BY_FILTER.get(command, path.suffix):
+        return Packing(description, f"decompress it first: {_keep_private(f'{command} -c < {file} > {unpacked}')}")
+    return Packing(description, f"decompress it first: {command} {file}")
+
+
+def _is_gzipped_tar_archive(head: bytes) -> bool:
+    with suppress(zlib.error):
+        content = zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(head, _HEAD_SIZE)
+        return file_types.detect_compression(content) == ("a tar archive", "tar xf")
+    return False
+
+
+def _keep_private(command: str) -> str:
+    """Return ``command`` so that only the user can read its result, because a snapshot has all Kubernetes Secrets."""
+    return f"(umask 077; {command})"
