@@ -87,6 +87,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A change to {{ $labels.cluster }} is unfinished on a control plane. Run bundlegen status."
+      - alert: EtcdStoreFilesMissing
+        expr: bundlegen_store_missing_files > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The store of {{ $labels.cluster }} lacks keys or other files. Run bundlegen status."
       - alert: EtcdHealthMetricsStale
         expr: time() - node_textfile_mtime_seconds{file=~".*bundlegen.*"} > 3 * 3600
         labels: {severity: warning}

@@ -21,6 +21,7 @@ from bundlegen.change import (
     preparation,
     regeneration,
     saved_stub,
+    sealing,
 )
 from bundlegen.change.amendment import Amendment, find_change
 from bundlegen.change.contents import ProgressCallback
@@ -209,6 +210,8 @@ def _keep_directory(build: _Build) -> BuildResult:
 def _write_directory(build: _Build) -> BuildResult:
     """Obtain the certificates, stage and verify the change, and then record and publish it as its outcome says."""
     plan, store, settings, existing = build.plan, build.store, build.settings, build.plan.existing_entry
+    sealing.require_original_codes(plan, build.history, store.path)
+    code_warnings = [*sealing.warn_about_new_codes(plan, build.history, store.path)]
     issued = _add_leaving_hosts(_obtain_certificates(build), plan, store)
     build.on_issued(issued.issuance_messages)
     ca_keys.record_cas(plan, issued, store.path, build.history)
@@ -233,7 +236,7 @@ def _write_directory(build: _Build) -> BuildResult:
         )
         written = publish_change(staging, plan, entry, store, build.amendment, replace=settings.replace)
 
-    warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
+    warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings, *code_warnings]
     warnings += ca_keys.list_rotation_warnings(plan, issued.signer, store.path, build.history)
     if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
         warnings.append(regeneration.format_regeneration_warning(existing))

@@ -15,7 +15,7 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
-from bundlegen.change import parts
+from bundlegen.change import parts, sealing
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.history_comparison import compare_with_history
 from bundlegen.diff.compare import compare_with_previous_change
@@ -41,7 +41,6 @@ from bundlegen.record.schema import (
     SharedImages,
 )
 from bundlegen.spec.model import HostSpec
-from bundlegen.store import unlock_codes
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.payload import StoredPayload
 from bundlegen.store.store import IssuedCertificates, Store
@@ -132,7 +131,7 @@ def _write_bundles(
         if payload.shared_images:
             shared_pieces = [payload.pieces[item.path] for item in payload.shared_images]
             shared_images = parts.write_shared_images(staging, shared_pieces, request)
-        extras = BundleExtras(payload, unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if request.seal else {})
+        extras = BundleExtras(payload, sealing.obtain_codes(plan, store.path))
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)
         for done, bundle in enumerate(chain(render_bundles(plan, issued, extras), base_bundles), start=1):

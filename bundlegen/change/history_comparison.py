@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.change.bundles import BundleExtras, render_previous_bundles
+from bundlegen.change.sealing import read_codes_for_comparison
 from bundlegen.diff import compare
 from bundlegen.diff.bundles import diff_bundles
 from bundlegen.diff.inputs import PlannedBundle
@@ -20,7 +21,6 @@ from bundlegen.plan.model import Plan
 from bundlegen.record.comparison import RecordComparison
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.model import Cluster
-from bundlegen.store import unlock_codes
 from bundlegen.store.store import IssuedCertificates, Store
 
 
@@ -46,7 +46,7 @@ def compare_with_history(
     previous_change = plan.prior_history.latest
     if previous_change is None:
         return None
-    codes = unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if previous_change.request.seal else {}
+    codes = read_codes_for_comparison(store.path, plan.hosts) if previous_change.request.seal else {}
     certificates = RequiredCertificates(
         previous_cluster,
         previous_change.issues,

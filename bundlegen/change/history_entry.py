@@ -81,7 +81,7 @@ def require_identical_rebuild(
     if original_options != format_options(strip_change_selection(rebuilt.request)):
         message += f" (it was built with {original_options or 'no options'})"
     elif not replace and all(_installs_same_files(original, rebuilt, host) for host in changed_hosts):
-        message += " (it was built with different images)"
+        message += f" (it was built with different images{' or unlock codes' if original.request.seal else ''})"
 
     hint = "use the original options and images"
     if confirmed_hosts := history.hosts_that_ran(original):

@@ -43,8 +43,9 @@ def list_lapsed_protections(plan: Plan, history: History, *, is_ca_key_plain: bo
     # Any other rebuild must produce the record that was approved, whatever the specification says by now.
     if plan.outcome.may_issue:
         replaces_encrypted_key = plan.ca_round in ("1", "now") and "encrypted-ca-key" in history.features
+        was_encrypted = replaces_encrypted_key or history.has_encrypted_signer
         lapsed.discard("ca-key-encryption")
-        if is_ca_key_plain and (replaces_encrypted_key if pki.encrypt_ca_key is None else pki.encrypt_ca_key):
+        if is_ca_key_plain and (was_encrypted if pki.encrypt_ca_key is None else pki.encrypt_ca_key):
             lapsed.add("ca-key-encryption")
         if pki.seal is False or pki.has_host_keys:
             lapsed.discard("sealing")

@@ -40,6 +40,7 @@ class ClusterStatusOutput(TypedDict):
     """The status of one cluster. ``problem`` is set if its store cannot be read.
 
     ``contradiction`` is set if the store has forked or is out of date, or if a host has run a withdrawn change.
+    ``missingFiles`` lists the files that the history needs and the store lacks, relative to the store.
     """
 
     cluster: str
@@ -54,6 +55,7 @@ class ClusterStatusOutput(TypedDict):
     daysLeft: int | None
     due: bool
     hosts: list[HostStatusOutput]
+    missingFiles: list[str]
     missingSteps: list[OpenStep]
     unconfirmedSteps: list[OpenStep]
 
@@ -70,7 +72,7 @@ JsonOutput = StatusOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the status of the clusters. Return 6 if anything is about to expire or contradicts a history, else 0.
+    """Print the status of the clusters. Return 6 if anything expires soon, is missing or contradicts a history.
 
     Raises:
         StoreError: There are no stores, or a store cannot be read. In the latter case, the status is printed first.
@@ -97,7 +99,7 @@ def run(arguments: Arguments, console: Console) -> int:
     if unreadable := [cluster for cluster in clusters if cluster.problem]:
         more = f" (and {len(unreadable) - 1} more, see above)" if len(unreadable) > 1 else ""
         raise StoreError(f"{unreadable[0].name}: {unreadable[0].problem}{more}")
-    needs_action = any(cluster.is_due(until) or cluster.contradiction for cluster in clusters)
+    needs_action = any(cluster.is_due(until) or cluster.contradiction or cluster.missing_files for cluster in clusters)
     return VerificationError.exit_code if needs_action else EXIT_OK
 
 
@@ -243,6 +245,7 @@ def _build_cluster_json(cluster: ClusterStatus, now: datetime, until: datetime) 
             HostStatusOutput(**dict(host), days_left=days_left(host.first_expiry, now)).to_json_data()
             for host in cluster.hosts
         ],
+        "missingFiles": list(cluster.missing_files),
         "missingSteps": [step.to_json_data() for step in cluster.open_steps.missing],
         "unconfirmedSteps": [step.to_json_data() for step in cluster.open_steps.unconfirmed],
     }

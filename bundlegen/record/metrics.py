@@ -99,6 +99,11 @@ def render_status_metrics(clusters: Iterable[ClusterStatus]) -> str:
             "Number of steps after the bundles that would have left a receipt, and have none.",
             [({"cluster": cluster.name}, len(cluster.open_steps.missing)) for cluster in with_changes],
         ),
+        (
+            "bundlegen_store_missing_files",
+            "Number of keys, certificates and other files that the history needs, and that the store lacks.",
+            [({"cluster": cluster.name}, len(cluster.missing_files)) for cluster in with_changes],
+        ),
     )
 
 

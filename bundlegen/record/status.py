@@ -61,6 +61,7 @@ class ClusterStatus(NamedTuple):
             all were withdrawn or the first build was interrupted.
         validity: The validity period of newly issued certificates.
         open_steps: The steps after the bundles that no receipt confirms.
+        missing_files: The files that the history needs and the store lacks, relative to the store.
     """
 
     name: str
@@ -79,6 +80,7 @@ class ClusterStatus(NamedTuple):
     contradiction: str = ""
     warnings: tuple[str, ...] = ()
     open_steps: OpenSteps = OpenSteps()
+    missing_files: tuple[str, ...] = ()
 
     @property
     def leaf_expiry(self) -> datetime | None:

@@ -24,8 +24,9 @@ from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.status import contradictions
+from bundlegen.status.missing_files import MissingFiles, find_missing_files, list_plain_key_warnings
 from bundlegen.status.open_steps import find_open_cluster_steps
-from bundlegen.status.store_evidence import list_ledger_warnings, list_missing_file_warnings
+from bundlegen.status.store_evidence import list_ledger_warnings
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
@@ -77,21 +78,24 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
             store, history, store.parents[1] / DEFAULT_OUTPUT / name
         )
     warnings = (*contradictions.list_clock_warnings(history, clock.now()), *list_ledger_warnings(store, history))
+    info, missing = store_json.load_store_info(store / STORE_JSON, name), MissingFiles()
+    if info is None:
+        raise StoreError(f"{store / STORE_JSON} is missing", hint=_RESTORE_HINT)
     if contradiction is None:
+        missing = find_missing_files(store, info, history)
         warnings += (
-            *list_missing_file_warnings(store, history),
+            *missing.warnings,
+            *list_plain_key_warnings(store, info, history),
             *map(UrgentWarning, list_cancellation_warnings(history)),
         )
     if fork := ChangeGraph(history).find_fork():
         # Only the changes that both sides share are certain.
         history = history.before_change(min(change.entry.number for change in fork))
-    return _summarize_history(store, name, history)._replace(contradiction=str(contradiction or ""), warnings=warnings)
+    status = _summarize_history(store, name, info, history)
+    return status._replace(contradiction=str(contradiction or ""), warnings=warnings, missing_files=missing.paths)
 
 
-def _summarize_history(store: Path, name: str, history: History) -> ClusterStatus:
-    info = store_json.load_store_info(store / STORE_JSON, name)
-    if info is None:
-        raise StoreError(f"{store / STORE_JSON} is missing", hint=_RESTORE_HINT)
+def _summarize_history(store: Path, name: str, info: StoreInfo, history: History) -> ClusterStatus:
     latest = history.latest
     cas = (info.ca.fingerprint,) if latest is None else latest.cas
     ca_paths = (authorities.ca_certificate_path(store, info, fingerprint) for fingerprint in cas)

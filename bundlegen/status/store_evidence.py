@@ -1,4 +1,4 @@
-"""The files of a store that its history does not explain, and those that it needs but the store lacks.
+"""The files of a store that its history does not explain.
 
 A failed build leaves unexplained files too, and is no fault of the store. It records them in the ledger first.
 """
@@ -16,15 +16,11 @@ from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.issuance import fingerprint, request_digest
 from bundlegen.pki.validation import parse_certificate
 from bundlegen.plan.recorded_spec import parse_recorded_spec
-from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import authorities, generated_ca, key_pairs, ledger
-from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE, read_private_file
-from bundlegen.store.ways_out import format_missing_files_hint
 from bundlegen.system.console import UrgentWarning
-from bundlegen.system.invocation import SPEC, Command
-from bundlegen.system.text import sanitize_line, truncate_list
+from bundlegen.system.text import sanitize_line
 
 _LEAF_DIR_PATTERN: Final = re.compile(rf"[a-z-]+-[0-9a-f]{{{key_pairs.DIGEST_PREFIX_LENGTH}}}")
 
@@ -65,31 +61,6 @@ def list_ledger_warnings(store: Path, history: History) -> Iterator[UrgentWarnin
                 "has dropped a change from the history: run no new bundle until you have the copy that built it"
             )
         )
-
-
-def list_missing_file_warnings(store: Path, history: History) -> Iterator[UrgentWarning]:
-    """Yield a warning if the store lacks certificates or keys of its latest change."""
-    latest = history.latest
-    if latest is None:
-        return
-    cluster = parse_recorded_spec(latest)
-    hosts = [host.name for host in cluster.all_hosts if not _has_leaf_files(store, latest, cluster, host)]
-    if hosts:
-        yield UrgentWarning(
-            f"{store} lacks the certificates or keys of {latest.name} for {', '.join(truncate_list(hosts))}; "
-            f"{format_missing_files_hint(store)}\nOtherwise, issue new certificates: {Command('renew', SPEC, *hosts)}"
-        )
-
-
-def _has_leaf_files(store: Path, change: HistoryEntry, cluster: Cluster, host: AnyHostSpec) -> bool:
-    public_keys = change.public_keys.get(host.name, {})
-    names = key_pairs.LEAF_FILES[:1] if public_keys else key_pairs.LEAF_FILES
-    for request in host_cert_requests(cluster, host, change.issues.get(host.name, 0), public_keys):
-        digests = (request_digest(request, issuer) for issuer in change.cas)
-        directories = (key_pairs.leaf_dir_for_digest(store, host.name, request.name, digest) for digest in digests)
-        if not any(all((directory / name).exists() for name in names) for directory in directories):
-            return False
-    return True
 
 
 def _list_rotated_cas(store: Path) -> Iterator[tuple[Path, str]]:

@@ -36,6 +36,7 @@ class History:
         stolen_keys: The public keys whose private halves someone else may have.
         superseded_number: If the store was rebuilt, the highest number of a change that the hosts had at that time.
             The store supersedes all changes up to it, and continues their numbering. Otherwise 0.
+        encrypted_ca: The fingerprint of the CA that was signing when the store first had an encrypted CA key, if any.
     """
 
     entries: tuple[HistoryLine, ...] = ()
@@ -43,6 +44,7 @@ class History:
     key_offers: tuple[HostKeysEntry, ...] = ()
     stolen_keys: frozenset[str] = frozenset()
     superseded_number: int = 0
+    encrypted_ca: str = ""
 
     @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:
@@ -83,6 +85,11 @@ class History:
             build.request.now and build.bundlegen.startswith(_RELEASES_WITH_UNRECORDED_REBUILDS)
             for build in self.builds[1:2]
         )
+
+    @property
+    def has_encrypted_signer(self) -> bool:
+        """Whether the history shows that the key of the CA that signs now has been encrypted."""
+        return self.latest is not None and self.latest.cas[-1] == self.encrypted_ca
 
     @property
     def last_withdrawn(self) -> HistoryEntry | None:
@@ -126,7 +133,7 @@ class History:
             # A merge can put the receipts that a colleague has imported above the change.
             unseen = set(History((*entries, first_build)).unlisted_receipts)
             entries = tuple(entry for entry in entries if _shorten_receipt_digest(entry) not in unseen)
-        return replace(self, entries=entries, features=frozenset())
+        return replace(self, entries=entries, features=frozenset(), encrypted_ca="")
 
     @cached_property
     def builds(self) -> tuple[HistoryEntry, ...]:

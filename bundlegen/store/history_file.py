@@ -65,7 +65,7 @@ def load_history(store: Path) -> History:
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
     entries: list[HistoryLine] = []
     key_offers: list[HostKeysEntry] = []
-    features, stolen_keys, last_number = set(), set[str](), 0
+    features, stolen_keys, last_number, encrypted_ca = set(), set[str](), 0, ""
     for number, line in enumerate(lines, start=1):
         if not line.strip():
             continue
@@ -78,6 +78,8 @@ def load_history(store: Path) -> History:
             raise StoreError(f"{path}:{number} is damaged{details}", hint=_RESTORE_HINT)
         if isinstance(entry, FeatureEntry):
             features.add(entry.name)
+            if entry.name == "encrypted-ca-key" and (latest := History(tuple(entries)).latest):
+                encrypted_ca = latest.cas[-1]
         elif isinstance(entry, HostKeysEntry):
             key_offers.append(entry.model_copy(update={"after_change": last_number}))
         elif isinstance(entry, StolenKeysEntry):
@@ -92,6 +94,7 @@ def load_history(store: Path) -> History:
         key_offers=tuple(key_offers),
         stolen_keys=frozenset(stolen_keys),
         superseded_number=builds[0].supersedes if builds else _read_superseded_number(store),
+        encrypted_ca=encrypted_ca,
     )
 
 

@@ -30,7 +30,7 @@ from bundlegen.store.private_files import (
     require_private_dir,
     translate_os_errors,
 )
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.store.ways_out import make_reissue_command
 
 LOCK_FILE: Final = ".lock"
 CA_DIR: Final = "ca"
@@ -132,7 +132,7 @@ def restore_hint(directory: Path, request: CertRequest | None) -> str:
         return (
             f"restore {directory} from a backup; without its CA, the cluster cannot add members or renew certificates"
         )
-    renew_command = Command("renew", SPEC, str(request.host))
+    renew_command = make_reissue_command([str(request.host)])
     return f"restore {directory} from a backup, or move it out of the store and issue a new key pair: {renew_command}"
 
 

@@ -41,8 +41,7 @@ from bundlegen.store.private_files import (
     require_secure_pki_root,
     translate_os_errors,
 )
-from bundlegen.store.ways_out import format_missing_files_hint
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.store.ways_out import format_missing_files_hint, make_reissue_command
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -156,7 +155,7 @@ class Store:
             raise StoreError(
                 f"{self.path} no longer contains certificates that were used to build {name}: {labels}",
                 hint=f"{format_missing_files_hint(self.path)}\n"
-                f"Otherwise, issue new certificates: {Command('renew', SPEC, *hosts)}",
+                f"Otherwise, issue new certificates: {make_reissue_command(hosts)}",
             )
         token = required.cluster.etcd.initial_cluster_token or contents.info.token
         return replace(

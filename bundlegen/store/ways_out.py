@@ -49,6 +49,11 @@ def format_missing_files_hint(store: Path) -> str:
     )
 
 
+def make_reissue_command(hosts: Iterable[str], *, is_sealed: bool = False) -> Command:
+    """Return the command that replaces lost keys or unlock codes. Without ``--new``, it may repeat the last renewal."""
+    return Command("renew", SPEC, *hosts, "--new", *(["--seal"] if is_sealed else []))
+
+
 def format_last_resort() -> str:
     """Return the way that replaces the store."""
     return f"If that copy is lost, get the steps that rebuild the store from the hosts: {Command('diagnose', SPEC)}"

@@ -231,7 +231,12 @@ def test_every_command_prints_the_command_that_unpacks_a_snapshot(site, name, pa
     (site / name).write_bytes(subprocess.run(packer.split(), cwd=site, capture_output=True, check=True).stdout)
     (site / "night").unlink()
     hints = set()
-    for command in (["inspect"], ["diff", name], ["diff", "out/prod/create"], ["restore", "cluster.yaml", "--snapshot"]):
+    for command in (
+        ["inspect"],
+        ["diff", name],
+        ["diff", "out/prod/create"],
+        ["restore", "cluster.yaml", "--snapshot"],
+    ):
         error = json.loads(run(site, *command, name, "--json").stdout)["errors"][0]
         assert description in error["message"]
         hints.add(error["hint"])
