@@ -66,6 +66,14 @@ def test_healthy_member_restarts_only_after_a_silent_one_has_answered(host, chec
     assert find_step(recovery, host, "get health") < find_step(recovery, "db1", "db1.run")
 
 
+def test_member_is_stalled_if_no_host_got_an_answer_although_its_report_has_no_checks():
+    rehearsal = break_site_during_change("member_stalled db3")
+    edit_report(rehearsal, "db3", checks=())
+    recovery = rehearsal.diagnose()
+    assert "stalled" in list_kinds(recovery)
+    assert find_step(recovery, "db3", "get health") < find_step(recovery, "db1", "db1.run")
+
+
 def test_stalled_member_that_is_given_up_rejoins():
     recovery = break_site("member_stalled db3", lost=["db3"]).diagnose()
     assert find_step(recovery, "db3", " rejoin") == 0

@@ -124,7 +124,9 @@ class Survey:
 
     def _is_stalled(self, report: Report) -> bool:
         """Return whether a member claims a leader, but its read has failed, and nothing else explains that."""
-        if not (report.etcd.has_leader and report.has_failed("member")) or self.has_answered_read(report):
+        own_views = (peer for peer in report.peers if peer.address in report.machine.addresses)
+        was_asked = report.has_failed("member") or any(view.is_reachable for view in own_views)
+        if not (report.installed and report.etcd.has_leader and was_asked) or self.has_answered_read(report):
             return False
         # With an alarm, the health check tries no read. Listing the alarms then stands for it, if any host can do so.
         is_untried = bool(report.etcd.alarms) and not any(other.follows_leader for other in self.reports)
@@ -515,7 +517,7 @@ class Survey:
         is_locked_out = report.has_failed("member") and not (report.etcd.alarms or report.has_failed("network"))
         if report.etcd.has_leader and report.edited_files and (is_locked_out or self.has_lowered_quota(report)):
             return Condition.WAITING, "has a leader, but its files were edited, and its own host's requests fail"
-        if report.installed is not None and self._is_stalled(report):
+        if self._is_stalled(report):
             return Condition.STALLED, "runs and claims a leader, but has not answered a read"
         return _judge_process(report, report.data)
 

@@ -111,7 +111,7 @@ def _repair_with_quorum(
         # New certificates from another CA reach a member only with a bundle.
         if can_rejoin and not any(change.ca_round for change in runbook.changes if change.name in runbook.plans):
             _rejoin_members(runbook, broken)
-            newcomers = []
+            newcomers: Sequence[Member] = ()
         else:
             _repair_membership(runbook, broken, first)
             newcomers = broken
