@@ -175,7 +175,7 @@ def add_failed_checks(survey: Survey, findings: Sequence[Finding]) -> tuple[Find
             positions = [index for index, finding in enumerate(result, start=1) if finding.host == member.name]
             # The other hints point to further checks, or could contradict the steps.
             message = _quote(member.name, check) if check.kind == "note" else message
-            result.insert(max(positions, default=0), Finding(member.name, "check", message, is_consequence))
+            result.insert(max(positions, default=len(result)), Finding(member.name, "check", message, is_consequence))
     return tuple(result)
 
 

@@ -51,7 +51,6 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         baseline = rivals.list_baseline(survey)
         leads = [rivals.describe_lead(survey, copy, baseline) for copy in rivals.list_newer_copies(survey, baseline)]
         recovery = replace(recovery, notes=(*leads, *recovery.notes), has_warnings=recovery.has_warnings or bool(leads))
-    recovery = replace(recovery, findings=findings.add_failed_checks(survey, recovery.findings))
     messages = {finding.message for finding in recovery.findings if not finding.is_consequence}
     notes = tuple(note for note in dict.fromkeys(recovery.notes) if note not in messages)
     return replace(recovery, notes=notes, overview=summarize_recovery(survey, recovery))
@@ -63,7 +62,7 @@ def _choose_remedy(survey: Survey) -> Recovery:
     dates = [report_selection.date_report(report, site.now) for report in survey.reports]
     diagnosis = Recovery(
         outcome="needs-input",
-        findings=problems,
+        findings=findings.add_failed_checks(survey, problems),
         notes=tuple(findings.list_notes(survey)),
         as_of=None if None in dates else min(filter(None, dates), default=None),
         unused_files=tuple(SetAsideFile(item.report.file, item.reason) for item in survey.set_aside),
