@@ -45,6 +45,7 @@ class ChangePreview(NamedTuple):
         issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
             only the history of the store is available.
         warnings: The warnings that the build would print, and the one about an unsafe installer on the hosts.
+        notes: The description of the snapshot of a restore.
     """
 
     plan: Plan
@@ -55,6 +56,7 @@ class ChangePreview(NamedTuple):
     base: BundlePlan | None
     issuance_messages: tuple[str, ...] | None
     warnings: tuple[str, ...]
+    notes: tuple[str, ...] = ()
 
 
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
@@ -77,6 +79,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))
     if plan.outcome.name == "regenerate" and plan.existing_entry is not None:
         store_warnings += (regeneration.format_regeneration_warning(plan.existing_entry),)
+    snapshot = review_snapshot(plan, history, settings.snapshot, store)
     extras = BundleExtras(payload)
     bundles = tuple(render_bundles(plan, None, extras))
     previous = {}
@@ -102,8 +105,9 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),
             *list_unsafe_installer_warnings(history),
-            *review_snapshot(plan, history, settings.snapshot).warnings,
+            *snapshot.warnings,
         ),
+        notes=snapshot.notes,
     )
 
 
