@@ -78,6 +78,7 @@ def build_host_conf(
         "REPLACED": position.replaced,
         "REMOVES": " ".join(position.removes),
         "CA_ROUND": position.ca_round,
+        "CONTROL_PLANES_READY": "yes" if position.are_control_planes_ready else "no",
         "SNAPSHOT_SHA256": position.snapshot,
         "RESTORE_REVISION": str(position.restore_revision),
         "MOVES_IN": "yes" if position.moves_in else "no",

@@ -188,6 +188,8 @@ _IDENTITY_KEYS: Final = (
     ConfKey(
         "CA_ROUND", example="", pattern="(1|2|now|renewal)?", base_value="", legacy_default="", for_control_planes=True
     ),
+    # In round 2, whether receipts showed that every control plane has round 1, so that nobody has to confirm it.
+    ConfKey("CONTROL_PLANES_READY", example="no", pattern="(yes|no)", base_value="no", legacy_default="no"),
     # The checksum of the snapshot that `restore` restores, if any.
     ConfKey("SNAPSHOT_SHA256", example="", pattern="([0-9a-f]{64})?", base_value="", legacy_default=""),
     # The revision at which the restored cluster starts, unless the snapshot's is already near it. 0 sets none.

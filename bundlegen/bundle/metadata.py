@@ -43,6 +43,8 @@ class ChangePosition(NamedTuple):
         replaced: The host whose member is replaced.
         removes: The members that this bundle removes, in order.
         ca_round: The round of a CA rotation: ``1``, ``2``, ``now`` or ``renewal``.
+        are_control_planes_ready: In a member's bundle of round 2, whether receipts show that every control plane has
+            round 1.
         snapshot: The SHA-256 of the snapshot that the cluster is restored from.
         moves_in: Whether the change starts a new cluster from the snapshot of another one.
         restore_revision: The revision at which a restored cluster starts, or 0.
@@ -62,6 +64,7 @@ class ChangePosition(NamedTuple):
     moves_in: bool = False
     restore_revision: int = 0
     lineage: Lineage = Lineage()
+    are_control_planes_ready: bool = False
 
 
 FIRST_POSITION = ChangePosition()

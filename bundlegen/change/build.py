@@ -182,7 +182,9 @@ def build_change(
     cas = [ca.sha256_fingerprint for ca in result.record.cas]
     warnings = (*input_warnings, *store_warnings, *result.warnings, *removal_warnings, *snapshot.warnings)
     return result._replace(
-        warnings=tuple(dict.fromkeys((*warnings, *cancellations))),
+        warnings=tuple(
+            dict.fromkeys((*warnings, *cancellations, *preparation.collect_precondition_warnings(plan, history)))
+        ),
         unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
         withdrawn=tuple(change.name for change in amendment.changes),
         notes=(

@@ -29,6 +29,7 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.planner import plan_change
+from bundlegen.plan.preconditions import list_precondition_warnings, require_preconditions
 from bundlegen.record import files
 from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.spec.load import LoadedSpec, load_spec
@@ -39,6 +40,7 @@ from bundlegen.store.history import History
 from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
+from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import get_invocation
 from bundlegen.verify import signature
 
@@ -118,6 +120,7 @@ def prepare_plan(
         facts=facts,
         rebuild=rebuild,
     )
+    require_preconditions(plan)
     _check_output_options(plan.request, loaded)
     if plan.request.seal and plan.cluster.pki.has_host_keys:
         raise UsageError("--seal: the bundles contain no private keys, because pki.keys is host", hint="remove --seal")
@@ -208,6 +211,11 @@ def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
     if not plan.cluster.pki.has_host_keys:
         return ()
     return tuple(list_key_warnings(plan, history))
+
+
+def collect_precondition_warnings(plan: Plan, history: History) -> list[UrgentWarning]:
+    """Return the warnings about hosts that lack an earlier change. They are printed even with ``--quiet``."""
+    return [UrgentWarning(warning) for warning in list_precondition_warnings(plan, history)]
 
 
 def collect_version_warnings(plan: Plan, loaded: LoadedSpec) -> list[str]:

@@ -97,6 +97,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *preparation.collect_spec_warnings(plan, loaded, payload),
             *preparation.collect_key_warnings(plan, history),
             *store_warnings,
+            *preparation.collect_precondition_warnings(plan, history),
             *(lapses.warn_about_lapses(plan, lapsed) if lapsed else ()),
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),

@@ -22,7 +22,7 @@ from bundlegen.host_files.receipt_import import (
 )
 from bundlegen.host_files.receipt_origin import find_namesake_receipts, find_superseded_receipts
 from bundlegen.plan.hints import format_first_change_hint, list_cancellation_warnings
-from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, find_open_steps, list_further_steps
+from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, check_steps, find_open_steps, list_further_steps
 from bundlegen.record.receipts import (
     HostOutcome,
     ReceiptFile,
@@ -35,7 +35,7 @@ from bundlegen.record.receipts import (
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.status.open_steps import check_steps, get_further_steps
+from bundlegen.status.open_steps import get_further_steps
 from bundlegen.status.output_evidence import make_record_witness
 from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES, History

@@ -32,6 +32,7 @@ from bundlegen.plan.host_selection import list_changed_hosts, select_requested_h
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.plan.operations import registry, remove
 from bundlegen.plan.outcome import Outcome, choose_outcome
+from bundlegen.plan.preconditions import is_previous_ca_trusted
 from bundlegen.plan.protections import keep_protections
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.plan.request import DIGEST_PREFIX, merge_with_recorded_request, reuse_recorded_request
@@ -293,8 +294,8 @@ def _assemble_plan(
 ) -> Plan:
     """Create the plan. For a rebuild, ``request`` may have other output options than the recorded one."""
     operation, transition = decision
-    previous_ca_still_trusted = scope.cas == transition.previous_cas and bool(
-        transition.prior_history.members_trusting_previous_ca
+    previous_ca_still_trusted = scope.cas == transition.previous_cas and is_previous_ca_trusted(
+        transition.prior_history
     )
     cas = CaSelection(scope.cas, transition.number, previous_ca_still_trusted)
     members_before = operation.list_members_before(transition)

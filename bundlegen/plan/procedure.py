@@ -40,6 +40,7 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         cluster=cluster.name,
         operation=plan.operation.name,
         ca_round=plan.ca_round,
+        control_planes_ready=any(host.position.are_control_planes_ready for host in plan.host_plans.values()),
         moves_in=plan.moves_in,
         snapshot=request.snapshot,
         kubernetes_version=cluster.kubernetes_version,

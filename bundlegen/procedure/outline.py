@@ -76,6 +76,7 @@ class Outline:
         has_plain_keys: Whether the change directory may contain unencrypted private keys.
         images_file: The name of the shared image archive, or empty.
         image_parts: The names of that archive's split or renamed copies.
+        control_planes_ready: In round 2 of a CA rotation, whether receipts show that every control plane has round 1.
         payload_file: The name of the shared payload file if the change directory has one, or empty.
     """
 
@@ -103,6 +104,7 @@ class Outline:
     images_file: str
     payload_file: str
     image_parts: tuple[str, ...] = ()
+    control_planes_ready: bool = False
 
     @property
     def signer(self) -> str:
@@ -170,6 +172,7 @@ def outline_record(change: ChangeRecord) -> Outline:
         cluster=change.cluster,
         operation=change.operation,
         ca_round=change.ca_round,
+        control_planes_ready=change.control_planes_ready,
         moves_in=change.moves_in,
         snapshot=change.snapshot,
         kubernetes_version=change.kubernetes_version,

@@ -86,17 +86,30 @@ def list_renew_steps(change: Outline) -> Procedure:
 
 def list_rotate_ca_steps(change: Outline) -> Procedure:
     """Return the procedure of one round of a CA rotation."""
-    options = _ROTATION_OPTIONS.get(change.ca_round, ())
-    note = {
-        "1": f"{_ANY_ORDER} Nothing restarts. The second round refuses to run until every host has completed this one.",
-        "2": f"{_ANY_ORDER} The option confirms that every API server has its client certificate from the new CA.",
-        "now": "THE DOWNTIME BEGINS HERE, and lasts until an API server has restarted with the new CA. Do not pause.",
-    }.get(change.ca_round, _ANY_ORDER)
+    options = () if change.control_planes_ready else _ROTATION_OPTIONS.get(change.ca_round, ())
+    note = _describe_rotation_round(change)
     steps = run_bundles(change, change.member_hosts, _RUN, "install", *options, note=note)
     if change.ca_round in ("1", "now", "renewal"):
         steps += unlisted_control_planes.replace_ca(change)
     rollback = [*roll_back(change), *unlisted_control_planes.revert_ca(change)]
     return _assemble(change, steps, preflight_options=options, rollback=rollback)
+
+
+def _describe_rotation_round(change: Outline) -> str:
+    """Return what to know about the members' bundles of a CA rotation."""
+    if change.ca_round == "now":
+        return "THE DOWNTIME BEGINS HERE, and lasts until an API server has restarted with the new CA. Do not pause."
+    if change.ca_round == "1":
+        note = (
+            f"{_ANY_ORDER} Nothing restarts on the members. The bundles of the second round refuse to run until every "
+            "member has completed this one, but they cannot check the control planes."
+        )
+        if change.control_planes:
+            note += " If you import the receipts, the build of that round does."
+        return note
+    if change.ca_round == "2" and not change.control_planes_ready:
+        return f"{_ANY_ORDER} The option confirms that every API server has its client certificate from the new CA."
+    return _ANY_ORDER
 
 
 def list_add_steps(change: Outline) -> Procedure:

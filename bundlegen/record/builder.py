@@ -200,6 +200,7 @@ def derive_record_fields(
         "ca": cas[0],
         "cas": tuple(cas),
         "ca_round": position.ca_round,
+        "control_planes_ready": position.are_control_planes_ready,
         "snapshot": position.snapshot,
         "moves_in": position.moves_in,
         "control_planes": tuple(

@@ -17,8 +17,9 @@ from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.record.visit import format_step_visit, name_drive_directory
-from bundlegen.store.entries import STEP_VERBS, FurtherStep, ReceiptEntry
-from bundlegen.store.history import UNDONE_OUTCOMES
+from bundlegen.store.entries import STEP_VERBS, FurtherStep, HistoryEntry, ReceiptEntry, order_receipts
+from bundlegen.store.history import UNDONE_OUTCOMES, History
+from bundlegen.store.lineage import list_payload_digests
 
 _SUCCESSES: Final = {"linked": ("linked",), "applied": ("applied", "upgraded"), "upgraded": ("upgraded",)}
 """The outcomes that confirm a step, by the outcome that it needs (templates/control-plane/steps/step_receipt.sh)."""
@@ -104,6 +105,22 @@ def find_open_steps(
         else:
             missing.append(_make_open_step(step, _REASONS.get(outcome, "there is no receipt")))
     return OpenSteps(tuple(missing), tuple(unconfirmed))
+
+
+def check_steps(history: History, change: HistoryEntry, steps: Sequence[FurtherStep]) -> OpenSteps:
+    """Compare further steps of a change with the imported receipts. Those of a replaced build do not count."""
+    hosts, digests = {step.where for step in steps if step.verb}, list_payload_digests(change)
+    later_numbers = {later.number for later in history.changes if later.number > change.number}
+    receipts = (
+        entry
+        for entry in history.entries
+        if isinstance(entry, ReceiptEntry)
+        and entry.host in hosts
+        and (entry.payload_digest in digests or entry.number in later_numbers or change.number in entry.undone)
+    )
+    earlier_builds = {bundle.payload_digest for build in change.earlier_builds for bundle in build.hosts.values()}
+    earlier_builds -= {bundle.payload_digest for bundle in change.hosts.values()}
+    return find_open_steps(steps, change.number, order_receipts(receipts, ReceiptEntry.get_chain_link), earlier_builds)
 
 
 def _find_outcome(step: FurtherStep, number: int, runs: Iterable[ReceiptEntry]) -> str:

@@ -278,6 +278,9 @@ class ChangeRecord(RecordModel):
         description="the round of a CA rotation; now for a single-round rotation; renewal for a renewed certificate "
         "with the same key; empty if the CA is unchanged",
     )
+    control_planes_ready: bool = Field(
+        default=False, description="in round 2, whether receipts showed that every control plane has round 1"
+    )
     snapshot: str = Field(
         default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, if known"
     )

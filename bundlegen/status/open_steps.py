@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
-from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, find_open_steps
-from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, order_receipts
+from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, check_steps
+from bundlegen.store.entries import FurtherStep, HistoryEntry
 from bundlegen.store.formats import is_older_version
 from bundlegen.store.history import History
-from bundlegen.store.lineage import list_payload_digests
 
 
 def get_further_steps(change: HistoryEntry) -> tuple[FurtherStep, ...]:
@@ -17,22 +14,6 @@ def get_further_steps(change: HistoryEntry) -> tuple[FurtherStep, ...]:
         return change.further_steps
     # In no release has a new cluster without control planes needed more than its bundles.
     return () if change.operation == "create" and not change.control_planes else (UNRECORDED_STEPS,)
-
-
-def check_steps(history: History, change: HistoryEntry, steps: Sequence[FurtherStep]) -> OpenSteps:
-    """Compare further steps of a change with the imported receipts. Those of a replaced build do not count."""
-    hosts, digests = {step.where for step in steps if step.verb}, list_payload_digests(change)
-    later_numbers = {later.number for later in history.changes if later.number > change.number}
-    receipts = (
-        entry
-        for entry in history.entries
-        if isinstance(entry, ReceiptEntry)
-        and entry.host in hosts
-        and (entry.payload_digest in digests or entry.number in later_numbers or change.number in entry.undone)
-    )
-    earlier_builds = {bundle.payload_digest for build in change.earlier_builds for bundle in build.hosts.values()}
-    earlier_builds -= {bundle.payload_digest for bundle in change.hosts.values()}
-    return find_open_steps(steps, change.number, order_receipts(receipts, ReceiptEntry.get_chain_link), earlier_builds)
 
 
 def find_open_cluster_steps(history: History, latest: HistoryEntry) -> OpenSteps:

@@ -144,6 +144,27 @@ class History:
         last = self.find_last_receipts(change)
         return tuple(host for host in change.hosts if host in last and last[host].outcome not in UNDONE_OUTCOMES)
 
+    def has_reached(self, host: str, change: HistoryEntry) -> bool:
+        """Return whether a receipt shows that ``host`` has the change, or a later one."""
+        return any(host in self.hosts_that_ran(later) for later in self.changes if later.number >= change.number)
+
+    @property
+    def has_receipts(self) -> bool:
+        """Whether any receipt has been imported."""
+        return bool(self._receipts)
+
+    def has_receipts_for(self, change: HistoryEntry) -> bool:
+        """Return whether a receipt of the change has been imported, whatever its host and its outcome."""
+        return any(change.number in (receipt.number, *receipt.undone) for receipt in self._receipts)
+
+    def has_receipts_from(self, host: str) -> bool:
+        """Return whether a receipt of ``host`` has been imported, whatever its change and its outcome."""
+        return any(receipt.host == host for receipt in self._receipts)
+
+    @cached_property
+    def _receipts(self) -> tuple[ReceiptEntry, ...]:
+        return tuple(entry for entry in self.entries if isinstance(entry, ReceiptEntry))
+
     def is_canceled(self, change: HistoryEntry) -> bool:
         """Return whether receipts show that an operator has rolled back the change, and that no host still has it."""
         receipts = self.find_last_receipts(change).values()
@@ -156,8 +177,7 @@ class History:
     @cached_property
     def _evidence_by_change(self) -> Mapping[int, Sequence[ReceiptEntry]]:
         """The receipts that installed or rolled back each change, in the order of the runs, not of their import."""
-        receipts = (entry for entry in self.entries if isinstance(entry, ReceiptEntry))
-        ordered = order_receipts(receipts, ReceiptEntry.get_chain_link)
+        ordered = order_receipts(self._receipts, ReceiptEntry.get_chain_link)
         evidence: dict[int, list[ReceiptEntry]] = {}
         for receipt in ordered:
             for number in {receipt.number, *receipt.undone}:
@@ -260,6 +280,10 @@ class History:
     @cached_property
     def _receipt_digests(self) -> frozenset[str]:
         return frozenset(entry.receipt_digest for entry in self.entries if isinstance(entry, ReceiptEntry))
+
+    def list_changes_for(self, host: str) -> Sequence[HistoryEntry]:
+        """Return the active changes with a bundle for ``host`` since it last joined the cluster, oldest first."""
+        return self._changes_by_host.get(host, ())
 
     def latest_change_for(self, host: str) -> HistoryEntry | None:
         """Return the newest active change with a bundle for ``host``, or None if it is not in the cluster."""

@@ -209,6 +209,8 @@ def _list_shared_values(result: BundleCheckResult) -> Iterator[tuple[str, Any]]:
     yield "CA", (bundle.content(CA_CERTIFICATE_PATH) or b"").partition(b"-----END")[0]
     member_keys = () if bundle.is_control_plane else ("INITIAL_CLUSTER_TOKEN", "MEMBERS_BEFORE", "SNAPSHOT_SHA256")
     yield from ((name, conf.get(name)) for name in ("SEALED", "CA_ROUND", "MOVES_IN", *member_keys))
+    if not bundle.is_control_plane:
+        yield "CONTROL_PLANES_READY", conf.get("CONTROL_PLANES_READY")
     # The control planes' bundles of 0.8 and earlier lack the revision, which then reads as 0.
     if not bundle.is_control_plane or conf.get("RESTORE_REVISION", "0") != "0":
         yield "RESTORE_REVISION", conf.get("RESTORE_REVISION")

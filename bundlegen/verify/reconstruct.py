@@ -120,6 +120,7 @@ def _read_change_position(bundle: Bundle, cluster: Cluster) -> ChangePosition:
         replaced=conf.get("REPLACED", ""),
         removes=tuple(conf.get("REMOVES", "").split()),
         ca_round=conf["CA_ROUND"],
+        are_control_planes_ready=conf.get("CONTROL_PLANES_READY") == "yes",
         snapshot=conf.get("SNAPSHOT_SHA256", ""),
         restore_revision=int(conf.get("RESTORE_REVISION", "0")),
         moves_in=conf["MOVES_IN"] == "yes",
@@ -150,6 +151,8 @@ def _check_change_position(position: ChangePosition, cluster: Cluster, kind: str
         yield invalid("REMOVES", " ".join(position.removes))
     if kind != layout.KIND_BASE and bool(position.ca_round) != operation.rotates_ca:
         yield invalid("CA_ROUND", position.ca_round)
+    if position.are_control_planes_ready and position.ca_round != "2":
+        yield invalid("CONTROL_PLANES_READY", "yes")
     if position.moves_in and (position.after or not operation.restores_cluster):
         yield invalid("MOVES_IN", "yes")
     if kind != layout.KIND_HOST:

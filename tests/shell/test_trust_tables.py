@@ -53,7 +53,12 @@ def test_previous_ca_is_dropped_only_after_every_port_has_a_new_certificate():
         "chain[m3:2380]=1 CONF[CA_ROUND]=renewal; given probe_local_member": "refused",
     }
     assert_decisions("check chains", CERTIFICATES, table)
-    table = {"": "refused", "PLANES_READY=yes": "ok", "CONF[CA_ROUND]=renewal": "ok"}
+    table = {
+        "": "refused",
+        "PLANES_READY=yes": "ok",
+        "CONF[CONTROL_PLANES_READY]=yes": "ok",
+        "CONF[CA_ROUND]=renewal": "ok",
+    }
     assert_decisions("check control-planes", "CONF[CA_ROUND]=2", table)
 
 

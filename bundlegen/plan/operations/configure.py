@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bundlegen.plan.operations.operation import Operation
+from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.types import NO_HOST
 
@@ -13,6 +14,10 @@ class Configure(Operation):
     name = "configure"
     triggered_by = "setting"
     can_be_skipped = True
+
+    def can_wait(self, transition: Transition) -> bool:
+        """Return True, because no recovery needs new settings."""
+        return True
 
     def suggest_remedy(self, difference: SpecDifference) -> str:
         """Explain how to keep the CA key on its host, because encrypting the key changes the default."""

@@ -109,6 +109,10 @@ class Operation:
     def check_ready(self, transition: Transition) -> None:
         """Raise ConflictError if an earlier change must be confirmed before this operation is requested."""
 
+    def can_wait(self, transition: Transition) -> bool:
+        """Return whether the build may refuse until the hosts have the earlier changes. A repair must not wait."""
+        return False
+
     def carry_over_cluster(self, previous: Cluster, spec: Cluster) -> Cluster:
         """Return the specification to record when the operation is explicitly requested and no edit affects a host."""
         return drop_removed_control_planes(previous, spec)

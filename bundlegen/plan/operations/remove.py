@@ -22,6 +22,10 @@ class Remove(Operation):
     can_be_skipped = True
     removes_members = True
 
+    def can_wait(self, transition: Transition) -> bool:
+        """Return whether the members that leave are still running."""
+        return not transition.request.by
+
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return the host named by ``--by``, or else the members that leave."""
         return (transition.request.by,) if transition.request.by else transition.removed_members

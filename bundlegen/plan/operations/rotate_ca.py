@@ -6,12 +6,14 @@ from collections.abc import Sequence
 
 from bundlegen import layout
 from bundlegen.bundle import file_table
+from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.bundle.restart_effects import RestartEffect
 from bundlegen.errors import ConflictError
 from bundlegen.pki.catalog import CA_SPEC, NEW_CA
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.plan.operations.operation import Operation
+from bundlegen.plan.preconditions import are_control_planes_ready
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
@@ -39,19 +41,34 @@ class RotateCa(Operation):
         """Require that all members have finished the previous rotation.
 
         The next cross certificate does not chain to the CA that such a member still trusts. ``--now`` is exempt,
-        because it uses no cross certificate and causes downtime anyway.
+        because it uses no cross certificate and causes downtime anyway. A site that imports no receipts confirms with
+        ``--new`` instead.
         """
         history = transition.prior_history
         hosts = history.members_trusting_previous_ca
-        if not hosts or transition.request.now:
+        if not hosts or transition.request.now or (transition.request.new and not history.has_receipts):
             return
         second_round = next(change for change in reversed(history.changes) if change.operation == self.name)
+        alternative = f"if {hosts[0]} is gone for good, replace or remove it first"
+        if not history.has_receipts:
+            alternative = "if you import no receipts and are sure that every host has run it, add --new"
         raise ConflictError(
             f"no receipt shows that {', '.join(hosts)} ran round 2 of the previous CA rotation; a host that has not "
             "run it would reject certificates from the next CA",
             hint=f"run {second_round.name} on the remaining hosts, then "
-            f"{format_import_hint(transition.cluster.name, second_round.name)}",
+            f"{format_import_hint(transition.cluster.name, second_round.name)}; {alternative}",
         )
+
+    def can_wait(self, transition: Transition) -> bool:
+        """Return whether the rotation has two rounds. A single round may have to end an outage."""
+        return self.get_ca_round(transition) in ("1", "2")
+
+    def adjust_position(
+        self, position: ChangePosition, transition: Transition, host: str, hosts: Sequence[str]
+    ) -> ChangePosition:
+        """Spare the operator the confirmation of round 2 if the receipts show what it would confirm."""
+        is_ready = position.ca_round == "2" and are_control_planes_ready(transition.prior_history)
+        return position._replace(are_control_planes_ready=is_ready)
 
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
         """Allow taking the CA key off its host, which is the default if the key of the new CA is encrypted."""

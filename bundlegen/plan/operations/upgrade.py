@@ -16,6 +16,10 @@ class Upgrade(Operation):
     name = "upgrade"
     triggered_by = "version"
 
+    def can_wait(self, transition: Transition) -> bool:
+        """Return True, because no recovery needs a new version."""
+        return True
+
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
         """Reject the version steps that etcd does not support."""
         history, previous_change = transition.prior_history, transition.prior_history.latest

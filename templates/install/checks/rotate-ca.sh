@@ -62,16 +62,20 @@ check_chains() {
   pass_check_by_default chains "all members present certificates from the new CA on both ports"
 }
 
-# Checks that the operator has confirmed, with --control-planes-ready, that the control planes have new certificates.
+# Checks that receipts, or the option --control-planes-ready, confirm that the control planes have new certificates.
 check_control_planes() {
   local hint
   if [[ ${CONF[CA_ROUND]} == renewal ]]; then
     record_not_applicable control-planes "the CA keeps its key, so the control planes' certificates remain valid"
     return 0
   fi
+  if [[ ${CONF[CONTROL_PLANES_READY]} == yes ]]; then
+    pass_check_by_default control-planes "at build time, receipts showed that the control planes have new certificates"
+    return 0
+  fi
   if [[ ${PLANES_READY} != yes ]]; then
-    hint="Install the files in control-plane/ of change ${CONF[REQUIRED_CHANGE]} on the control planes, as described in"
-    hint+=" its CHANGE.md. Then confirm by running: ${RUN} ${CONF[HOST]}.run -- --control-planes-ready"
+    hint="Complete the first round of the rotation on every control plane, as described in the CHANGE.md of that"
+    hint+=" round. Then confirm by running: ${RUN} ${CONF[HOST]}.run -- --control-planes-ready"
     fail_check \
       "this member will stop trusting the old CA; first confirm that the control planes have new certificates" \
       "${hint}"

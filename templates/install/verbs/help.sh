@@ -59,7 +59,7 @@ Options for install, preflight and plan:
                           the bundle, in the current directory and among the snapshots on this host.
                           A bundle that was built without a snapshot requires this option.
   --control-planes-ready  Confirm that all API servers have their new client certificate. Required
-                          in the second round of a CA rotation.
+                          in the second round of a CA rotation, unless receipts showed that.
   --accept-downtime       Confirm that the cluster may be unavailable during an immediate CA
                           rotation.
   --no-snapshot           Skip the snapshot that some changes take first (install only).
