@@ -27,7 +27,7 @@ from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.key_notes import list_key_notes
 from bundlegen.change.publication import publish_change
-from bundlegen.change.rejection import describe_rejection
+from bundlegen.change.rejection import describe_rejection, require_accepted_signature, warn_about_outdated_signers
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_location import confirm_new_ca
@@ -204,6 +204,8 @@ def _remove_amended_directories(build: _Build) -> Iterator[str]:
 
 def _keep_directory(build: _Build) -> BuildResult:
     """Leave the directory that another version wrote as it is."""
+    if build.settings.sign_key is not None:
+        require_accepted_signature(build.plan, build.history, build.directory)
     warnings = tuple(lapses.warn_about_lapses(build.plan, ()))
     return BuildResult(build.directory, files.load_change_record(build.directory), (), warnings, False, build.plan)
 
@@ -229,6 +231,7 @@ def _write_directory(build: _Build) -> BuildResult:
         if settings.sign_key is not None:
             build.before_prompt()
             staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, build.directory)])
+            require_accepted_signature(plan, build.history, staging.path)
         entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)
         entry = entry.model_copy(
             update={"earlier_builds": earlier_builds, "payload": payload, **change_identity._asdict()}
@@ -247,7 +250,9 @@ def _write_directory(build: _Build) -> BuildResult:
             f"{layout.PAYLOAD_FILE} was not written, because the downloads are missing; give the hosts your stored "
             "copy of that file, base.run, or an earlier bundle that embeds the binaries and images"
         )
-    rejection = describe_rejection(plan, record, entry, settings.sign_key)
+    rejection = describe_rejection(plan, record, entry, None if settings.sign_key is None else build.directory)
+    if settings.sign_key is not None:
+        warnings += warn_about_outdated_signers(plan, build.history, build.directory)
     replaced_build = existing or next(iter(build.amendment.changes), None)
     warnings += lapses.warn_about_lapses(plan, lapsed, replaced_build)
     if not issued.signer.is_encrypted:

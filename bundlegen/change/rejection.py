@@ -1,26 +1,34 @@
 """The signature problems for which the hosts will refuse a change.
 
-They do not fail the build, because a site may sign on another machine.
+A missing signature does not fail the build, because a site may sign later. A signature that the hosts refuse does,
+because the signed record states that they accept it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.errors import UsageError
 from bundlegen.plan.hints import list_output_options
 from bundlegen.plan.model import Plan
+from bundlegen.plan.procedure import get_signing_trust
+from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.plan.request import lacks_required_signature
 from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.load import load_spec
+from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.store import load_current_spec
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.text import truncate_list
 from bundlegen.verify import signature
 
 
@@ -38,17 +46,50 @@ def list_signature_warnings(spec: Path, pki: Path, request: Request) -> Iterator
         )
 
 
-def describe_rejection(plan: Plan, record: ChangeRecord, entry: HistoryEntry, sign_key: Path | None) -> str:
-    """Return why the hosts will refuse the change and how to put that right, or an empty string."""
+def require_accepted_signature(plan: Plan, history: History, directory: Path) -> None:
+    """Raise UsageError unless the signature in ``directory`` passes the verification that the hosts will run."""
+    trust = get_signing_trust(plan)
+    problem = "" if trust is None else signature.explain_refused_signature(directory, trust)
+    if problem and plan.existing_entry is not None and history.latest not in (None, plan.existing_entry):
+        # The hosts may have switched to other keys since an earlier change was first built.
+        current_trust = parse_recorded_spec(history.changes[-1]).trust
+        if current_trust is not None and not signature.explain_refused_signature(directory, current_trust):
+            return
+    if problem:
+        raise UsageError(
+            f"--sign-key: {problem}, so the hosts would refuse this change", hint=signature.TRUSTED_KEY_HINT
+        )
+
+
+def warn_about_outdated_signers(plan: Plan, history: History, directory: Path) -> Iterator[UrgentWarning]:
+    """Yield a warning if receipts show that hosts still have earlier allowed signers, which refuse the signature."""
+    changes = plan.prior_history.changes
+    edits = [(old, new) for old, new in pairwise(changes) if old.spec.get("trust") != new.spec.get("trust")]
+    for old, new in edits[-1:]:
+        trust = parse_recorded_spec(old).trust
+        hosts = [host for host in plan.hosts if host in old.issues and history.is_lacking(host, new)]
+        if hosts and trust is not None and signature.explain_refused_signature(directory, trust):
+            yield UrgentWarning(
+                f"{new.name} has receipts, but none shows that {', '.join(truncate_list(hosts))} completed it; a host "
+                f"without its allowed signers would refuse this signature, so run {new.name} there first"
+            )
+
+
+def describe_rejection(plan: Plan, record: ChangeRecord, entry: HistoryEntry, signed_directory: Path | None) -> str:
+    """Return why the hosts will refuse the change and how to put that right, or an empty string.
+
+    ``signed_directory`` is the change directory if this build has signed it.
+    """
     if problem := _describe_missing_signature(record):
         if lacks_required_signature(entry):
             return f"{problem}; to sign it, run: {Command('build', SPEC, '--change', plan.name, '--sign-key', 'KEY')}"
         return f"{problem}; run the same command again with --sign-key KEY --replace"
-    if plan.previous_cluster is not None and plan.previous_cluster.trust is not None:
-        return ""  # The planning has checked the key.
-    if problem := signature.check_signing_key(sign_key, plan.cluster.trust):
+    if signed_directory is None or not plan.request.signer:
+        return ""
+    image_trust = Trust(signer=plan.request.signer, signers=plan.request.signers)
+    if problem := signature.explain_refused_signature(signed_directory, image_trust):
         command = Command("build", SPEC, *list_output_options(entry.request), "--replace", "--sign-key", "KEY")
-        return f"{problem}; the hosts will refuse changes that are signed with this key; to use another, run: {command}"
+        return f"{problem}, so clones of the golden images would refuse this change; to use another key, run: {command}"
     return ""
 
 

@@ -36,6 +36,7 @@ from bundlegen.system.console import Console
 from bundlegen.system.files import get_path_variable
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, pluralize, truncate_list
+from bundlegen.verify.signature import list_refusal_warnings
 
 _STATE_DESCRIPTIONS: Final = {
     "missing": "not enrolled",
@@ -93,6 +94,7 @@ def run(arguments: Arguments, console: Console) -> int:
             console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")
         warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "enroll")
         checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, archives=archives)
+        warnings += list_refusal_warnings(directory, arguments.sign_key, cluster.trust)
         is_signed = not warnings
         for warning in warnings:
             console.warn(warning)

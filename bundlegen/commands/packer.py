@@ -24,6 +24,7 @@ from bundlegen.store import history_file
 from bundlegen.store.history import History
 from bundlegen.system.console import Console
 from bundlegen.system.files import open_regular_file
+from bundlegen.verify.signature import list_refusal_warnings
 
 _MAX_TEMPLATE_BYTES: Final = 1 << 20
 
@@ -104,7 +105,10 @@ def _write_base_bundle(
         )
     stub = obtain_stub(arguments.pki / cluster.name, arguments.output / cluster.name)
     with closing(console.progress_bars()) as progress:
-        return write_base_bundle(downloads, directory, stub, progress, trust=trust, sign_key=arguments.sign_key)
+        written = write_base_bundle(downloads, directory, stub, progress, trust=trust, sign_key=arguments.sign_key)
+    for warning in list_refusal_warnings(directory, arguments.sign_key, trust):
+        console.warn(warning)
+    return written
 
 
 def _is_unedited(directory: Path, name: str, text: str, cluster: Cluster) -> bool:

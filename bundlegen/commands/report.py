@@ -24,6 +24,7 @@ from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.verify.signature import list_refusal_warnings
 
 
 class ReportOutput(TypedDict):
@@ -46,6 +47,7 @@ def run(arguments: Arguments, console: Console) -> int:
     stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
     warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "report")
     checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, "report", archives)
+    warnings += list_refusal_warnings(directory, arguments.sign_key, cluster.trust)
     for warning in warnings:
         console.warn(warning)
     script = directory / layout.REPORT_SCRIPT

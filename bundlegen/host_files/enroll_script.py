@@ -78,8 +78,8 @@ def write_enroll_script(
 def list_signature_warnings(
     cluster: Cluster, directory: Path, sign_key: Path | None, verb: Literal["enroll", "report"]
 ) -> list[str]:
-    """Return warnings if the hosts could not verify the script, or a signature is lost. Call this before writing it."""
-    warnings = [signature.check_signing_key(sign_key, cluster.trust)]
+    """Return warnings if the script needs a signature and gets none, or loses one. Call this before writing it."""
+    warnings = []
     if sign_key is None and (directory / layout.SIGNATURE_FILE).exists():
         warnings.append(f"deleted {directory / layout.SIGNATURE_FILE}, which was for the previous script")
     if sign_key is None and cluster.trust is not None:
@@ -87,7 +87,7 @@ def list_signature_warnings(
             f"{_SCRIPTS[verb][0]} is not signed, but the specification requires a signature from "
             f"{cluster.trust.signer}; run: {Command(verb, SPEC, '--sign-key', 'KEY')}"
         )
-    return list(filter(None, warnings))
+    return warnings
 
 
 def _list_entries(

@@ -40,10 +40,10 @@ class Precondition(NamedTuple):
 
     def is_false(self, history: History) -> bool:
         """Return whether the receipts show that the host lacks the change."""
-        if not history.has_reached(self.host, self.change):
-            return history.has_receipts_for(self.change)
+        if not self.needs_link or not history.has_reached(self.host, self.change):
+            return history.is_lacking(self.host, self.change)
         steps = [step for step in self.change.further_steps if (step.where, step.verb) == (self.host, "link")]
-        return self.needs_link and bool(check_steps(history, self.change, steps).missing)
+        return bool(check_steps(history, self.change, steps).missing)
 
 
 def require_preconditions(plan: Plan) -> None:

@@ -148,14 +148,15 @@ class History:
         """Return whether a receipt shows that ``host`` has the change, or a later one."""
         return any(host in self.hosts_that_ran(later) for later in self.changes if later.number >= change.number)
 
+    def is_lacking(self, host: str, change: HistoryEntry) -> bool:
+        """Return whether the change has receipts, of any outcome, and none shows that ``host`` has reached it."""
+        has_receipts = any(change.number in (receipt.number, *receipt.undone) for receipt in self._receipts)
+        return has_receipts and not self.has_reached(host, change)
+
     @property
     def has_receipts(self) -> bool:
         """Whether any receipt has been imported."""
         return bool(self._receipts)
-
-    def has_receipts_for(self, change: HistoryEntry) -> bool:
-        """Return whether a receipt of the change has been imported, whatever its host and its outcome."""
-        return any(change.number in (receipt.number, *receipt.undone) for receipt in self._receipts)
 
     def has_receipts_from(self, host: str) -> bool:
         """Return whether a receipt of ``host`` has been imported, whatever its change and its outcome."""

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 import base64
 import os
+import re
 import sys
 import tempfile
 from pathlib import Path
 from typing import Final
 
+from bundlegen import layout
 from bundlegen.addresses import InvalidValueError
 from bundlegen.errors import ToolError, UsageError
 from bundlegen.spec import signers
@@ -30,6 +32,10 @@ _PRIVATE_KEY_MAGIC: Final = b"openssh-key-v1\0"
 _INSTALL_HINT: Final = "sudo apt-get install openssh-client"
 _FORWARDED_VARIABLES: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
 _KEY_HINT: Final = "--sign-key takes an SSH private key, or the .pub file of a key in your SSH agent"
+TRUSTED_KEY_HINT: Final = (
+    "sign with a key that the allowed signers accept; for a cert-authority entry, pass a valid certificate for that "
+    "name, as in --sign-key KEY-cert.pub"
+)
 _SIGNING_FAILED_HINT: Final = (
     f"see the output of ssh-keygen above; {_KEY_HINT}; if the permissions of a read-only secret are too open, use a "
     "copy: install -m 600 KEY COPY"
@@ -97,6 +103,41 @@ def check_signing_key(key: Path | None, trust: Trust | None) -> str:
     return f"--sign-key {key} is not a key that the hosts trust for {trust.signer}"
 
 
+def explain_refused_signature(directory: Path, trust: Trust) -> str:
+    """Verify the signature in ``directory`` as a host with ``trust`` does now. Return why that fails, or "".
+
+    Raises:
+        ToolError: ssh-keygen is not installed.
+    """
+    ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
+    checksums = read_small_file(directory / layout.CHECKSUMS_FILE, MAX_KEY_FILE_BYTES)
+    allowed = "".join(f"{line}\n" for line in trust.signers).encode()
+    try:
+        _verify_with_signers(ssh_keygen, checksums, directory / layout.SIGNATURE_FILE, allowed, trust.signer)
+    except ToolError as error:
+        problem = f"the signature does not verify as one by {trust.signer}"
+        # The other lines name only the temporary file, or say that the verification has failed.
+        reason = re.search(r"certificate not authorized: (.*)|(key (?:has expired|is not yet valid))", error.message)
+        return f"{problem} ({(reason[1] or reason[2]).strip()})" if reason else problem
+    return ""
+
+
+def list_refusal_warnings(directory: Path, key: Path | None, trust: Trust | None) -> list[str]:
+    """Return a warning if ``key`` has just signed ``directory``, and hosts with ``trust`` would refuse its files."""
+    if key is None or trust is None or not (problem := explain_refused_signature(directory, trust)):
+        return []
+    return [f"--sign-key {key}: {problem}, so the hosts would refuse the files in {directory}; {TRUSTED_KEY_HINT}"]
+
+
+def _verify_with_signers(ssh_keygen: str, content: bytes, signature: Path, allowed: bytes, signer: str) -> None:
+    """Run the verification of templates/apply.sh.j2. Raise ToolError if it fails."""
+    with tempfile.NamedTemporaryFile(prefix="bundlegen-signers.") as copy:
+        copy.write(allowed)
+        copy.flush()
+        options = ("-f", copy.name, "-I", signer, "-n", SIGNATURE_NAMESPACE, "-s", os.fspath(signature))
+        process.run((ssh_keygen, "-Y", "verify", *options), stdin=content)
+
+
 def read_valid_signature(content: bytes, signature: Path, key: Path) -> bytes:
     """Return the existing signature if it is a valid signature of ``content`` by ``key``, else empty bytes."""
     public_key = _read_public_key(key)
@@ -125,15 +166,12 @@ def check_signature(content: bytes, signature: Path, allowed: Path | None, signe
         UsageError: ``allowed`` is not a plain text file.
     """
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
-    options = ("-n", SIGNATURE_NAMESPACE, "-s", os.fspath(signature))
     try:
         if allowed is None:
+            options = ("-n", SIGNATURE_NAMESPACE, "-s", os.fspath(signature))
             process.run((ssh_keygen, "-Y", "check-novalidate", *options), stdin=content)
         else:
-            with tempfile.NamedTemporaryFile(prefix="bundlegen-signers.") as copy:
-                copy.write(_load_allowed_signers(allowed))
-                copy.flush()
-                process.run((ssh_keygen, "-Y", "verify", "-f", copy.name, "-I", signer, *options), stdin=content)
+            _verify_with_signers(ssh_keygen, content, signature, _load_allowed_signers(allowed), signer)
     except ToolError:
         if allowed is None:
             return "is not a valid signature of SHA256SUMS"
