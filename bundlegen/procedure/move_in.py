@@ -146,7 +146,14 @@ def _switch_api_servers(change: Outline) -> list[Step]:
             "and `etcd.external.endpoints` in kubeadm's ClusterConfiguration. Then move the API server's manifest "
             "back, and restart kube-controller-manager, kube-scheduler and kubelet."
         )
-        return do_at("control-planes", description, kind="set-endpoints", note=note, point_of_no_return=True)
+        return do_at(
+            "control-planes",
+            description,
+            kind="set-endpoints",
+            note=note,
+            point_of_no_return=True,
+            copies_client_key=True,
+        )
     note = (
         f"{warning} The bundle first checks that the members have the newest data of the old etcd. It also removes a "
         "stacked etcd from kubelet's manifests, so that it cannot start again."

@@ -38,6 +38,7 @@ def list_create_steps(change: Outline) -> Procedure:
         "control-planes",
         "When the cluster is healthy, connect the API servers.",
         kind="copy-credentials",
+        copies_client_key=True,
         note="See `bundlegen help control-plane`.",
     )
     procedure = _assemble(change, steps, new_machines=change.member_hosts)
@@ -52,7 +53,7 @@ def list_adopt_steps(change: Outline) -> Procedure:
 
 def list_configure_steps(change: Outline) -> Procedure:
     """Return the procedure that applies new settings."""
-    note = f"{_ANY_ORDER} If you skip a host, it stays unchanged, and its next bundle also applies this change."
+    note = f"{_ANY_ORDER} If you skip a host, its next bundle either applies this change too, or asks you to run it."
     return _assemble(change, run_bundles(change, change.member_hosts, _RUN, note=note))
 
 
@@ -157,6 +158,7 @@ def list_replace_steps(change: Outline) -> Procedure:
         [replaced],
         f"Make sure that the old member on {replaced.name} is lost or stopped.",
         kind="confirm",
+        stops_member=True,
         note=f"If it is running, stop it with `sudo {format_stop_command(change.cluster)}`, which refuses if the "
         "cluster cannot spare it. If a new machine takes its place, then switch the old one off for good. If it is "
         "down only because its disk is not mounted, mount the disk and do not run this change.",
@@ -177,7 +179,9 @@ def list_replace_steps(change: Outline) -> Procedure:
 
 
 def _update_member_lists(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
-    note = "Nothing restarts, so you can do this at any later time."
+    # The next bundle of these hosts requires a replacement, but includes an addition or a removal.
+    deadline = "time before the next change" if change.operation == "replace" else "later time"
+    note = f"Nothing restarts, so you can do this at any {deadline}."
     return run_bundles(change, hosts, "Update the member list on the other members.", note=note)
 
 

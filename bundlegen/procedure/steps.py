@@ -32,6 +32,8 @@ class StepOptions(TypedDict, total=False):
     parallel: bool
     optional: bool
     point_of_no_return: bool
+    copies_client_key: bool
+    stops_member: bool
     expected_output: tuple[str, ...]
     exit_codes: tuple[int, ...]
 

@@ -95,6 +95,7 @@ def replace_ca(change: Outline) -> list[Step]:
             "Send the API servers' new files to the control planes, if Kubernetes uses this cluster.",
             _format_send_command(layout.CONTROL_PLANE_DIR, names, _CA_ARCHIVE),
             kind="copy-credentials",
+            copies_client_key=change.has_plain_keys,
             note=f"{_TARGET_NOTE} They need the new CA certificate and a client certificate {deadline}.",
         ),
         *([] if change.has_plain_keys else _send_from_member(change)),
@@ -116,6 +117,7 @@ def revert_ca(change: Outline) -> list[Step]:
         "control-planes",
         "If you have replaced the API servers' files, put back the previous ones, and restart the API servers.",
         kind="copy-credentials",
+        copies_client_key=True,
         note=f"After the rollback, each member has them in `{layout.PKI_DIR}`: `etcd/ca.crt` and "
         f"`{'` and `'.join(_CLIENT_FILES)}`.",
     )
@@ -134,6 +136,7 @@ def _send_from_member(change: Outline) -> list[Step]:
         "Send the new client certificate and key to the control planes, if Kubernetes uses this cluster.",
         _format_send_command(layout.PKI_DIR, _CLIENT_FILES, _CLIENT_ARCHIVE),
         kind="copy-credentials",
+        copies_client_key=True,
         note=_TARGET_NOTE,
     )
 

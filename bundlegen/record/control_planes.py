@@ -2,25 +2,45 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from bundlegen.record.formatting import join_with_and
 from bundlegen.record.procedure import PLACE_NAMES
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 
+_RESTART_SENTENCES: Final = {
+    "always": "The API server restarts on {}.",
+    "settings": "On {}, the API server, controller manager and scheduler restart if their settings change.",
+    "runtime": "containerd and kubelet restart on {}, which may restart the API server.",
+    "link": "The API server restarts on {} only if it does not use the current members and CA yet.",
+}
+
 
 def summarize_restarts(change: ChangeRecord) -> str:
-    """Return a sentence that names the API servers that restart, or an empty string."""
+    """Return what the steps restart or start on the control planes, or an empty string."""
     if change.moves_in:
         return ""
-    if hosts := _name_restarting_hosts(change, "always"):
-        return f"The API server restarts on {hosts}."
-    if hosts := _name_restarting_hosts(change, "settings"):
-        return f"On {hosts}, the API server, controller manager and scheduler restart if their settings change."
-    if hosts := _name_restarting_hosts(change, "runtime"):
-        return f"containerd and kubelet restart on {hosts}, which may restart the API server."
-    if hosts := _name_restarting_hosts(change, "link"):
-        return f"The API server restarts on {hosts} only if it does not use the current members and CA yet."
-    return ""
+    hosts = {restart: _name_restarting_hosts(change, restart) for restart in _RESTART_SENTENCES}
+    if any(names for restart, names in hosts.items() if restart != "link"):
+        del hosts["link"]
+    sentences = [_RESTART_SENTENCES[restart].format(names) for restart, names in hosts.items() if names]
+    if _sets_up_kubernetes(change):
+        new_hosts = [host.name for host in change.control_plane_hosts if not host.after]
+        sentences.append(f"Kubernetes starts on {join_with_and(new_hosts)}.")
+    return " ".join(sentences)
+
+
+def has_steps_besides_bundles(change: ChangeRecord) -> bool:
+    """Return whether a step other than the install of a bundle edits files on the control planes."""
+    return _sets_up_kubernetes(change) or any(
+        step.copies_client_key or STEP_KINDS[step.kind].edits_link or STEP_KINDS[step.kind].restart == "settings"
+        for step in change.procedure.implementation
+    )
+
+
+def _sets_up_kubernetes(change: ChangeRecord) -> bool:
+    return any(step.kind in ("init-control-plane", "join-control-plane") for step in change.procedure.implementation)
 
 
 def extend_downtime(change: ChangeRecord, etcd_downtime: str) -> str:
@@ -29,7 +49,7 @@ def extend_downtime(change: ChangeRecord, etcd_downtime: str) -> str:
         return etcd_downtime
     if _name_restarting_hosts(change, "always"):
         outage = "is unavailable while the API server restarts"
-    elif _name_restarting_hosts(change, "settings") or _name_restarting_hosts(change, "runtime"):
+    elif any(_name_restarting_hosts(change, restart) for restart in _RESTART_SENTENCES):
         outage = "is unavailable if the API server restarts"
     else:
         return etcd_downtime
@@ -44,9 +64,11 @@ def summarize_ownership(change: ChangeRecord) -> str:
     kinds = [STEP_KINDS[step.kind] for step in change.procedure.implementation]
     if any(kind.restart == "settings" for kind in kinds):
         return "kubeadm writes the manifests and its ConfigMap again. The step stops if a site's setting would be lost."
-    if change.moves_in or any(kind.edits_link for kind in kinds):
-        return "Only the link to etcd changes. All other settings, and the Kubernetes version, stay as they are."
-    return ""
+    if not change.moves_in and not any(kind.edits_link for kind in kinds):
+        return ""
+    if _sets_up_kubernetes(change) or any(kind.restart == "runtime" for kind in kinds):
+        return "On the existing control planes, the API server's settings change only in the link to etcd."
+    return "Only the link to etcd changes. All other settings, and the Kubernetes version, stay as they are."
 
 
 def _name_restarting_hosts(change: ChangeRecord, restart: str) -> str:

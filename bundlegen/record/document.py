@@ -69,6 +69,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     bundle_rollback = "Use each bundle's `rollback` command." if has_plain_rollback else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     etcd_tag = change.etcd_image.partition("@")[0].rpartition(":")[2]
+    keys = f"{private_keys.summarize_private_keys(change)} {private_keys.summarize_key_copies(change)}"
     ownership = control_planes.summarize_ownership(change)
     rows = (
         ("Risk", root_code.extend_risk(change, narrative.risk)),
@@ -92,7 +93,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Certificates", f"Valid until {tables.format_date(change.first_expiring_host.first_expiry)}."),
         ("Signature", _summarize_signature(change)),
         ("Control planes", f"{narrative.control_plane_requirements} {ownership}".strip()),
-        ("Private keys", private_keys.summarize_private_keys(change)),
+        ("Private keys", keys.strip()),
         ("Key reuse", private_keys.summarize_key_reuse(change)),
         ("CA key", private_keys.summarize_ca_key(change)),
         *_list_fingerprint_rows(change),
@@ -165,7 +166,7 @@ def _build_certificates(change: ChangeRecord) -> tuple[Block, ...]:
 
 def _build_files(change: ChangeRecord) -> tuple[Block, ...]:
     return (
-        *render_blocks("files", change=change),
+        *render_blocks("files", change=change, has_other_edits=control_planes.has_steps_besides_bundles(change)),
         *tables.build_host_file_tables(change),
         *tables.build_generated_file_tables(change),
     )
@@ -196,11 +197,14 @@ def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
         *change.versions.items(),
         (f"`{change.installer.file}` (SHA-256)", f"`{change.installer.sha256}`"),
     )
+    bundle = "member's bundle" if change.control_plane_hosts else "bundle"
     note = (
-        f"`{change.installer.file}` is identical in every bundle built by bundlegen {change.versions['bundlegen']}, so "
-        "you can review it once and recognize it by its checksum. The total size of the bundles is "
-        f"{text.format_size(sum(host.size for host in change.hosts))}."
+        f"`{change.installer.file}` is identical in every {bundle} built by bundlegen {change.versions['bundlegen']}, "
+        "so you can review it once and recognize it by its checksum. "
     )
+    if change.control_plane_hosts:
+        note += "The control planes have an installer of their own, whose checksum is under “Files per host”. "
+    note += f"The total size of the bundles is {text.format_size(sum(host.size for host in change.hosts))}."
     if change.images:
         note += f" Every bundle also needs `{change.images.file}` ({text.format_size(change.images.size)})."
     table = Table("Software used in this change", ("Component", "Version"), rows)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from bundlegen import layout
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
+from bundlegen.pki.catalog import CA_SPEC
 from bundlegen.record.blocks import Block, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import join_with_and
-from bundlegen.record.schema import ChangeRecord
+from bundlegen.record.schema import ChangeRecord, RecordHost
 
 _MAX_NAMED_BUNDLES = 7
 """Above this number, the approval summary counts the bundles instead of naming them."""
@@ -44,6 +45,33 @@ def summarize_private_keys(change: ChangeRecord) -> str:
     return f"{summary} Treat these files as secrets."
 
 
+def summarize_key_copies(change: ChangeRecord) -> str:
+    """Describe the private key that the steps copy to other machines. Return an empty string if they copy none."""
+    if source := name_client_key_source(change):
+        return f"A step copies `{API_SERVER_CLIENT_BASE_NAME}.key` of {source} to the control planes, which share it."
+    return ""
+
+
+def name_client_key_source(change: ChangeRecord) -> str:
+    """Return the member whose client key the steps copy, ``a member`` if any will do, or "" if they copy none."""
+    step = next((step for step in change.procedure.steps if step.copies_client_key), None)
+    if step is None:
+        return ""
+    # The change directory has the key of the first host.
+    return change.hosts[0].name if step.place == "workstation" else next(iter(step.hosts), "a member")
+
+
+def describe_host_key(change: ChangeRecord, host: RecordHost, path: str) -> str:
+    """Describe a private key that the host already has, so that its bundle lacks it."""
+    origin = "private key from the workstation" if host.key_reuse == "workstation" else "private key"
+    if path == layout.pki_path(f"{API_SERVER_CLIENT_BASE_NAME}.key") and host.role == layout.ROLE_MEMBER:
+        # The steps of an earlier change may have copied it.
+        if source := name_client_key_source(change):
+            return f"{origin}; a step copies that of {source} to the control planes"
+        return f"{origin}, which no step of this change copies"
+    return origin if host.key_reuse == "workstation" else f"{origin}, which never leaves the host"
+
+
 def summarize_key_reuse(change: ChangeRecord) -> str:
     """Describe which hosts keep keys that they had before. Return an empty string if no key is reused."""
     sentences = []
@@ -63,7 +91,7 @@ def summarize_key_reuse(change: ChangeRecord) -> str:
 def summarize_ca_key(change: ChangeRecord) -> str:
     """Describe which bundle contains the private key of the etcd CA, if any."""
     for host in change.hosts:
-        if host.name == change.ca_key_host:
+        if any(file.path == layout.pki_path(f"{CA_SPEC.base_name}.key") for file in host.files):
             return (
                 f"Only `{host.bundle}` contains the private key of the etcd CA. Anyone who has that key can issue "
                 "certificates for the entire cluster."
@@ -78,7 +106,11 @@ def build_secrets_blocks(change: ChangeRecord) -> tuple[Block, ...]:
         paths = [f"`{file.path}`" for file in host.files if file.secret]
         rows.append((f"`{host.bundle}`", str(len(paths)), ", ".join(paths)))
     rules = render_blocks(
-        "secrets", change=change, private_keys=summarize_private_keys(change), ca_key=summarize_ca_key(change)
+        "secrets",
+        change=change,
+        private_keys=summarize_private_keys(change),
+        key_copies=summarize_key_copies(change),
+        ca_key=summarize_ca_key(change),
     )
     if change.has_host_keys:
         fingerprints = tuple((host.name, f"`{host.key_fingerprint}`") for host in change.hosts)

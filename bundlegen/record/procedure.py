@@ -89,6 +89,12 @@ class Step(RecordModel):
     parallel: bool = Field(default=False, description="whether the actions may run at the same time")
     optional: bool = Field(default=False, description="whether the step is a check that the bundles also make")
     point_of_no_return: bool = Field(default=False, description="whether a rollback after this step loses writes")
+    copies_client_key: bool = Field(
+        default=False, description="whether the step gives the control planes a member's apiserver-etcd-client.key"
+    )
+    stops_member: bool = Field(
+        default=False, description="whether the step stops a member although it is part of the preparation"
+    )
     bundle_verb: str = Field(default="", description="the verb if each command runs the host's bundle, or empty")
     bundle_options: tuple[str, ...] = Field(default=(), description="the arguments that follow that verb")
     expected_output: tuple[str, ...] = Field(
@@ -115,7 +121,9 @@ class Step(RecordModel):
 class Procedure(RecordModel):
     """The steps of a change, in order."""
 
-    preparation: tuple[Step, ...] = Field(default=(), description="the steps that can precede the change window")
+    preparation: tuple[Step, ...] = Field(
+        default=(), description="the steps that can precede the change window, unless they stop a member"
+    )
     rehearsal: tuple[Step, ...] = Field(default=(), description="optional steps that try the change")
     implementation: tuple[Step, ...] = Field(default=(), description="the steps that make the change")
     verification: tuple[Step, ...] = Field(default=(), description="the steps that check the result")

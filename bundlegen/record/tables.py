@@ -9,6 +9,7 @@ from itertools import groupby
 from bundlegen import layout
 from bundlegen.pki import catalog
 from bundlegen.record.blocks import Table
+from bundlegen.record.private_keys import describe_host_key
 from bundlegen.record.schema import ChangeRecord, RecordCertificate, RecordFile, RecordHost
 from bundlegen.system import text
 
@@ -65,7 +66,7 @@ def list_generated_files(change: ChangeRecord, host: RecordHost) -> dict[str, st
     files: dict[str, str] = {}
     if change.has_host_keys:
         keys = (f"{certificate.path.removesuffix('.crt')}.key" for certificate in host.certificates)
-        files |= dict.fromkeys(filter(catalog.is_leaf_key, keys), "private key, which never leaves the host")
+        files |= {path: describe_host_key(change, host, path) for path in keys if catalog.is_leaf_key(path)}
     if change.manifest == "kubeadm" and host.role == layout.ROLE_MEMBER:
         files[layout.STATIC_POD_MANIFEST] = "static Pod manifest, which kubeadm generates"
     if host.role == layout.ROLE_MEMBER and any(file.path == layout.PROFILE_SYSCTL_FILE for file in host.files):

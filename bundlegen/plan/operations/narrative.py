@@ -17,6 +17,7 @@ from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
 from bundlegen.record.address_change import describe_address_change
 from bundlegen.record.blocks import parse_blocks
+from bundlegen.record.control_planes import summarize_restarts
 from bundlegen.record.difference_subject import CertificateField, parse_subject
 from bundlegen.record.formatting import join_with_and, quorum_size
 from bundlegen.record.narrative import Narrative
@@ -76,7 +77,8 @@ def _render_fields(template_name: str, change: ChangeRecord) -> dict[str, Any]:
             ignored silently.
     """
     template = get_jinja_environment().get_template(f"change/operations/{template_name}.j2")
-    module = template.make_module({**_TEMPLATE_GLOBALS, **_build_comparison_variables(change), "change": change})
+    variables = {**_build_comparison_variables(change), **_build_procedure_variables(change), "change": change}
+    module = template.make_module({**_TEMPLATE_GLOBALS, **variables})
     fields: dict[str, Any] = {}
     for name, value in vars(module).items():
         if name.startswith("_"):
@@ -96,6 +98,15 @@ def _convert_field(name: str, value: Any) -> Any:
     if isinstance(value, str):
         return _collapse_whitespace(value)
     return tuple(value) if isinstance(value, list) else value
+
+
+def _build_procedure_variables(change: ChangeRecord) -> dict[str, bool]:
+    """Return the template variables that say what the steps do on the control planes."""
+    return {
+        "restarts_control_planes": bool(summarize_restarts(change)),
+        "copies_files_by_hand": any(step.copies_client_key for step in change.procedure.implementation),
+        "reverts_files_by_hand": any(step.copies_client_key for step in change.procedure.rollback),
+    }
 
 
 def _build_comparison_variables(change: ChangeRecord) -> dict[str, Any]:
