@@ -109,7 +109,7 @@ def edit_site(site: Site, action: str, number: int) -> list[tuple[str, ...]]:
             spec["hosts"].append({"name": f"new{number}", "address": f"10.0.1.{number + 1}"})
             site.enroll(f"new{number}")
         case "remove" if len(spec["hosts"]) > 1:
-            del spec["hosts"][-1]
+            del spec["hosts"][0]
         case "add control plane" if "controlPlane" in spec:
             spec["controlPlane"]["endpoint"] = "10.0.0.20:6443"
             spec["controlPlane"]["hosts"].append({"name": f"cp{number + 1}", "address": f"10.0.2.{number + 1}"})
