@@ -39,6 +39,7 @@ def list_create_steps(change: Outline) -> Procedure:
         "control-planes",
         "When the cluster is healthy, connect the API servers.",
         kind="copy-credentials",
+        copies_client_key=True,
         note="See `bundlegen help control-plane`.",
     )
     procedure = _assemble(change, steps, new_machines=change.member_hosts)
@@ -53,7 +54,7 @@ def list_adopt_steps(change: Outline) -> Procedure:
 
 def list_configure_steps(change: Outline) -> Procedure:
     """Return the procedure that applies new settings."""
-    note = f"{_ANY_ORDER} If you skip a host, it stays unchanged, and its next bundle also applies this change."
+    note = f"{_ANY_ORDER} If you skip a host, its next bundle either applies this change too, or asks you to run it."
     return _assemble(change, run_bundles(change, change.member_hosts, _RUN, note=note))
 
 
@@ -87,17 +88,30 @@ def list_renew_steps(change: Outline) -> Procedure:
 
 def list_rotate_ca_steps(change: Outline) -> Procedure:
     """Return the procedure of one round of a CA rotation."""
-    options = _ROTATION_OPTIONS.get(change.ca_round, ())
-    note = {
-        "1": f"{_ANY_ORDER} Nothing restarts. The second round refuses to run until every host has completed this one.",
-        "2": f"{_ANY_ORDER} The option confirms that every API server has its client certificate from the new CA.",
-        "now": "THE DOWNTIME BEGINS HERE, and lasts until an API server has restarted with the new CA. Do not pause.",
-    }.get(change.ca_round, _ANY_ORDER)
+    options = () if change.control_planes_ready else _ROTATION_OPTIONS.get(change.ca_round, ())
+    note = _describe_rotation_round(change)
     steps = run_bundles(change, change.member_hosts, _RUN, "install", *options, note=note)
     if change.ca_round in ("1", "now", "renewal"):
         steps += unlisted_control_planes.replace_ca(change)
     rollback = [*roll_back(change), *unlisted_control_planes.revert_ca(change)]
     return _assemble(change, steps, preflight_options=options, rollback=rollback)
+
+
+def _describe_rotation_round(change: Outline) -> str:
+    """Return what to know about the members' bundles of a CA rotation."""
+    if change.ca_round == "now":
+        return "THE DOWNTIME BEGINS HERE, and lasts until an API server has restarted with the new CA. Do not pause."
+    if change.ca_round == "1":
+        note = (
+            f"{_ANY_ORDER} Nothing restarts on the members. The bundles of the second round refuse to run until every "
+            "member has completed this one, but they cannot check the control planes."
+        )
+        if change.control_planes:
+            note += " If you import the receipts, the build of that round does."
+        return note
+    if change.ca_round == "2" and not change.control_planes_ready:
+        return f"{_ANY_ORDER} The option confirms that every API server has its client certificate from the new CA."
+    return _ANY_ORDER
 
 
 def list_add_steps(change: Outline) -> Procedure:
@@ -145,6 +159,7 @@ def list_replace_steps(change: Outline) -> Procedure:
         [replaced],
         f"Make sure that the old member on {replaced.name} is lost or stopped.",
         kind="confirm",
+        stops_member=True,
         note=f"If it is running, stop it with `sudo {format_stop_command(change.cluster)}`, which refuses if the "
         "cluster cannot spare it. If a new machine takes its place, then switch the old one off for good. If it is "
         "down only because its disk is not mounted, mount the disk and do not run this change.",
@@ -165,7 +180,9 @@ def list_replace_steps(change: Outline) -> Procedure:
 
 
 def _update_member_lists(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
-    note = "Nothing restarts, so you can do this at any later time."
+    # The next bundle of these hosts requires a replacement, but includes an addition or a removal.
+    deadline = "time before the next change" if change.operation == "replace" else "later time"
+    note = f"Nothing restarts, so you can do this at any {deadline}."
     return run_bundles(change, hosts, "Update the member list on the other members.", note=note)
 
 
