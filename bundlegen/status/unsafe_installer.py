@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from bundlegen.plan.recorded_spec import parse_recorded_spec
-from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.entries import EarlierBuild, HistoryEntry
 from bundlegen.store.formats import is_older_version
 from bundlegen.store.history import History
 from bundlegen.system.console import UrgentWarning
@@ -39,8 +39,12 @@ def list_unsafe_installer_warnings(history: History) -> Iterator[UrgentWarning]:
     )
 
 
+def _list_builds(change: HistoryEntry) -> list[EarlierBuild | HistoryEntry]:
+    return [*change.earlier_builds, change]
+
+
 def _has_unsafe_build(change: HistoryEntry) -> bool:
-    return any(build.bundlegen.startswith(_UNSAFE_RELEASE) for build in (*change.earlier_builds, change))
+    return any(build.bundlegen.startswith(_UNSAFE_RELEASE) for build in _list_builds(change))
 
 
 def _get_timer_setting(change: HistoryEntry) -> bool | None:
@@ -63,7 +67,7 @@ def _list_unsafe_changes(history: History, host: str) -> Iterator[HistoryEntry]:
                 yield change
         elif host in history.hosts_that_ran(change):
             # The digest tells which build of a regenerated change the host has run.
-            builds = (*change.earlier_builds, change)
+            builds = _list_builds(change)
             confirmed = [
                 build.bundlegen
                 for build in builds
