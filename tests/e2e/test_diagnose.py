@@ -52,6 +52,15 @@ def reinstall(site: DiagnosedSite, name: str) -> None:
     put_back(name)
 
 
+def keep_first_member(site: DiagnosedSite) -> None:
+    site.edit(hosts=site.spec["hosts"][:1])
+    change = site.build("build cluster.yaml")
+    for name in ("db2", "db3", "db1", "cp1"):
+        site.run_bundle(name, change)
+    site.remove_machine("db2")
+    site.remove_machine("db3")
+
+
 def move(site: DiagnosedSite, *names: str) -> None:
     """Cut the power of these members, and boot them with other addresses."""
     machines = [site.machines[name] for name in names]
@@ -240,11 +249,17 @@ def test_control_plane_reinstalled(site):
 
 @long
 def test_only_member_reinstalled(site):
-    site.edit(hosts=site.spec["hosts"][:1])
-    change = site.build("build cluster.yaml")
-    for name in ("db2", "db3", "db1", "cp1"):
-        site.run_bundle(name, change)
-    site.remove_machine("db2")
-    site.remove_machine("db3")
+    keep_first_member(site)
     with site.recovering("repair"):
         reinstall(site, "db1")
+
+
+@long
+def test_only_member_serves_from_a_replaced_database(site):
+    keep_first_member(site)
+    with site.recovering("restore"):
+        site.on("db1", "cd /var/lib/etcd/member/snap && cp -p db db.copy && mv db.copy db")
+        lengthen_raft_log(site.session, site.machines["db1"], f"https://{site.machines['db1'].address}:2379")
+        site.on("db1", f"{ETCDCTL} put late-write kept")
+        site.follow(site.diagnose())
+    assert site.on("db1", f"{ETCDCTL} get late-write --print-value-only").strip() == "kept"

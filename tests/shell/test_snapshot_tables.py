@@ -61,6 +61,7 @@ def test_old_snapshots_are_pruned_only_after_a_new_one_was_saved():
         "stub is_unmarked_foreign_snapshot '[[ $1 == a ]]'": "take_snapshot",
         **each_refuses("require_target_host take_lock take_snapshot"),
         "HOST_STATE_DIR=missing": "refused",
+        "stub at_exit 'show $1'; refusing take_lock": "release_lock_of_child note_scheduled_snapshot_outcome refused",
         "without has_current_data": "unhealthy",
         "returns has_current_data 1 1 0": "take_snapshot a",
         "without has_current_data; given is_authentication_refusal": "take_snapshot a",
@@ -125,7 +126,7 @@ def test_snapshot_of_stopped_data_needs_the_right_host_a_source_and_space():
     isolate do_snapshot take_manual_snapshot take_snapshot_{without_etcd,without_wal,onto_base} prepare_data_snapshot \\
       require_own_or_named_data refuse_missing_snapshot_source
     prints installed_conf_value m1; prints print_snapshot_source_kib 1; stat() { echo 1; }; given warn
-    stub choose_snapshot_file 'printf -v $2 ./new.db'; spy report_snapshot take_snapshot
+    stub choose_snapshot_file 'printf -v $2 ./new.db'; spy report_snapshot take_snapshot; given is_wal_ahead_of_base
     """
     table = {
         "without find_snapshot_source": "refused",
@@ -136,6 +137,7 @@ def test_snapshot_of_stopped_data_needs_the_right_host_a_source_and_space():
         "WITHOUT_WAL=yes; without find_database_source": "refused",
         "WITHOUT_WAL=yes; given has_missing_mount": "refused",
         "BASE_SNAPSHOT=base; refusing require_base_for_wal": "refused",
+        "BASE_SNAPSHOT=base; without is_wal_ahead_of_base; spy write_snapshot": "write_snapshot report_snapshot",
         "BASE_SNAPSHOT=base DATA_DIR_OPTION=/disk": "usage",
         "BASE_SNAPSHOT=base WITHOUT_WAL=yes": "usage",
         "BASE_SNAPSHOT=base SCHEDULED=yes": "usage",
@@ -156,14 +158,13 @@ def test_wal_is_applied_only_onto_an_older_snapshot_of_its_own_cluster():
     declare -A base=([term]=3 [index]=49); stub print_database_index 'echo ${base[${2:-index}]}'
     """
     refusals = (
-        "base[index]=50",
-        "base[term]=4",
         "without is_snapshot_intact",
         "without find_database_value",
         "without print_wal_position",
         "without read_local_wal_identity",
     )
     assert_decisions("require_base_for_wal", setup, {"": "ok"} | dict.fromkeys(refusals, "refused"))
+    assert_decisions("ask is_wal_ahead_of_base", setup, {"": "yes", "base[index]=50": "no", "base[term]=4": "no"})
 
 
 def test_copy_of_the_data_is_published_only_after_etcd_has_read_all_of_it():
@@ -260,3 +261,16 @@ def test_copy_of_the_data_has_every_raft_snapshot_and_wal_segment():
     """
     table = {"": "snap/1.snap snap/2.snap snap/2.snap.db wal/0.wal wal/1.wal"}
     assert_decisions("copy_member_data ${PWD} wal copy", setup, table, real_effects=True)
+
+
+def test_database_is_outdated_if_a_raft_snapshot_is_newer_and_no_database_came_with_it():
+    setup = "files old/snap/0000000000000002-0000000000000064.snap new/snap/db sent/snap/64.snap.db"
+    setup += "; command -p cp old/snap/* sent/snap; prints print_database_index 99; dir=old"
+    table = {
+        "": "yes",
+        "prints print_database_index 100": "no",
+        "prints print_database_index 0": "no",
+        "dir=new": "no",
+        "dir=sent": "no",
+    }
+    assert_decisions("ask is_database_outdated ${dir}", setup, table)

@@ -525,6 +525,8 @@ class Survey:
         if report.etcd.is_data_damaged:
             whose = "its data or another member's" if report.disagrees_with_peer else "its data"
             return Condition.BAD_DATA, f'has exited with an error that points to {whose}: "{report.etcd.fatal_error}"'
+        if report.has_outdated_database:
+            return Condition.BAD_DATA, "has a database that is older than its Raft snapshot, so etcd cannot start"
         if data.is_wal_damaged and not report.etcd.is_running:
             return Condition.BAD_DATA, "has a damaged WAL"
         if report.has_outdated_wal:

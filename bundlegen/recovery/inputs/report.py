@@ -98,6 +98,7 @@ class MemberData(JsonModel):
         index: The Raft index of that entry, or 0.
         commit: The highest index that the member knew to be on a majority, or 0 if it is unknown.
         path: The ``member`` directory. Empty in the reports of 0.5.
+        is_database_outdated: Whether the database is older than the last Raft snapshot, so that etcd cannot start.
         is_set_aside: Whether the data is not in the data directory, because an uninstall has moved it aside.
         modified_at: When its database was last written, in seconds since the epoch, or 0 if that is unknown.
     """
@@ -109,6 +110,7 @@ class MemberData(JsonModel):
     commit: _Count = 0
     path: _AnyPath = ""
     is_wal_damaged: bool = False
+    is_database_outdated: bool = False
     is_set_aside: bool = False
     database_bytes: _Count = 0
     quota_bytes: _Count = 0
@@ -411,9 +413,15 @@ class Report(JsonModel):
         return self.is_healthy or any(alarm.member_id not in ("", "0") for alarm in self.etcd.alarms)
 
     @property
+    def has_outdated_database(self) -> bool:
+        """Whether etcd has stopped, and would not start on its database. A running one may be writing to it."""
+        return self.data is not None and self.data.is_database_outdated and not self.etcd.is_running
+
+    @property
     def has_usable_wal(self) -> bool:
         """Whether nothing shows that etcd cannot replay the machine's WAL."""
         is_damaged = self.etcd.is_data_damaged and not self.disagrees_with_peer
+        is_damaged |= self.has_outdated_database
         is_damaged |= any(run.code == "unreadable-data" for run in self.list_failed_runs("snapshot"))
         return self.data is not None and not (self.data.is_wal_damaged or is_damaged or self.has_outdated_wal)
 

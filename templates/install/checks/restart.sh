@@ -155,7 +155,11 @@ find_lastingly_replaced_file() {
 report_unusable_data_on_disk() {
   local reason=$1 hint
   hint=$(print_rescue_hint)$'\n'
-  hint+=$(print_rejoin_hint 'Then, on one host at a time and while all other members are serving')
+  if ((${#MEMBERS[@]} < 3)); then
+    hint+=$(print_diagnose_hint Then)
+  else
+    hint+=$(print_rejoin_hint 'Then, on one host at a time and while all other members are serving')
+  fi
   record_verdict data failed "etcd would not start with all of its data again: ${reason}" "${hint}"
 }
 

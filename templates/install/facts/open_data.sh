@@ -67,3 +67,20 @@ print_manifest_data_dir() {
   local manifest=$1
   print_host_path "${manifest}" "$(list_pod_flags "${manifest}" | select_flag_value data-dir)"
 }
+
+# Tests whether a database is older than the newest Raft snapshot, which is what an etcd that has served from a deleted
+# file leaves behind. etcd then panics at its start, unless it has received a database from the leader for that snapshot
+# (etcd server/storage/backend.go, RecoverSnapshotBackend).
+# Arguments: the `member` directory.
+is_database_outdated() {
+  local dir=$1 file index database_index
+  parse_number database_index "$(print_database_index "${dir}/snap/db")" && ((database_index > 0)) || return 1
+  ! compgen -G "${dir}/snap/*.snap.db" > /dev/null || return 1
+  for file in "${dir}"/snap/*.snap; do
+    [[ ${file##*/} =~ ^[0-9a-f]{16}-(0[0-9a-f]{15})\.snap$ ]] || continue
+    if parse_number index "$(printf '%d' "0x${BASH_REMATCH[1]}")" && ((index > database_index)); then
+      return 0
+    fi
+  done
+  return 1
+}

@@ -73,6 +73,7 @@ print_data_facts() {
     "${DATA_POSITION[member_id]}" "${DATA_POSITION[cluster_id]}" "$(escape_path "${SOURCE_DIR}")"
   printf '  "term": %d, "index": %d, "commit": %d, "isWalDamaged": %s,\n' \
     "${DATA_POSITION[term]}" "${DATA_POSITION[index]}" "${DATA_POSITION[commit]}" "${DATA_POSITION[is_wal_damaged]}"
+  printf '  "isDatabaseOutdated": %s,\n' "$(print_json_boolean is_database_outdated "${SOURCE_DIR}")"
   printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d, "modifiedAt": %d}' \
     "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}" "${modified_at}"
 }

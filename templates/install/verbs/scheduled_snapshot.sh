@@ -3,23 +3,24 @@
 
 readonly CURRENT_DATA_ATTEMPTS=5 # How often to ask the member for a read, because an election fails one.
 
-# Takes a snapshot into the backup directory, unless a bundle or maintenance is running.
+# Takes a snapshot into the backup directory.
 take_scheduled_snapshot() {
   require_target_host
   [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
   if [[ -z ${CONF[BACKUP_DIR]} ]]; then
     die_usage "--scheduled requires a backup section in the specification"
   fi
-  # A snapshot changes nothing that the lock protects, and a slow share must not keep bundles waiting.
-  take_lock
-  release_lock
   run_snapshot_job "${CONF[BACKUP_DIR]}" "${CONF[AFTER_SNAPSHOT_SECONDS]}" save_scheduled_snapshot
 }
 
-# Saves a current snapshot. Only after that succeeds, deletes the oldest ones beyond backup.keep, and copies it away.
+# Saves a current snapshot, unless a bundle or maintenance is running. Only after that succeeds, deletes the oldest ones
+# beyond backup.keep, and copies it away.
 save_scheduled_snapshot() {
   local file
   at_exit note_scheduled_snapshot_outcome
+  # A snapshot changes nothing that the lock protects, and a slow share must not keep bundles waiting.
+  take_lock
+  release_lock
   if has_missing_mount "${CONF[BACKUP_DIR]}"; then
     refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
   fi

@@ -135,7 +135,11 @@ take_snapshot_onto_base() {
   parse_number size "$(stat -L -c %s -- "${BASE_SNAPSHOT}")" || true
   choose_snapshot_file "${SNAPSHOT_OUTPUT}" file
   require_snapshot_space "${file%/*}/" _ "$((size / 1024 + $(print_snapshot_source_kib)))"
-  if ! save_snapshot_from_data "${file}"; then
+  if ! is_wal_ahead_of_base; then
+    log_info "${BASE_SNAPSHOT} is at least as new as the WAL, so the result is a copy of it."
+    write_snapshot "${file}" cat -- "${BASE_SNAPSHOT}" \
+      || fail "cannot write ${file}" "Choose another disk with --output."
+  elif ! save_snapshot_from_data "${file}"; then
     die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "$(print_onto_failure_hint)"
   fi
   report_snapshot "${file}"
@@ -155,10 +159,9 @@ print_onto_failure_hint() {
   esac
 }
 
-# Exits unless the --onto snapshot is intact, belongs to this member's cluster, and is older than the WAL's last entry.
+# Exits unless the --onto snapshot is intact and belongs to this member's cluster.
 require_base_for_wal() {
-  local position wal_term wal_index base_term base_index
-  if ! read_local_wal_identity || ! position=$(print_wal_position "${LOCAL_WAL_DIR}"); then
+  if ! read_local_wal_identity || ! print_wal_position "${LOCAL_WAL_DIR}" > /dev/null; then
     refuse "found no readable WAL in ${LOCAL_WAL_DIR}" "Restore the snapshot alone."
   fi
   if ! is_snapshot_intact "${BASE_SNAPSHOT}"; then
@@ -169,14 +172,18 @@ require_base_for_wal() {
     refuse "${BASE_SNAPSHOT} does not list this member, so it is from another cluster or older than the member" \
       "Use a later snapshot, or try the database file with --without-wal."
   fi
+}
+
+# Tests whether the WAL has entries that the --onto snapshot lacks. Call require_base_for_wal first.
+is_wal_ahead_of_base() {
+  local position wal_term wal_index base_term base_index
+  position=$(print_wal_position "${LOCAL_WAL_DIR}") || return 0
   parse_number wal_term "${position% *}" || true
   parse_number wal_index "${position#* }" || true
   parse_number base_term "$(print_database_index "${BASE_SNAPSHOT}" term)" || true
   parse_number base_index "$(print_database_index "${BASE_SNAPSHOT}")" || true
   # A former leader may have further entries from an earlier term, which were never acknowledged.
-  if ((base_index >= wal_index || base_term > wal_term)); then
-    refuse "${BASE_SNAPSHOT} is at least as new as the WAL" "Restore the snapshot alone."
-  fi
+  ((base_index < wal_index && base_term <= wal_term))
 }
 
 # Exits if another host is installed on this machine, unless --data-dir names the data to save.

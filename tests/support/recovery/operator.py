@@ -371,8 +371,10 @@ def _save_data(model: Model, machine: Machine, words: list[str]) -> None:
             fail(machine, "snapshot-elsewhere")
     elif "--onto" in words:
         base = machine.files[Path(words[words.index("--onto") + 1]).name].data
-        if data.damage != "database" or base.cluster_id != data.cluster_id or base.position >= data.position:
+        if data.damage != "database" or base.cluster_id != data.cluster_id:
             fail(machine, "snapshot-onto")
+        if base.position >= data.position:
+            data = replace(base)
         data.damage, data.is_diverged = base.damage, base.is_diverged
     elif "--without-wal" in words:
         if data.damage == "database":
