@@ -84,6 +84,16 @@ def test_large_database_or_refusing_gateway_is_saved_by_etcdctl(member, status):
     assert {path.name: path.read_bytes() for path in member.path(BACKUP_DIR).iterdir()} == {"x.db": VALID_SNAPSHOT}
 
 
+def test_etcdctl_never_writes_to_a_drive_that_might_hang(member):
+    """The gateway refuses, as it does with authentication."""
+    member.set_stub("status", "404")
+    member.path("/var/stub/etcdctl-snapshot").write_bytes(VALID_SNAPSHOT)
+    assert run(member, "snapshot", "--output", "/media/x.db").returncode == 0
+    assert member.path("/media/x.db").read_bytes() == VALID_SNAPSHOT
+    assert "/media" not in member.read_stub("ctr-calls")
+    assert [*member.path("/var/lib/bundlegen/test/snapshots").iterdir()] == []
+
+
 @pytest.mark.long("test_snapshot.py covers the gateway and the verification")
 @pytest.mark.parametrize("saved", [None, b"x" + VALID_SNAPSHOT[1:]], ids=["refused", "corrupt"])
 def test_gateway_is_used_when_etcdctl_fails(member, saved):

@@ -126,9 +126,29 @@ save_snapshot() {
   local method=$1 file=$2 max_bytes=$3
   if [[ ${method} == file ]]; then
     write_snapshot "${file}" stream_database_file "${max_bytes}"
-  elif [[ ${method} != etcdctl ]] || ! write_snapshot_with_etcdctl "${file}"; then
+  elif [[ ${method} != etcdctl ]] || ! save_snapshot_with_etcdctl "${file}"; then
     write_snapshot "${file}" stream_snapshot "${max_bytes}"
   fi
+}
+
+# Saves a snapshot with etcdctl. For a file system that might hang, it writes into the state directory first, if that
+# has room, so that etcd's stream does not depend on the destination.
+# Arguments: the file to create.
+# Returns: nonzero if no complete snapshot was saved.
+save_snapshot_with_etcdctl() {
+  local file=$1 dir=${HOST_STATE_DIR}/snapshots copy copy_fd status=0
+  if is_on_essential_file_system "${file%/*}/" || ! create_snapshot_dir "${dir}" \
+    || ! (require_snapshot_space "${dir}/" _) 2> /dev/null; then
+    write_snapshot_with_etcdctl "${file}"
+    return
+  fi
+  remove_stale_partial_snapshots "${dir}"
+  copy=${dir}/.staged.db.$$.$(machine_id)
+  write_snapshot_with_etcdctl "${copy}" && exec {copy_fd}< "${copy}" || return 1
+  PARTIAL_SNAPSHOT=${copy} remove_partial_snapshot
+  write_snapshot "${file}" cat -- "/dev/fd/${copy_fd}" || status=$?
+  exec {copy_fd}<&-
+  return "${status}"
 }
 
 # Exits unless a directory has enough free space for a snapshot plus SNAPSHOT_RESERVE_KIB.

@@ -134,8 +134,8 @@ print_manual_maintenance() {
   # shellcheck disable=SC2016 # The operator's shell expands this.
   printf '%s compact --physical --command-timeout=15m "$(%s endpoint status -w fields | sed -n %s)"\n' \
     "${etcdctl}" "${etcdctl}" "'s/^\"Revision\" : //p'"
-  printf 'Run this on one member at a time, while all others are running: %s defrag --command-timeout=15m\n' \
-    "${etcdctl}"
+  printf 'Run this on one member at a time, while all others are running and it is not sending a snapshot: '
+  printf '%s defrag --command-timeout=15m\n' "${etcdctl}"
   printf 'After the last member, if the database was full, run: %s alarm disarm' "${etcdctl}"
 }
 
