@@ -39,7 +39,7 @@ IGNORED_CHECKS=() # --ignore: the checks whose failures become warnings.
 PAYLOAD_DIR=''    # The directory that contains this script and the rest of the payload.
 
 SNAPSHOT_FILE=''    # snapshot, stop --snapshot: the file to write.
-ACCEPTS_DOWNTIME=no # stop --accept-downtime
+ACCEPTS_DOWNTIME=no # --accept-downtime
 DISCARDS_WRITES=no  # rollback --discard-writes
 
 UPGRADES_KUBERNETES=no # apply-config --upgrade

@@ -59,6 +59,17 @@ def test_link_and_its_rollback_change_nothing_else(host, site, addition):
     assert site.list_api_server_starts()[-1] == NEW_URL
 
 
+@variant
+def test_last_api_server_restarts_for_a_link_or_its_rollback_only_with_accepted_downtime(host, site, addition):
+    host.expect_exit(0, addition)
+    site.lose_peer()
+    for count, verb in enumerate(("link", "rollback"), 1):
+        assert "--accept-downtime" in site.expect_exit(11, verb)
+        assert len(site.list_api_server_starts()) == count
+        site.expect_exit(0, verb, "--accept-downtime")
+    assert site.list_api_server_starts() == [NEW_URL, ",".join(URLS), NEW_URL]
+
+
 def test_link_after_a_restore_corrects_the_parked_manifest_and_the_restored_config_map(host, site, addition):
     host.path(API_MANIFEST).rename(host.path(PARKED_MANIFEST))
     site.edit_stored(etcd={"local": {"dataDir": "/var/lib/etcd"}})

@@ -74,13 +74,13 @@ def prepare_start(runbook: Runbook, machine: Machine) -> None:
         api_server.note_link()
 
 
-def _link(runbook: Runbook, machine: Machine, description: str) -> None:
+def _link(runbook: Runbook, machine: Machine, description: str, verb: str = "link") -> None:
     """Add the step that runs ``link``. Only a bundle that these steps build is known to have that verb."""
     change, expected = runbook.find_newest_change(machine.target.name), "Exit status 0."
     if machine.has_new_install and change is not None and change.name in runbook.plans:
-        runbook.run_bundle(machine, change, "link", description=description, expected=expected)
+        runbook.run_bundle(machine, change, verb, description=description, expected=expected)
     else:
-        script, arguments = runbook.provide_report_script(), f"--host {machine.target.name} link"
+        script, arguments = runbook.provide_report_script(), f"--host {machine.target.name} {verb}"
         runbook.run_file(machine, script, arguments, description=description, expected=expected, leaves_receipt=True)
 
 
@@ -139,13 +139,36 @@ def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
         api_server.is_unverified = True
 
 
+def _may_be_last_api_server(runbook: Runbook, machine: Machine) -> bool:
+    """Return whether ``link`` may refuse, because other control planes are listed and none is known to serve.
+
+    The steps repair the control planes in order, so each earlier one that has an API server serves by then.
+    """
+    machines = runbook.control_planes
+    position = machines.index(machine)
+    if len(machines) == 1 or machine.api_server is None or machine.api_server.is_stopped:
+        return False
+    return not any(other.api_server for other in machines[:position]) and not any(
+        other.api_server
+        and not other.api_server.is_stopped
+        and other.report
+        and not other.report.has_failed("api-server")
+        for other in machines[position + 1 :]
+    )
+
+
 def _apply_files(runbook: Runbook, machine: Machine) -> None:
     """Make an API server use the endpoints and the CA that are installed, and wait for it."""
     api_server = machine.api_server
     if api_server is None:
         return
     if api_server.needs_link:
-        _link(runbook, machine, f"Make the API server and kubeadm use the current members and CA. {BACK_OFF_NOTE}")
+        description = f"Make the API server and kubeadm use the current members and CA. {BACK_OFF_NOTE}"
+        if _may_be_last_api_server(runbook, machine):
+            description += " No other control plane is known to serve, so the Kubernetes API may be unavailable."
+            _link(runbook, machine, description, "link --accept-downtime")
+        else:
+            _link(runbook, machine, description)
         api_server.note_link()
     elif api_server.is_unverified:
         description = f"Wait for the API server. {BACK_OFF_NOTE}"

@@ -46,3 +46,18 @@ list_answering_control_planes() {
 list_running_control_planes() {
   list_control_planes_with api-server silent
 }
+
+# Tests whether the API server of any other control plane serves. One that refuses anonymous requests counts.
+has_serving_peer() {
+  local name port
+  port=$(print_api_server_port)
+  for name in "${CONTROL_PLANES[@]}"; do
+    [[ ${name} != "${CONF[HOST]}" ]] || continue
+    read_http_response < <(connect_anonymously "${CONTROL_PLANE_ADDRESS[${name}]}" "${port}" \
+      <<< $'GET /readyz HTTP/1.0\r\n\r') || continue
+    if [[ ${HTTP_STATUS} == @(200|401|403) ]]; then
+      return 0
+    fi
+  done
+  return 1
+}

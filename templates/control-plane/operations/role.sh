@@ -131,6 +131,9 @@ require_safe_rollback() {
       "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
       "$(print_reset_hint)"
   fi
+  if has_link_marker "$@"; then
+    require_spare_api_server
+  fi
   previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
   if [[ ${previous_cert:-absent} != absent ]] \
     && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then

@@ -12,6 +12,20 @@ readonly PENDING_EDIT_SECONDS=86400 # After that, the failure of a Pod is no evi
 COMPONENT_IN_PROGRESS='' # The component whose manifest this run has replaced, until its Pod works.
 WAS_ADMIN_LOCKED_OUT=no  # Whether the administrator could not use the API server even before its manifest was replaced.
 
+# Exits if this host has the last API server that serves, although other control planes are listed, unless
+# --accept-downtime was given. Call it before anything that restarts the API server.
+require_spare_api_server() {
+  if ((${#CONTROL_PLANES[@]} < 2)) || ! is_api_server_ready || has_serving_peer; then
+    return 0
+  elif [[ ${ACCEPTS_DOWNTIME} == yes ]]; then
+    warn "no other control plane serves, so the Kubernetes API is unavailable while this API server restarts"
+    return 0
+  fi
+  refuse "this API server has to restart, but no other one serves, as seen from this host (${CONTROL_PLANES[*]})" \
+    "Start or repair another control plane, and check that this host reaches its port $(print_api_server_port)." \
+    "To make the Kubernetes API unavailable instead, run the same command with --accept-downtime."
+}
+
 # Replaces the manifest of a component, and waits until its new Pod works. Exits with EXIT_FAILED if it does not.
 # Arguments:
 #   The component; the file with the new manifest.

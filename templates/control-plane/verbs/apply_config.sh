@@ -28,6 +28,9 @@ do_apply_config() {
   require_current_members "$(list_config_endpoints <<< "${STORED_CONFIG}")"
   collect_settings "${wanted}" || refuse "${SETTINGS_ERROR}" "${SETTINGS_HINT}"
   require_accepted_loss
+  if [[ ${UPGRADES_KUBERNETES} == yes ]] || has_other_settings kube-apiserver; then
+    require_spare_api_server
+  fi
   # An upgrade writes every manifest anyway. Before it, the newer kubeadm's defaults may not suit the older components.
   if [[ ${UPGRADES_KUBERNETES} == no ]] || has_unapplied_settings; then
     record_attempted_files "${COMPONENTS[@]}"

@@ -20,6 +20,9 @@ do_link() {
     finish_step parked "The API server is stopped. After you have started it, run this command again."
     return 0
   elif is_api_server_ready; then
+    if ! is_link_in_effect; then
+      require_spare_api_server
+    fi
     if has_cluster_access && load_stored_config; then
       require_current_members "$(list_config_endpoints <<< "${STORED_CONFIG}")"
     fi

@@ -10,7 +10,7 @@ readonly OPTION_TABLE=(
   '--json|JSON_OUTPUT=yes|health preflight'
   '--to CHANGE|ROLLBACK_TARGET|rollback'
   '--yes|ASSUME_YES=yes|rollback'
-  '--accept-downtime|ACCEPTS_DOWNTIME=yes|stop'
+  '--accept-downtime|ACCEPTS_DOWNTIME=yes|stop link apply-config rollback uninstall'
   '--snapshot OUTPUT|SNAPSHOT_FILE|stop'
   '--discard-writes|DISCARDS_WRITES=yes|rollback'
   '--upgrade|UPGRADES_KUBERNETES=yes|apply-config'
@@ -57,6 +57,7 @@ print_usage() {
     '  --upgrade           apply-config: then run kubeadm upgrade if the bundle has a newer version' \
     '  --accept-loss       apply-config: drop the live settings that the specification lacks' \
     '  --accept-downtime   stop: confirm that the Kubernetes API becomes unavailable' \
+    '                      link, apply-config, rollback, uninstall: restart the last API server that serves' \
     '  --snapshot FILE     stop: then save the final snapshot as FILE; for the last control plane to stop' \
     '  --discard-writes    rollback: return to the previous etcd, which lacks every write since the switch' \
     '  --payload FILE      take missing binaries and images from FILE: payload.tar.gz or another bundle' \

@@ -177,7 +177,7 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
         _run_file(model, machine, "report", run[2].split())
     elif run := re.search(r"(?:^|&& )(sh|/usr/local/sbin/bundlegen-apply) (\S+)\.run(?: -- (.*))?$", step.command):
         _require_signature(model, machine, step.command, run[1], run[2])
-        if step.command.endswith(" link"):
+        if step.command.endswith((" link", " link --accept-downtime")):
             require(run[2] == "report" or machine.files[f"{run[2]}.run"] is machine.installed, "another bundle")
             _link(model, machine)
         else:
