@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
-from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, POD_MANIFEST, Payload
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload, restore_payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, PKI, POD_MANIFEST, Payload
 
 INSTALLED_COPY = f"{CLUSTER_STATE_DIR}/bundle"
 ROLLBACK_TO_CREATE = ("rollback", "--to", "create")
@@ -24,6 +24,15 @@ def assert_exits_without_changes(host, code, payload, *arguments):
     before, pid = host.tree(times=True, receipts=True), host.read_stub("etcd-pid")
     host.expect_exit(code, payload, *arguments)
     assert (host.tree(times=True, receipts=True), host.read_stub("etcd-pid")) == (before, pid)
+
+
+def test_rollback_refuses_before_it_would_pair_the_previous_certificate_with_a_locked_key(member):
+    renewal, key = renew_payload(), f"{PKI}/etcd/server.key"
+    member.expect_exit(0, renewal)
+    assert member.execute("/usr/bin/mount", "--bind", "-o", "ro", key, key).returncode == 0
+    assert_exits_without_changes(member, 11, renewal, "rollback")
+    member.execute("/usr/bin/umount", key)
+    member.expect_exit(0, renewal, "rollback")
 
 
 @pytest.mark.parametrize("change", [pytest.param(configure_payload(), marks=LONG), restore_payload(b"")])

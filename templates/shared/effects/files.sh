@@ -97,7 +97,7 @@ remove_files() {
 # Returns a path to the state recorded in ORIGINAL_FILES: restores the backup, or deletes a file that did not exist.
 # Returns: 1, after printing an error, on failure.
 restore_original_file() {
-  local path=$1
+  local path=$1 cause
   local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
     report_rollback_error "no journal records the previous state of '${path}'"
@@ -111,14 +111,14 @@ restore_original_file() {
     disable_units "${path}"
     rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
   elif ! is_same_file "${file}" "${backup}"; then
-    if cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
+    if cause=$({ cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
       && flush_paths "${staged_file}" \
-      && mv -fT -- "${staged_file}" "${file}"; then
+      && mv -fT -- "${staged_file}" "${file}"; } 2>&1); then
       return 0
     fi
     rm -f -- "${staged_file}"
-    report_rollback_error "cannot restore ${path}" \
-      "Its backup is ${backup}. Free up disk space, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
+    report_rollback_error "cannot restore ${path}: ${cause##*: }" \
+      "Its backup is ${backup}. Correct that, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
   fi
 }
 

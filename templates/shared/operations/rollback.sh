@@ -76,6 +76,7 @@ run_rollback() {
   fi
   require_intact_journals "$@"
   require_allowed_rollback_paths
+  require_writable_rollback_paths
   keep_open_database
   # When only repairs are rolled back, their change remains installed.
   if [[ ${outcome} != repair-undone ]]; then
@@ -113,6 +114,24 @@ require_allowed_rollback_paths() {
         "Otherwise, restore the journals in ${HOST_STATE_DIR} from a backup."
     fi
   done
+}
+
+# Exits if the rollback could not put back one of its files. It would then leave, for example, the previous certificate
+# with the new key. Call load_rollback_state first.
+require_writable_rollback_paths() {
+  local path file original
+  local -a unwritable=()
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    file=${ROOT}${path} original=${ORIGINAL_FILES[${path}]}
+    if [[ (-f ${file} && ! -L ${file} && ! -w ${file}) || (-d ${file%/*} && ! -w ${file%/*}) ]] \
+      && [[ -e ${file} || ${original} != absent ]] && ! is_same_file "${file}" "${original}"; then
+      unwritable+=("${path}")
+    fi
+  done
+  if ((${#unwritable[@]} > 0)); then
+    refuse "the rollback must change these files, but they or their directories are not writable: ${unwritable[*]}" \
+      "Look for a read-only mount (findmnt) or an immutable attribute (lsattr). Then run this command again."
+  fi
 }
 
 # Saves manually edited files, then adds an "undo" entry to the given journals, oldest first. Exits on failure.
