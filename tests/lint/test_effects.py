@@ -41,7 +41,7 @@ OPTIONAL_COMMANDS = {
     "ctr": r".* (k8s\.io \$|version)",  # See READ_ONLY_CTR_COMMANDS.
     "dd": r"(?!.*\bof=).*",
     "find": r"(?!.*-(delete|exec|ok|fprint|fls)).*",
-    "firewall-cmd": "--list-all-zones",
+    "firewall-cmd": r"--get-(active-zones|default-zone)|--zone=\$ --list-all",
     "gzip": "-dc",
     "journalctl": r"(?!.*--(vacuum|rotate|flush)).*",
     "kubeadm": r"(config (validate|images list)|version) .*",

@@ -44,7 +44,9 @@ def test_learner_that_nobody_reaches_is_not_promoted():
 
 def test_firewall_gets_a_warning_unless_its_rules_name_both_ports():
     setup = "real_programs grep; CURRENT_CHECK=ports; prints print_active_firewall firewalld"
+    setup += "; prints list_member_zones public"
     rules = {
+        "target: ACCEPT": "no",
         "services: ssh": "yes",
         "ports: 2380/tcp": "yes",
         "ports: 12379/tcp 2380/tcp": "yes",
@@ -55,3 +57,22 @@ def test_firewall_gets_a_warning_unless_its_rules_name_both_ports():
     table = {f"prints print_firewall_rules '{text}'": answer for text, answer in rules.items()}
     table["without print_firewall_rules"] = "no"
     assert_decisions("warn_about_missing_firewall_rules; ask has_check_problem ports", setup, table)
+
+
+def test_zone_of_a_member_is_that_of_its_source_or_else_of_its_interface_or_else_the_default():
+    setup = r"""
+    real_programs grep sort; ip() { echo "$4 dev eth1 src 10.0.0.1"; }; active=''
+    stub run_with_time_limit 'if [[ $3 == *active* ]]; then printf "%b" "${active}"; else echo public; fi'
+    """
+    by_interface = r"work (default)\n  interfaces: eth0 eth1\n"
+    table = {
+        "": "public",
+        f"active='{by_interface}'": "work",
+        r"active='work\n  interfaces: eth10\n'": "public",
+        rf"active='{by_interface}internal\n  sources: ipset:a 10.0.0.0/24\n'": "internal",
+        rf"active='{by_interface}internal\n  sources: 10.0.1.0/24 fd00::/8\n'": "work",
+        rf"active='{by_interface}dmz\n  sources: 10.0.0.3\n'": "dmz work",
+        r"active='dmz\n  sources: fd00:0:0:10::/60\n'; MEMBER_ADDRESS[m2]=fd00:0:0:1f::2": "dmz public",
+        r"active='dmz\n  sources: fd00:0:0:10::/60\n'; MEMBER_ADDRESS[m2]=fd00:0:0:20::2": "public",
+    }
+    assert_decisions("show $(list_member_zones)", setup, table)

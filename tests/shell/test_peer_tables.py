@@ -88,3 +88,22 @@ def test_every_other_control_plane_is_probed():
         "stub identify_listener '[[ $1 == 10.0.0.3 ]] && echo silent || echo none'": "cp3",
     }
     assert_decisions("show $(list_running_control_planes)", setup, table, control_plane=True)
+
+
+def test_last_api_server_that_serves_restarts_only_with_accepted_downtime():
+    setup = """
+    CONF[HOST]=cp1 CONTROL_PLANES=(cp1 cp2 cp3) CONTROL_PLANE_ADDRESS=([cp1]=1 [cp2]=2 [cp3]=3) status=()
+    given is_api_server_ready print_api_server_port
+    stub connect_anonymously '[[ -z ${status[$1]-} ]] || printf "HTTP/1.0 %s\\r\\n\\r\\n" "${status[$1]}"'
+    """
+    table = {
+        "": "refused",
+        "status[1]=200": "refused",
+        "status[2]=500": "refused",
+        "status[2]=500 status[3]=200": "ok",
+        "status[2]=401": "ok",
+        "ACCEPTS_DOWNTIME=yes": "warning",
+        "without is_api_server_ready": "ok",
+        "CONTROL_PLANES=(cp1)": "ok",
+    }
+    assert_decisions("require_spare_api_server", setup, table, control_plane=True)

@@ -61,10 +61,23 @@ Also stop any other process in that list."
 # Warns if the active firewall has no rule that names one of etcd's ports. Before etcd runs, no connection can show
 # whether they are open. A rule for a source or a range may admit the members too, so this is never a failure.
 warn_about_missing_firewall_rules() {
-  local firewall rules port unnamed=''
+  local firewall zone
   firewall=$(print_active_firewall)
-  rules=$(print_firewall_rules "${firewall}") || return 0
-  if [[ ${rules} == *'allow (incoming)'* ]]; then
+  if [[ ${firewall} != firewalld ]]; then
+    warn_about_unnamed_ports "${firewall}" ''
+    return 0
+  fi
+  for zone in $(list_member_zones); do
+    warn_about_unnamed_ports firewalld "${zone}"
+  done
+}
+
+# Does the work of warn_about_missing_firewall_rules for one set of rules.
+# Arguments: the firewall; its zone, or an empty string.
+warn_about_unnamed_ports() {
+  local firewall=$1 zone=$2 rules port unnamed=''
+  rules=$(print_firewall_rules "${firewall}" "${zone}") || return 0
+  if [[ ${rules} == *@('allow (incoming)'|'target: ACCEPT')* ]]; then
     return 0
   fi
   # These are firewalld's names for the default ports.
@@ -75,7 +88,8 @@ warn_about_missing_firewall_rules() {
     fi
   done
   if [[ -n ${unnamed} ]]; then
-    warn_check "${firewall} is active, and none of its rules names port ${unnamed}" "$(print_firewall_hint)"
+    warn_check "${firewall} is active, and none of its rules names port ${unnamed}${zone:+ in the zone ${zone}}" \
+      "$(print_firewall_hint)"
   fi
 }
 
@@ -146,5 +160,23 @@ check_peers() {
     record_not_applicable peers "the cluster has no other members"
   else
     pass_check_by_default peers "the hosts of all other members are reachable"
+  fi
+}
+
+# Fails the running check unless a new connection reaches the peer port of every other member that is healthy. The
+# running etcd proves nothing, because a firewall can keep established connections and drop new ones.
+report_new_peer_connections() {
+  local member unreachable='' HEALTHY_MEMBER_COUNT
+  local -A MEMBER_STATE=()
+  probe_members "${OTHER_MEMBERS[@]}"
+  for member in "${OTHER_MEMBERS[@]}"; do
+    [[ ${MEMBER_STATE[${member}]} == healthy ]] || continue
+    if ! is_peer_port_open "${MEMBER_ADDRESS[${member}]}" && ! is_peer_port_open "${MEMBER_ADDRESS[${member}]}"; then
+      unreachable+=" $(format_member "${member}")"
+    fi
+  done
+  if [[ -n ${unreachable} ]]; then
+    fail_check "a new connection to port ${CONF[PEER_PORT]} does not reach these healthy members:${unreachable}" \
+      "Check the firewalls on both sides. $(print_firewall_hint)"
   fi
 }

@@ -52,12 +52,90 @@ print_active_firewall() {
   fi
 }
 
-# Prints the rules of a firewall.
-# Arguments: `firewalld` or `ufw`.
+# Prints the zones of firewalld that the other members' packets reach, one per line. That is the zone of their source,
+# or else of their interface, or else the default zone (firewalld.zones(5)).
+# Returns: 1 if firewalld does not report its zones.
+list_member_zones() {
+  local member address route zone zones
+  zones=$(run_with_time_limit 10 firewall-cmd --get-active-zones 2> /dev/null) || return 1
+  for member in "${OTHER_MEMBERS[@]:-${CONF[HOST]}}"; do
+    address=${MEMBER_ADDRESS[${member}]}
+    route=$(ip -oneline route get "${address}" 2> /dev/null) || true
+    route=${route#* dev }
+    zone=$(select_zone "${address}" "${route%% *}" <<< "${zones}")
+    printf '%s\n' "${zone:-$(run_with_time_limit 10 firewall-cmd --get-default-zone 2> /dev/null)}"
+  done | grep -x -E '[A-Za-z0-9_/-]+' | sort -u
+}
+
+# Reads the output of `firewall-cmd --get-active-zones`, and prints the zone that is bound to a source address, or else
+# to an interface. firewalld tries the zones in the order of their names.
+# Arguments: the address; the interface.
+select_zone() {
+  local address=$1 interface=$2 label rest zone='' source source_zone='' interface_zone=''
+  while read -r label rest; do
+    case ${label} in
+      interfaces:)
+        if [[ " ${rest} " == *" ${interface} "* ]]; then
+          interface_zone=${zone}
+        fi
+        ;;
+      sources:)
+        for source in ${rest}; do
+          if is_in_network "${address}" "${source}" && [[ -z ${source_zone} || ${zone} < ${source_zone} ]]; then
+            source_zone=${zone}
+          fi
+        done
+        ;;
+      *) zone=${label} ;;
+    esac
+  done
+  printf '%s' "${source_zone:-${interface_zone}}"
+}
+
+# Tests whether an IPv4 or IPv6 address lies in a network.
+# Arguments: the address; the network as ADDRESS or ADDRESS/LENGTH.
+is_in_network() {
+  local address_bits network_bits length network=$2
+  address_bits=$(print_address_bits "$1") && network_bits=$(print_address_bits "${network%/*}") || return 1
+  parse_number length "${network##*/}" "${#network_bits}" || true
+  ((${#address_bits} == ${#network_bits})) && [[ ${address_bits:0:length} == "${network_bits:0:length}" ]]
+}
+
+# Prints an IP address as 32 or 128 binary digits.
+# Returns: 1 if it is not an address.
+print_address_bits() {
+  local address=$1 width=8 base='' group value bit
+  local -a groups head tail
+  if [[ ${address} =~ ^([0-9]{1,3}\.){3}[0-9]{1,3}$ ]]; then
+    IFS=. read -r -a groups <<< "${address}"
+  elif [[ ${address} =~ ^[0-9a-fA-F]{0,4}(:[0-9a-fA-F]{0,4}){2,7}$ ]]; then
+    width=16 base=0x
+    IFS=: read -r -a head <<< "${address%%::*}"
+    tail=()
+    if [[ ${address} == *::* ]]; then
+      IFS=: read -r -a tail <<< "${address#*::}"
+    fi
+    while ((${#head[@]} + ${#tail[@]} < 8)); do
+      head+=(0)
+    done
+    groups=("${head[@]}" "${tail[@]}")
+  else
+    return 1
+  fi
+  for group in "${groups[@]}"; do
+    parse_number value "$(printf '%d' "${base}${group}" 2> /dev/null)" || return 1
+    for ((bit = width - 1; bit >= 0; bit--)); do
+      printf '%d' "$((value >> bit & 1))"
+    done
+  done
+}
+
+# Prints the rules of a firewall that apply to the other members.
+# Arguments: `firewalld` or `ufw`; for firewalld, the zone.
 # Returns: 1 if they cannot be read.
 print_firewall_rules() {
   case $1 in
-    firewalld) run_with_time_limit 10 firewall-cmd --list-all-zones 2> /dev/null ;;
+    firewalld) run_with_time_limit 10 firewall-cmd "--zone=$2" --list-all 2> /dev/null ;;
     ufw) run_with_time_limit 10 ufw status verbose 2> /dev/null ;;
     *) return 1 ;;
   esac
@@ -65,13 +143,16 @@ print_firewall_rules() {
 
 # Prints how to open etcd's ports, with the command for the active firewall.
 print_firewall_hint() {
-  local client=${CONF[CLIENT_PORT]} peer=${CONF[PEER_PORT]} firewall
+  local client=${CONF[CLIENT_PORT]} peer=${CONF[PEER_PORT]} firewall zone commands=''
   firewall=$(print_active_firewall)
   printf 'Open TCP ports %s and %s between all members, in both directions, and port %s for the control planes.' \
     "${client}" "${peer}" "${client}"
   if [[ ${firewall} == firewalld ]]; then
-    printf '\nTo admit every source in the default zone of firewalld, run: '
-    printf 'firewall-cmd --permanent --add-port=%s/tcp --add-port=%s/tcp && firewall-cmd --reload' "${client}" "${peer}"
+    for zone in $(list_member_zones); do
+      commands+="firewall-cmd --permanent --zone=${zone} --add-port=${client}/tcp --add-port=${peer}/tcp && "
+    done
+    printf '\nTo admit every source in the zone that the members reach, run: %s' \
+      "${commands:-"firewall-cmd --permanent --add-port=${client}/tcp --add-port=${peer}/tcp && "}firewall-cmd --reload"
   elif [[ ${firewall} == ufw ]]; then
     printf '\nTo admit every source in ufw, run: ufw allow %s,%s/tcp' "${client}" "${peer}"
     if [[ $(print_firewall_rules ufw) == *@(deny|reject)' (outgoing)'* ]]; then
