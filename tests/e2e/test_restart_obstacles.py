@@ -63,6 +63,7 @@ def shift_clock(check, offset):
 _CTR = "ctr --namespace k8s.io images"
 _NO_KUBELET = hide("kubelet", "/usr/bin/kubelet")
 _CRASH = add("kubelet", f"{DROP_INS.format('kubelet')}/10-own.conf", "[Service]\\nEnvironment=GOMEMLIMIT=invalid")
+_BROKEN_START = add("units", f"{DROP_INS.format('kubelet')}/10-own.conf", "[Service]\\nExecStartPre=/bin/false")
 _READ_ONLY_PKI = bind("destinations", layout.PKI_DIR, "ro")
 CONDITIONS = {
     "edited file": edit("files", KUBELET_CONFIG, "sed -i '$a no YAML'"),
@@ -135,8 +136,17 @@ CONDITIONS = {
         f"set -- {MEMBER_DIR}/wal/*.wal; cp $1 /root/wal; printf damage | dd of=$1 bs=1 seek=300 conv=notrunc",
         f"set -- {MEMBER_DIR}/wal/*.wal; dd if=/root/wal of=$1 bs=512 count=1 conv=notrunc; rm /root/wal",
     ),
-    "unloaded drop-in of kubelet": add(
-        "units", f"{DROP_INS.format('kubelet')}/10-own.conf", "[Service]\\nExecStartPre=/bin/false"
+    "unloaded drop-in of kubelet": _BROKEN_START,
+    "loaded drop-in of kubelet": Condition(
+        "units",
+        f"sleep 1; {_BROKEN_START.cause}; systemctl daemon-reload",
+        f"{_BROKEN_START.repair}; systemctl daemon-reload; systemctl restart kubelet",
+    ),
+    "dropped peer connections": Condition(
+        "peers",
+        "nft 'add table inet site; add chain inet site out { type filter hook output priority 0; }; "
+        "add rule inet site out oifname != lo tcp dport 2380 tcp flags syn / syn,ack drop'",
+        "nft delete table inet site",
     ),
     "unloaded drop-in of the runtime": add(
         "units", f"{DROP_INS.format('containerd')}/10-own.conf", "[Service]\\nExecStartPre=/bin/false"
@@ -201,7 +211,7 @@ def roll_back(running):
 def test_every_check_of_the_next_start_has_a_condition():
     names = re.findall(r"^([a-z-]+) +[a-z_]+_[a-z_]+", read_template("install/checks/table.sh"), re.MULTILINE)
     tested = {condition.check for condition in CONDITIONS.values()}
-    assert tested | CHECKS_WITHOUT_CONDITION.keys() == {*names, "address", "units", "quorum"}
+    assert tested | CHECKS_WITHOUT_CONDITION.keys() == {*names, "address", "units", "peers", "quorum"}
 
 
 @pytest.mark.parametrize("condition", CONDITIONS.values(), ids=CONDITIONS)

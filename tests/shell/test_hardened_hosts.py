@@ -61,11 +61,41 @@ def test_blocked_overlay_module_forbids_a_reboot_only_if_it_is_in_use():
     assert_decisions("report_blocked_overlay_module; ask has_check_problem boot", setup, table)
 
 
+def test_new_connection_must_reach_the_peer_port_of_each_healthy_member():
+    setup = """
+    closed=none; stub is_peer_port_open '[[ $1 != *.${closed} ]]'
+    stub probe_members 'for name; do MEMBER_STATE[${name}]=healthy; done; MEMBER_STATE[${off-m0}]=silent'
+    """
+    table = {
+        "": "no",
+        "closed=2": "yes",
+        "closed=2 off=m2": "no",
+        "members m1 m2 m3 m4 m5; closed=5 off=m5": "no",
+        "members m1": "no",
+        "returns is_peer_port_open 2 0": "no",
+    }
+    assert_decisions("CURRENT_CHECK=peers report_new_peer_connections; ask has_check_problem peers", setup, table)
+
+
+def test_unit_is_untried_if_one_of_its_files_is_newer_than_its_process():
+    setup = """
+    real_programs date stat; prints list_unit_files $'unit\\n'; started='2020-01-01 10:00:00 UTC'
+    systemctl() { echo "${started}"; }; written() { command -p touch -d "$1" unit; }
+    """
+    table = {
+        "written '2020-01-01 10:00:00.9 UTC'": "no",
+        "written '2020-01-01 10:00:01 UTC'": "yes",
+        "written '2020-01-01 10:00:01 UTC'; started=": "no",
+        "written tomorrow": "no",
+    }
+    assert_decisions("ask has_untried_unit_files kubelet.service", setup, table)
+
+
 def test_healthy_member_is_stopped_only_if_it_would_start_again():
     setup = """
     VERB=install; given is_etcd_restart_needed probe_local_member has_managed_binaries has_installed_runtime_binaries
     given report_disk_space report_containers health_data check_source is_kubelet_active
-    without has_unloaded_unit_files
+    given report_new_peer_connections; without has_unloaded_unit_files has_untried_unit_files
     broken() { stub "$1" 'warn_about_next_start broken remedy'; }
     """
     table = {
@@ -77,6 +107,8 @@ def test_healthy_member_is_stopped_only_if_it_would_start_again():
         "broken report_containers; without has_installed_runtime_binaries has_managed_binaries": "refused",
         "broken check_source": "refused",
         "broken health_data": "refused",
+        "broken report_new_peer_connections": "refused",
+        "broken report_new_peer_connections; VERB=stop CONF[OPERATION]=restore": "ok",
         "broken health_data; VERB=stop CONF[OPERATION]=restore": "ok",
         "broken report_disk_space; without probe_local_member": "ok",
         "broken report_disk_space; without is_etcd_restart_needed": "ok",
@@ -89,6 +121,7 @@ def test_healthy_member_is_stopped_only_if_it_would_start_again():
         "": "no",
         "without is_kubelet_active": "yes",
         "given has_unloaded_unit_files": "yes",
+        "given has_untried_unit_files": "yes",
         "without is_kubelet_active probe_local_member": "no",
         "without is_kubelet_active is_etcd_restart_needed": "no",
     }

@@ -10,8 +10,9 @@ readonly INODE_RESERVE=100
 
 IS_KUBELET_UNPROVEN=no # Whether etcd is healthy, but kubelet is inactive or its unit files have changed.
 
-# Checks that a healthy member would start again if this run stops it: the disks have space, a trial container runs, and
-# etcd's files are intact. It never holds back the repair of a member that is not healthy.
+# Checks that a healthy member would start again if this run stops it: the disks have space, a trial container runs,
+# etcd's files are intact, and new connections reach the peers. It never holds back the repair of a member that is not
+# healthy.
 # Globals: sets IS_KUBELET_UNPROVEN.
 check_restart() {
   local obstacle
@@ -21,7 +22,8 @@ check_restart() {
     record_not_applicable restart "this member is not healthy now"
   elif obstacle=$(print_restart_obstacle); then
     fail_check "etcd might not start again: ${obstacle%%$'\n'*}" "${obstacle#*$'\n'}"
-  elif ! is_kubelet_active || has_unloaded_unit_files kubelet.service; then
+  elif ! is_kubelet_active || has_unloaded_unit_files kubelet.service \
+    || has_untried_unit_files kubelet.service; then
     IS_KUBELET_UNPROVEN=yes
   fi
   pass_check_by_default restart "found nothing that would keep etcd from starting again"
@@ -38,9 +40,10 @@ print_restart_obstacle() {
   if ! has_managed_binaries || has_installed_runtime_binaries; then
     report_containers
   fi
-  # A restore, and its rollback, replace the data.
+  # A restore, and its rollback, replace the data and stop all members.
   if [[ ${CONF[OPERATION]} != restore ]]; then
     health_data
+    CURRENT_CHECK=peers report_new_peer_connections
   fi
   if [[ ${VERB} == @(install|preflight) ]]; then
     CURRENT_CHECK=source check_source

@@ -57,15 +57,23 @@ report_new_mount_restriction() {
 }
 
 # Records the verdicts that only --before-reboot needs. Call it after all other checks.
-# Records the "units" verdict: whether systemd has loaded the current units of kubelet and the container runtime, and
-# their binaries run. It appears only with --before-reboot.
+# Records the "units" verdict: whether systemd has loaded the current units of kubelet and the container runtime, their
+# binaries run, and kubelet has started with its current unit. It appears only with --before-reboot.
+# Records the "peers" verdict: whether new connections reach the other members. It appears only with --before-reboot.
 # Records the "quorum" verdict: whether the other members would keep the quorum during a reboot, and no bundle or
 # maintenance is in progress. It appears only with --before-reboot.
 report_reboot_readiness() {
   local CURRENT_CHECK=units FAILURE_VERDICT=failed
   report_unit_problems kubelet.service
   report_unit_problems "$(print_runtime_unit)"
+  if ! has_check_problem units && is_kubelet_active && has_untried_unit_files kubelet.service; then
+    fail_check "the files of kubelet.service have changed since it started, so its next start is unproven" \
+      "Try it while etcd keeps running, and then check again: systemctl restart kubelet"
+  fi
   pass_check_by_default units "the binaries of kubelet and the container runtime run"
+  CURRENT_CHECK=peers
+  report_new_peer_connections
+  pass_check_by_default peers "new connections reach the peer ports of the other healthy members"
   CURRENT_CHECK=quorum
   report_quorum_during_reboot
 }
