@@ -38,6 +38,11 @@ class InstallerPair(NamedTuple):
     old_scripts: Mapping[str, bytes]
     new_scripts: Mapping[str, bytes]
 
+    @property
+    def uncompared_scripts(self) -> list[str]:
+        """The scripts that only the old bundle has. Other bundles of the new release may still have them."""
+        return [name for name in self.old_scripts if name not in self.new_scripts]
+
 
 class PartChange(NamedTuple):
     """A part of an installer that differs.
@@ -113,7 +118,8 @@ def _detect_version(script: bytes) -> str:
 def compare_installers(pair: InstallerPair) -> list[PartChange]:
     """Return the parts that differ, starting with the layers that can change a host."""
     old_parts, new_parts = _index_parts(pair.old_scripts), _index_parts(pair.new_scripts)
-    changes = (_compare_parts(old_parts.get(key), new_parts.get(key)) for key in old_parts.keys() | new_parts.keys())
+    shared_parts = _index_parts({name: text for name, text in pair.old_scripts.items() if name in pair.new_scripts})
+    changes = (_compare_parts(old_parts.get(key), new_parts.get(key)) for key in shared_parts.keys() | new_parts.keys())
     return sorted(filter(None, changes), key=lambda change: (_rank_layer(change.layer), change))
 
 

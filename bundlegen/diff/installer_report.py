@@ -27,12 +27,16 @@ class PartChangeOutput(TypedDict):
 
 
 class InstallerDiffOutput(TypedDict):
-    """The differences between two installers. A version is null if the script is that of no known release."""
+    """The differences between two installers. A version is null if the script is that of no known release.
+
+    ``notCompared`` has the scripts that only the old bundle contains.
+    """
 
     role: str | None
     oldVersion: str | None
     newVersion: str | None
     changes: list[PartChangeOutput]
+    notCompared: list[str]
 
 
 def installer_diff_to_json(pair: InstallerPair, *, with_lines: bool) -> InstallerDiffOutput:
@@ -42,6 +46,7 @@ def installer_diff_to_json(pair: InstallerPair, *, with_lines: bool) -> Installe
         "oldVersion": pair.old_version or None,
         "newVersion": pair.new_version or None,
         "changes": [_change_to_json(change, with_lines=with_lines) for change in compare_installers(pair)],
+        "notCompared": pair.uncompared_scripts,
     }
 
 
@@ -68,6 +73,8 @@ def _list_lines(pair: InstallerPair, *, with_lines: bool) -> Iterator[str]:
         f"bundlegen {version}" if version else "an UNKNOWN script" for version in (pair.old_version, pair.new_version)
     )
     yield f"Installer{f' of the {pair.role}' if pair.role else ''}, from {old} to {new}:"
+    if pair.uncompared_scripts:
+        yield f"  Not compared, because only the old bundle has them: {', '.join(pair.uncompared_scripts)}"
     changes = compare_installers(pair)
     if not changes:
         yield "  Only blank lines, the table of contents or the order of the parts differ."

@@ -93,6 +93,16 @@ def test_second_definition_of_a_function_is_a_change():
     assert ("effects", "check_disk", "changed") in list_changes(OLD + "check_disk() {\n  true\n}\n")
 
 
+def test_script_that_the_new_bundle_lacks_is_named_and_not_called_removed():
+    plain = {"install.sh": OLD.encode()}
+    with_image = {**plain, "image.sh": b"first_boot() {\n  true\n}\n"}
+    pair = InstallerPair("members", "0.1.0", "0.2.0", with_image, plain)
+    assert compare_installers(pair) == []
+    assert "only the old bundle has them: image.sh" in installer_report.format_installer_diff(pair, with_lines=False)
+    added = compare_installers(pair._replace(old_scripts=plain, new_scripts=with_image))
+    assert [(change.name, change.status) for change in added] == [("first_boot", "added")]
+
+
 def test_new_order_is_reported():
     first, second = "relocated() {\n  true\n}\n\n", "dropped() {\n  true\n}\n\n"
     pair = make_pair(OLD.replace(first + second, second + first))
