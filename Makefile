@@ -20,9 +20,9 @@ SPEC := cluster.yaml
 setup: ## create .venv with .venv/bin/bundlegen; as root, also install missing Debian packages
 	@.ci/setup dev
 
-demo: ## build the bundles of examples/three-hosts.yaml into out/
+demo: ## build the bundles of examples/three-hosts.yaml into out/demo/, with a store of their own
 	@.ci/setup demo
-	.venv/bin/bundlegen build examples/three-hosts.yaml
+	.venv/bin/bundlegen build examples/three-hosts.yaml --output out/demo/bundles --pki out/demo/pki
 
 quick: ## lint what has changed since the last commit, and run the unit tests and the changed integration tests
 	@.ci/setup dev
