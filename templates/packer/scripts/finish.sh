@@ -47,7 +47,9 @@ remove_network_state() {
 
 # Write standard input to a file, and create its directory. The arguments are the mode and the path.
 write_file() {
-  install -D -m "$1" /dev/stdin "$2"
+  # The `install` of uutils cannot copy from a pipe over an existing file (uutils/coreutils#12407).
+  install -D -m "$1" /dev/null "$2"
+  cat > "$2"
 }
 
 # Print those of the files that contain a regular expression. The arguments are the expression and the files.
