@@ -21,7 +21,6 @@ from tests.support.packer_templates import generate_packer_templates, require_cu
 pytestmark = pytest.mark.long("tests/unit/test_packer.py checks the templates without Packer")
 
 # Checking at import time skips the whole module with a single message.
-prerequisites.require_command("packer")
 prerequisites.no_network_prefix()
 
 NAMES = [builder.name for builder in BUILDERS]
@@ -40,6 +39,8 @@ def run_packer(
     directory: Path, *args: str, stdin: str = "", needs_plugin: bool = False
 ) -> subprocess.CompletedProcess[str]:
     """Run Packer in a network namespace, with the template directory as its home."""
+    if needs_plugin:
+        prerequisites.require_command("packer")
     packer = "packer" if needs_plugin else require_current_packer()
     return subprocess.run(
         [*prerequisites.no_network_prefix(), packer, *args],

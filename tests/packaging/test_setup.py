@@ -104,6 +104,13 @@ def test_install_command_omits_a_package_that_the_package_lists_lack(machine, pa
     assert "tests that need them are skipped" in result.stderr
 
 
+@pytest.mark.parametrize(("absent", "status"), [({"packer"}, 0), ({"packer", "zsh"}, 1), ({"zsh"}, 1)])
+def test_ci_requires_every_package_except_packer(machine, absent, status):
+    for name in TEST_TOOLS - absent:
+        machine.command(name)
+    assert machine.setup("dev", CI="true").returncode == status
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root installs packages")
 def test_root_installs_only_the_missing_packages(machine: Machine) -> None:
     log = machine.project / "apt.log"
