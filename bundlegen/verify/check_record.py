@@ -250,7 +250,9 @@ def _rebuild_record(
         None,
     )
     host_records = [
-        _rebuild_host(files, bundle, host_plan, recorded_host=host, creates_cluster=creates_cluster)
+        _rebuild_host(
+            files, bundle, host_plan, recorded_host=host, creates_cluster=creates_cluster, signer=record.signer
+        )
         for (bundle, host_plan), host in zip(ordered, record.hosts, strict=True)
     ]
     fields = builder.derive_record_fields(
@@ -311,7 +313,13 @@ def _rebuild_comparison(
 
 
 def _rebuild_host(
-    files: ChangeFiles, bundle: Bundle, plan: BundlePlan, *, recorded_host: RecordHost, creates_cluster: bool
+    files: ChangeFiles,
+    bundle: Bundle,
+    plan: BundlePlan,
+    *,
+    recorded_host: RecordHost,
+    creates_cluster: bool,
+    signer: str,
 ) -> RecordHost:
     """Rebuild one host's section of the change record."""
     paths = (entry.destination for entry in plan.entries if entry.destination.endswith(".crt"))
@@ -327,7 +335,7 @@ def _rebuild_host(
     # Only the store knows the earlier bundles, keys and receipts.
     fields = (
         "earlier_payload_digests",
-        "has_enrolled_verifier",
+        *(("has_enrolled_verifier",) if signer or not creates_cluster else ()),
         *(() if creates_cluster else ("key_reuse", "has_verifier", "earlier_installers")),
     )
     return host.model_copy(update={name: getattr(recorded_host, name) for name in fields})
