@@ -168,5 +168,5 @@ is_path_blocked() {
 
 # Prints the remedy for a path that does not respond.
 print_blocked_path_hint() {
-  printf 'Check the server or the device of that path. To list the mounts without touching them: cat /proc/mounts'
+  printf 'Check the server or the device of that path. To list the mounts without touching them, use findmnt.'
 }
