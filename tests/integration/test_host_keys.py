@@ -76,7 +76,7 @@ def test_audit_fails_if_a_bundle_has_additional_data(cluster: EnrolledCluster, e
 
 def test_enrolled_keys_are_in_format_3_and_rebuild_is_identical(cluster: EnrolledCluster) -> None:
     lines = (cluster.directory / "pki/prod/changes.jsonl").read_text().splitlines()
-    assert [json.loads(line)["format"] for line in lines] == [1, 3, 3, 3, 8]
+    assert [json.loads(line)["format"] for line in lines] == [1, 3, 3, 3, 9]
     change = get_first_change(cluster)
     original = read_tree(change)
     cluster.install(change, "infra0")

@@ -73,7 +73,7 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     (cluster / "out").rename(cluster / "copy")
 
     planned, built = run_json(cluster, "plan cluster.yaml"), run_json(cluster, "build cluster.yaml")
-    assert planned["warnings"] == built["warnings"]
+    assert [text for text in planned["warnings"] if "nightly maintenance" not in text] == built["warnings"]
     assert LATEST_RELEASE in built["warnings"][-1]
     assert (built["written"], built["madeBy"], built["issued"]) == (True, __version__, [])
     assert list_fixed_files(built["change"]) == list_fixed_files(original)

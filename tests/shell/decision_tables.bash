@@ -204,8 +204,9 @@ run_table() {
   given_programs sleep
   given log_info log_error
   stub retry '"${@:3}"'
-  stub run_detached '"${@:2}"'
-  without is_path_blocked
+  # These are defined directly, because the installers of earlier releases lack them.
+  run_detached() { "${@:2}"; }
+  is_path_blocked() { false; }
   stub warn "printf 'warning ' >&3"
   stub read_journal_entry 'read_stub_journal "$2"'
   stub has_journal_entry 'read_stub_journal "$2" > /dev/null'

@@ -34,6 +34,7 @@ def test_manifest_is_put_back_if_its_pod_runs_but_does_not_work(host, site, sect
 
 
 def test_health_reports_a_wrong_kubeconfig_a_refused_certificate_and_failing_probes(host, site):
+    site.lose_peer()
     site.write_kubeconfig("scheduler", f"{PEER_ADDRESS}:6443")
     site.write_kubeconfig("kubelet", f"{PEER_ADDRESS}:6443")
     site.write_kubeconfig("admin", "k8s.example.com:6443")
@@ -63,6 +64,7 @@ def test_etcd_is_recognized_by_its_cluster_id(host):
 
 
 def test_load_balancer_is_not_taken_for_an_api_server(host, site):
+    site.lose_peer()
     host.path(API_MANIFEST).unlink()
     host.wait_until(lambda: not host.is_listening(ADDRESS, 6443))
     code = f"import socket\ns = socket.create_server(('{PEER_ADDRESS}', 6443))\nwhile True: s.accept()[0].close()"

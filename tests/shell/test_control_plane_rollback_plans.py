@@ -86,6 +86,7 @@ def make_adoption(host):
     site = OldControlPlane(host, is_stacked=False)
     site.start_empty_cluster()
     site.connect_to_new_cluster("https://10.0.0.7:2379/")
+    site.start_serving_peer()
     return Change(site, make_change(1, "adopt"))
 
 

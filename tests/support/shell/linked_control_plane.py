@@ -2,14 +2,12 @@
 
 import json
 import re
-import subprocess
 
 import yaml
 
 from tests.support.shell.old_control_plane import (
     API_MANIFEST,
     NEW_URL,
-    PEER_ADDRESS,
     SETTINGS,
     OldControlPlane,
     make_move_in_payload,
@@ -47,20 +45,7 @@ class LinkedControlPlane(OldControlPlane):
         self._run_kubeadm(configuration["etcd"])
         host.spawn("kubelet", "/usr/local/sbin/api_server_pod.py", host.address)
         host.wait_until(lambda: host.is_listening(host.address, 6443))
-        self._start_serving_peer()
-
-    def _start_serving_peer(self):
-        """Start a server that answers every request to the other control plane with status 200."""
-        argv = ["/usr/bin/openssl", "s_server", "-www", "-accept", f"{PEER_ADDRESS}:6443"]
-        argv += ["-cert", "/tmp/new/server.crt", "-key", "/tmp/new/server.key"]
-        quiet = subprocess.DEVNULL
-        self.host.spawned.append(self.host.start(argv, stdin=quiet, stdout=quiet, stderr=quiet))
-        self.host.wait_until(lambda: self.host.is_listening(PEER_ADDRESS, 6443))
-
-    def lose_peer(self):
-        """Stop the other control plane's server."""
-        self.run("/bin/bash", "-c", "pkill -9 -f '^/usr/bin/openssl s_server'")
-        self.host.wait_until(lambda: not self.host.is_listening(PEER_ADDRESS, 6443))
+        self.start_serving_peer()
 
     def expect_exit(self, code, *arguments):
         """Run the installer's copy on the host, assert its exit status, and return its output."""

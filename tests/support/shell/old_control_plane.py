@@ -6,6 +6,7 @@ Both etcd clusters and kubeadm are real. kubelet, the API server, kubectl's requ
 from __future__ import annotations
 
 import shutil
+import subprocess
 from typing import Any
 
 import yaml
@@ -164,6 +165,19 @@ class OldControlPlane:
         code = f"import socket, time; s = socket.create_server(('{PEER_ADDRESS}', 6443)); time.sleep(600)"
         self.host.spawn("peer", "-c", code)
         self.host.wait_until(lambda: self.host.is_listening(PEER_ADDRESS, 6443))
+
+    def start_serving_peer(self):
+        """Start a server that answers every request to the other control plane with status 200."""
+        argv = ["/usr/bin/openssl", "s_server", "-www", "-accept", f"{PEER_ADDRESS}:6443"]
+        argv += ["-cert", "/tmp/new/server.crt", "-key", "/tmp/new/server.key"]
+        quiet = subprocess.DEVNULL
+        self.host.spawned.append(self.host.start(argv, stdin=quiet, stdout=quiet, stderr=quiet))
+        self.host.wait_until(lambda: self.host.is_listening(PEER_ADDRESS, 6443))
+
+    def lose_peer(self):
+        """Stop the other control plane's server."""
+        self.run("/bin/bash", "-c", "pkill -9 -f '^/usr/bin/openssl s_server'")
+        self.host.wait_until(lambda: not self.host.is_listening(PEER_ADDRESS, 6443))
 
     def list_api_server_starts(self) -> list[str]:
         """Return the etcd endpoints with which the API server has started, oldest first."""
