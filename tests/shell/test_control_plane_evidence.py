@@ -22,7 +22,7 @@ def site(host):
         pytest.param("apiServer", "authorization-mode=Node", "Probe.*403", marks=waits),
         pytest.param("apiServer", "client-ca-file=/etc/other.crt", "admin.conf.*Unauthorized", marks=waits),
         pytest.param("scheduler", "secure-port=10300", "Probe.*10259", marks=waits),
-        pytest.param("controllerManager", "master=https://10.0.0.22:6443", "lease.*refused", marks=waits),
+        pytest.param("controllerManager", "master=https://10.0.0.22:6444", "lease.*refused", marks=waits),
     ],
 )
 def test_manifest_is_put_back_if_its_pod_runs_but_does_not_work(host, site, section, flag, cause):
