@@ -35,6 +35,16 @@ def test_rollback_refuses_before_it_would_pair_the_previous_certificate_with_a_l
     member.expect_exit(0, renewal, "rollback")
 
 
+def test_health_does_not_call_an_unfinished_rollback_an_edit(member):
+    member.expect_exit(0, renew_payload())
+    journal = max(member.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal"))
+    journal.write_text(f"{journal.read_text()}undo\n")
+    member.path(POD_MANIFEST).write_text(f"{member.path(POD_MANIFEST).read_text()}# The previous version.\n")
+    report = member.execute(HEALTH).stdout
+    assert "an unfinished rollback" in report
+    assert f"{INSTALLED_COPY}/install.sh rollback" in report
+
+
 @pytest.mark.parametrize("change", [pytest.param(configure_payload(), marks=LONG), restore_payload(b"")])
 def test_rollback_of_change_that_never_ran_does_nothing(member, change):
     """Regression test: on a host that had run only the first change, this used to destroy the member."""

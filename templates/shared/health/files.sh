@@ -76,6 +76,9 @@ report_installed_files() {
     record_verdict files "${NEXT_START_VERDICT}" \
       "the install of ${change:-create} was interrupted after it modified:${modified}" \
       "Run that bundle again, or use it to roll back: $(print_other_bundle_command "${change:-create}") -- rollback"
+  elif [[ -n ${modified} ]] && is_installed_copy_in_transition; then
+    record_verdict files "${NEXT_START_VERDICT}" "an unfinished rollback or uninstall has changed:${modified}" \
+      "Repair what has stopped it, and run the same command again, such as: ${INSTALLED_COMMAND} rollback"
   elif [[ -n ${modified} ]]; then
     hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     hint+=$'\n'"If the edit was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
