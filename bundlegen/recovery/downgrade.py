@@ -1,7 +1,7 @@
 """The remedy for a downgrade of etcd that is enabled. :mod:`bundlegen.procedure.way_back` describes its effects.
 
-A downgrade ends only when every member answers with the previous version, and until then no member can join and no
-upgrade can run. So every repair cancels it first, which loses no writes.
+A downgrade ends only while every member answers, and until then no member can join and no upgrade can run. So every
+repair cancels it first, which loses no writes.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ def list_findings(survey: Survey) -> Iterator[Finding]:
     """Yield a finding if a downgrade is enabled."""
     if witness := _find_witness(survey):
         message = (
-            f"{survey.name_machine(witness)} reports that a downgrade of etcd is enabled. It ends only when every "
-            "member answers with the previous version. Until then, etcd admits no new member."
+            f"{survey.name_machine(witness)} reports that a downgrade of etcd is enabled. It cannot end while a "
+            "member is down. Until it ends, etcd admits no new member."
         )
         yield Finding("", "downgrade", message)
 
@@ -48,9 +48,11 @@ def cancel_downgrade(runbook: Runbook) -> None:
         runbook.mark_changed(machine)
 
 
-def list_notes(survey: Survey) -> Iterator[str]:
-    """Yield how to resume the rollback that a repair has interrupted."""
-    if _find_witness(survey) and (upgrade := _find_minor_upgrade(survey)):
+def list_notes(survey: Survey, problems: Sequence[Finding]) -> Iterator[str]:
+    """Yield how to resume the rollback that a repair may interrupt."""
+    upgrade = _find_minor_upgrade(survey)
+    # The reports cannot tell a host that was rolled back from one that has yet to be upgraded.
+    if upgrade and (_find_witness(survey) or any(finding.kind == "missed-change" for finding in problems)):
         yield (
             f"The steps keep the new version of etcd. To go back, follow the rollback plan of {upgrade} from its start "
             "afterward. If they replace a host, first read: bundlegen help operations/roll-back-an-upgrade"

@@ -125,7 +125,7 @@ def _plan_repair(diagnosis: Recovery, runbook: Runbook) -> Recovery:
     if question := consent.ask_before_repair(survey) or downgrade.ask_about_rollback(survey, diagnosis.findings):
         return _ask(diagnosis, runbook, prerequisites.Inquiry(question=question))
     downgrade.cancel_downgrade(runbook)
-    diagnosis = replace(diagnosis, notes=(*diagnosis.notes, *downgrade.list_notes(survey)))
+    diagnosis = replace(diagnosis, notes=(*diagnosis.notes, *downgrade.list_notes(survey, diagnosis.findings)))
     _prepare_site(runbook, survey.lost)
     fragile = repair.list_fragile_members(survey)
     repair.repair_cluster(runbook, fragile)

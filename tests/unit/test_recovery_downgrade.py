@@ -81,6 +81,11 @@ def test_rollback_that_can_go_on_is_left_to_the_operator(rolled_back):
     assert CANCEL in recovery.findings[-1].message
 
 
+def test_steps_that_upgrade_a_host_again_name_the_way_back():
+    recovery = upgrade_site(rolled_back=["db1", "db2"], is_enabled=False).diagnose()
+    assert any("rollback plan of 2-upgrade" in note for note in recovery.notes)
+
+
 def test_repair_without_a_downgrade_cancels_none():
     recovery = upgrade_site("wal_damaged", is_enabled=False).diagnose()
     assert " rejoin " in list_commands(recovery)[0]

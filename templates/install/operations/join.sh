@@ -47,7 +47,7 @@ request_learner() {
   parse_number time_limit "$3" || true
   # etcd would accept the request, but reject the member. A member that has not started keeps a downgrade from ending.
   if is_downgrade_enabled "${voter_address}"; then
-    MEMBER_CHANGE_ERROR='a downgrade is enabled, which ends only when every listed member runs the previous version'
+    MEMBER_CHANGE_ERROR='a downgrade is enabled, which cannot end while a listed member is missing'
     status=2
   else
     request_member_change "${voter_address}" add "${request}" || status=$?
