@@ -74,7 +74,7 @@ def assert_preflight_names_each_closed_port(host, change, firewall):
     for closed, opened in (("2380", "2379"), ("2379", "2380")):
         host.exec(["bash", "-ec", OPEN_ONLY[firewall].format(opened=opened, closed=closed)])
         preflight = run_bundle(host, change.bundle(host.name), "preflight")
-        assert f"none of its rules names port {closed}\n" in preflight.stdout
+        assert re.search(rf"none of its rules names port {closed}( in the zone public)?\n", preflight.stdout)
 
 
 def assert_verification_names_the_client_port(closed, site):
