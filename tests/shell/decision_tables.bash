@@ -207,6 +207,7 @@ run_table() {
   # These are defined directly, because the installers of earlier releases lack them.
   run_detached() { "${@:2}"; }
   is_path_blocked() { false; }
+  IS_STUBBED+=([run_detached]=yes [is_path_blocked]=yes)
   stub warn "printf 'warning ' >&3"
   stub read_journal_entry 'read_stub_journal "$2"'
   stub has_journal_entry 'read_stub_journal "$2" > /dev/null'

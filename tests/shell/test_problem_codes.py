@@ -203,7 +203,8 @@ def test_any_path_survives_a_report_and_the_command_that_names_it(tmp_path, name
         (member / directory).mkdir(parents=True)
     (member / "snap/db").write_text("found")
     script = """
-        list_search_roots() { printf '%s\\0' "${DIR}"; }
+        # The search skips /dev, where the temporary directory may be.
+        list_search_roots() { printf '%s\\0' "/.${DIR}"; }
         pass first_wal_file read_wal_identity print_wal_summary read_quota
         list_other_data_facts"""
     (data,) = read_report(otherData=[*map(json.loads, run(tmp_path, script))]).other_data
