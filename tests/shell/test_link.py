@@ -59,7 +59,6 @@ def test_link_and_its_rollback_change_nothing_else(host, site, addition):
     assert site.list_api_server_starts()[-1] == NEW_URL
 
 
-@variant
 def test_last_api_server_restarts_for_a_link_or_its_rollback_only_with_accepted_downtime(host, site, addition):
     host.expect_exit(0, addition)
     site.lose_peer()
