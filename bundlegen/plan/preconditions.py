@@ -65,7 +65,7 @@ def require_preconditions(plan: Plan) -> None:
 
 
 def list_precondition_warnings(plan: Plan, history: History) -> Iterator[str]:
-    """Yield a warning for each false precondition of a change that is built anyway, such as a repair or a rebuild.
+    """Yield a warning for each unmet precondition. A repair or a rebuild gets these warnings instead of a refusal.
 
     ``history`` also has the receipts that were imported after the first build of the change.
     """
@@ -104,7 +104,7 @@ def _list_preconditions(plan: Plan) -> Iterator[Precondition]:
     history = plan.prior_history
     for host, host_plan in plan.host_plans.items():
         if required := history.find_by_name(host_plan.position.required):
-            # One member that lacks round 1 makes all others refuse round 2, so it need not wait for its own bundle.
+            # In round 2, the missing change blocks the whole cluster: all members refuse if one of them lacks round 1.
             yield Precondition(host, required, "its bundle requires that change", plan.ca_round != "2")
     for control_plane in plan.cluster.control_planes:
         yield from _list_control_plane_preconditions(plan, control_plane.name)

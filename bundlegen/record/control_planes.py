@@ -18,7 +18,7 @@ _RESTART_SENTENCES: Final = {
 
 
 def summarize_restarts(change: ChangeRecord) -> str:
-    """Return what the steps restart or start on the control planes, or an empty string."""
+    """Return a summary of the restarts on the control planes, or an empty string if there is nothing to report."""
     if change.moves_in:
         return ""
     hosts = {restart: _name_restarting_hosts(change, restart) for restart in _RESTART_SENTENCES}

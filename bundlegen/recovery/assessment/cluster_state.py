@@ -128,7 +128,8 @@ class Survey:
         was_asked = report.has_failed("member") or any(view.is_reachable for view in own_views)
         if not (report.installed and report.etcd.has_leader and was_asked) or self.has_answered_read(report):
             return False
-        # With an alarm, the health check tries no read. Listing the alarms then stands for it, if any host can do so.
+        # The health check skips its read while an alarm is active. Listing the alarms also needs the leader, so that
+        # request counts as the read, provided that it has succeeded on at least one host.
         is_untried = bool(report.etcd.alarms) and not any(other.follows_leader for other in self.reports)
         is_untried |= problems.needs_bundle(report) or has_expired_certificates(report, self.site.now)
         # An edit can lock out the host's own requests, which a rule of its own deals with.

@@ -147,8 +147,8 @@ health_data() {
   fi
 }
 
-# Works like find_replaced_data_file, but ignores etcd's own replacement of its database. A defragmentation has no
-# database open while it renames its copy, and a member that has received a snapshot closes the old one at once.
+# Finds a replaced data file, as find_replaced_data_file does, but ignores a replacement that etcd itself is making.
+# etcd replaces its database in a defragmentation, and when it receives a snapshot. It never keeps the old file open.
 find_lastingly_replaced_file() {
   find_replaced_data_file > /dev/null && sleep 1 && has_open_database && find_replaced_data_file
 }
