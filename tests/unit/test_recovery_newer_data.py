@@ -66,6 +66,16 @@ def test_majority_that_was_restored_by_hand_does_not_replace_the_original_data_u
     assert isinstance(rehearsal.diagnose().loss, UnknownLoss)
 
 
+def test_data_of_a_withdrawn_restore_is_not_replaced_by_an_earlier_copy_unasked():
+    rehearsal = break_site("data_copied_elsewhere db1", "restore_built_before_enrollment")
+    rehearsal.model.withdraw_latest_change()
+    recovery = rehearsal.diagnose()
+    assert (list_kinds(recovery)[-1], recovery.steps) == ("disputed-data", ())
+    assert "install.sh snapshot there" in recovery.findings[-1].message
+    rehearsal.model.accepts_loss = True
+    assert "/mnt/old/member" in find_saving_step(rehearsal.diagnose()).command
+
+
 def test_stopped_members_that_are_behind_their_own_records_prove_a_loss():
     rehearsal = break_site("all_members_stopped")
     for report in list(rehearsal.reports):

@@ -109,6 +109,7 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
             yield from claims.list_unread_data(survey, after=chosen.written_at - _POSSIBLE_LAG_SECONDS)
             yield from _list_snapshots_of_reverted_members(survey)
         yield from _list_diverged_data(survey, [chosen])
+        yield from _list_unknown_clusters(survey, chosen)
     unfinished = claims.find_unfinished_restore(survey, chosen)
     if not unfinished:
         return
@@ -122,6 +123,19 @@ def _list_alternatives_to_restore(survey: Survey, source: Source) -> Iterator[st
             f"earlier data, follow the rollback plan in {record}, run "
             f"{Command('withdraw', SPEC, '--change', restore.name)}, and write new reports."
         )
+
+
+def _list_unknown_clusters(survey: Survey, chosen: DataCopy) -> Iterator[str]:
+    """Yield the members' data of a cluster that the history lacks. It may be newer than ``chosen``."""
+    known = (chosen.cluster_id or survey.cluster_id, *survey.site.cluster_generations)
+    for copy in survey.list_data_dirs(survey.members):
+        if copy.cluster_id not in known and not copy.is_set_aside and sources.is_available(survey, copy):
+            yield (
+                f"The data on {survey.name_machine(copy.report)} belongs to the etcd cluster {copy.cluster_id}, which "
+                "is not in the history, as after a restore that was withdrawn or done by hand. It may have writes that "
+                f"the {chosen.form.value} on {survey.name_machine(chosen.report)} lacks. "
+                f"{claims.describe_use(survey, copy)}"
+            )
 
 
 def _list_snapshots_of_reverted_members(survey: Survey) -> Iterator[str]:

@@ -247,6 +247,11 @@ class Model:
             self.files[Path("out/prod", change.name, name)] = built
         return built
 
+    def withdraw_latest_change(self) -> None:
+        self.workstation.withdraw(self.history[-1].change.number)
+        self.withdrawn.add(self.history.pop().name)
+        self.ca = self.history[-1].ca
+
     def give_data(self, machine: Machine, data: Data) -> None:
         """Let the installer give a machine new data, and move the previous data aside."""
         if machine.data is not None:

@@ -108,9 +108,7 @@ def _run_bundlegen(model: Model, command: str, *words: str) -> None:
         model.files[Path("out/prod/payload.tar.gz")] = "payload"
     elif command == "withdraw":
         assert model.history[-1].name == words[1]
-        model.workstation.withdraw(model.history[-1].change.number)
-        model.withdrawn.add(model.history.pop().name)
-        model.ca = model.history[-1].ca
+        model.withdraw_latest_change()
     else:
         _build_change(model, command, words)
 
