@@ -153,6 +153,23 @@ def test_store_remembers_a_missing_step_until_a_receipt_confirms_it(site, tmp_pa
     assert list_missing(0, "link", "linked") == []
 
 
+def test_apply_config_without_upgrade_does_not_confirm_the_step_of_an_upgrade(site, tmp_path):
+    site.run("build cluster.yaml")
+    site.edit(controlPlane=CONTROL_PLANE, kubernetesVersion="v1.32.1")
+    site.run("build cluster.yaml")
+    record = site.read_record("2-upgrade")
+    hosts = {host["name"]: Host(tmp_path, host["name"]) for host in record["hosts"]}
+    for host in hosts.values():
+        host.install(site.output / "2-upgrade")
+    hosts["cp0"].write_receipt(record, verb="link", outcome="linked")
+    for outcome, exit_code in (("applied", 6), ("upgraded", 0)):
+        hosts["cp0"].write_receipt(record, verb="apply-config", outcome=outcome)
+        for host in hosts.values():
+            host.copy_receipts(site.path)
+        output = site.run("reconcile cluster.yaml receipts", exit_code)
+        assert ("apply-config --upgrade" in output) == (outcome == "applied")
+
+
 def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(site, tmp_path):
     release, hosts = OldRelease(tmp_path / "release", "0.7.0"), [Host(tmp_path, name) for name in ("infra0", "cp0")]
     release.run(["build", "cluster.yaml"], site.path)

@@ -68,6 +68,16 @@ def test_certificates_of_a_failed_build_raise_no_alarm(mine, tmp_path):
     assert "history" not in mine.run("status") + mine.run("renew --quiet")
 
 
+def test_ca_that_is_too_late_for_a_failed_build_shows_that_a_merge_has_dropped_changes(created, mine):
+    mine.run("renew")
+    mine.run("rotate-ca --now")
+    # Releases 0.7 and earlier kept no copies of the history. The merge has kept the ledger, which lists the CA.
+    for directory in (mine.output, mine.store / "history-copies"):
+        shutil.rmtree(directory)
+    shutil.copy(created.store / "changes.jsonl", mine.store)
+    assert "it contains ca-3" in mine.run("renew", 4)
+
+
 def test_rotation_by_a_release_without_copies_is_missed_by_means_of_its_ca_and_ledger(tmp_path):
     release, created = OldRelease(tmp_path / "release", "0.7.0"), Workstation(tmp_path / "created/site")
     created.edit()

@@ -105,6 +105,7 @@ def test_bundle_stops_its_member_unless_a_majority_has_the_same_data():
         "reports m1 49:9:9": stopped,
         "HASHES[m3]=2": "differs",
         "HASHES[m3]=2; reports m2": stopped,
+        "HASHES[m3]=2 HEALTH_LEVEL=member; reports m2": stopped,
         "HASHES=([m1]= [m2]=1 [m3]=2)": "differs",
         "CLUSTERS[m3]=78; reports m3 2000000050:9:9": "warning",
         "reports m2; reports m3": "warning",
