@@ -56,6 +56,7 @@ class Arguments(NamedTuple):
     kubernetes_version: str | None = None
     from_file: Path | None = None
     production: bool = False
+    create_signing_key: bool = False
     arch: str = ""
     change: str | None = None
     amend: str | None = None
@@ -64,6 +65,8 @@ class Arguments(NamedTuple):
     exit_code: bool = False
     files: bool = False
     lines: bool = False
+    effects: bool = False
+    task: str = ""
     within: timedelta | None = None
     by: str = ""
     now: bool = False

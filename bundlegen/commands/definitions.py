@@ -68,7 +68,10 @@ COMMAND_DEFINITIONS: Final = {
             "the setup: a signing key, the downloads, the hosts' enrollment and an encrypted CA key. With --from, "
             "takes the settings and, unless you name any, the hosts from a file, and lists what it could not carry "
             "over and what it assumed.",
-            ("--from", "--name", "--kubernetes-version", "--production", "--file", "--quiet", "--verbose"),
+            (
+                *("--from", "--name", "--kubernetes-version", "--production", "--create-signing-key", "--file"),
+                *("--quiet", "--verbose"),
+            ),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
@@ -239,7 +242,7 @@ COMMAND_DEFINITIONS: Final = {
             "show the contents of a bundle or an etcd snapshot",
             "Runs nothing in a bundle. For a snapshot, shows its members, etcd version, revision and size, about when "
             "it was taken, and the number of Kubernetes objects of each kind.",
-            ("--json", "--verbose"),
+            ("--effects", "--task", "--json", "--verbose"),
             operand_help=(("BUNDLE", "a bundle, such as infra0.run, or a snapshot"),),
         ),
         CommandDefinition(

@@ -76,6 +76,12 @@ OPTIONS: Final = {
             "write the recommended setup: nightly snapshots, health and maintenance timers, signed bundles without "
             "secrets, and an encrypted CA key that no host gets",
         ),
+        Option(
+            "--create-signing-key",
+            "",
+            "also create allowed_signers and a signing key, which later commands use "
+            "(requires --production and --file)",
+        ),
         Option("--file", "FILE", "write to this new file instead of standard output"),
         Option(
             "--arch",
@@ -97,6 +103,8 @@ OPTIONS: Final = {
         Option("--exit-code", "", "exit with status 8 if there are changes"),
         Option("--files", "", "also list every file and certificate"),
         Option("--lines", "", "also show the changed lines of the installer"),
+        Option("--effects", "", "print the code with which the bundle may change its host"),
+        Option("--task", "NAME", "with --effects: print the code of this task or verb instead"),
         Option("--by", "HOST", "let HOST remove members whose machines are down"),
         Option("--now", "", "rotate in one round, with downtime; use this if the CA is compromised or has expired"),
         Option("--stolen", "HOSTS", "never certify the known keys of these hosts again; separate names with commas"),
@@ -120,7 +128,8 @@ OPTIONS: Final = {
         Option(
             "--sign-key",
             "KEY",
-            "sign SHA256SUMS with this SSH private key; for a key in ssh-agent, give its .pub",
+            "sign SHA256SUMS with this SSH private key instead of the one that init created; for a key in ssh-agent, "
+            "give its .pub",
             variable="BUNDLEGEN_SIGN_KEY",
         ),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
