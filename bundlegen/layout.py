@@ -133,6 +133,8 @@ RECORD_HTML: Final = "change.html"
 RECORD_TEXT: Final = "change.txt"
 RECORD_PLANS: Final = "change-plans.txt"
 RECORD_CALENDAR: Final = "renewal.ics"
+TESTED_SNAPSHOT_FILE: Final = "snapshot.db"
+"""The copy of the snapshot in the directory of a restore test."""
 RECORD_FILES: Final = (RECORD_JSON, RECORD_MARKDOWN, RECORD_HTML, RECORD_TEXT, RECORD_PLANS, RECORD_CALENDAR)
 """The record files that every change has. Large changes also have an annex."""
 FIRST_CHANGE: Final = "create"
@@ -162,6 +164,11 @@ _DESTINATION_PATTERN: Final = re.compile(r"/?[A-Za-z0-9._+@-]+(?:/[A-Za-z0-9._+@
 def bundle_name(host: str) -> str:
     """Return the file name of a host's bundle in the change directory."""
     return f"{host}{BUNDLE_SUFFIX}"
+
+
+def name_restore_test(cluster: str) -> str:
+    """Return the name of the temporary cluster that tests a snapshot of ``cluster``. It fits into a DNS label."""
+    return f"{cluster[:50]}-restore-test"
 
 
 def change_name(number: int, operation: str) -> str:

@@ -213,6 +213,7 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         members=builder.build_member_records(plan.cluster, bootstrap_settings_by_member(plan.members)),
         differences=tuple(SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences),
         snapshot_summary=plan.snapshot_summary,
+        restore_test_of=plan.restore_test_of,
         ticket=plan.request.ticket,
         signed=plan.request.signed,
         lapsed_protections=plan.lapsed_protections,

@@ -32,7 +32,10 @@ class SnapshotReview(NamedTuple):
 
 
 def review_snapshot(plan: Plan, history: History, argument: str | None, store: Path) -> SnapshotReview:
-    """Describe the snapshot of a restore, from the file that ``--snapshot`` names or else from an earlier build."""
+    """Describe the snapshot of a restore, from the file that ``--snapshot`` names or else from an earlier build.
+
+    For a restore test, ``history`` and ``store`` are those of the real cluster.
+    """
     if not plan.request.snapshot:
         return SnapshotReview()
     summary, name = _find_earlier_summary(plan, history), "the snapshot"
@@ -45,8 +48,9 @@ def review_snapshot(plan: Plan, history: History, argument: str | None, store: P
             warnings.append(f"the snapshot has the right checksum, but cannot be described: {error.message}")
     notes = []
     if summary is not None:
-        origin = _find_origin(summary, plan.prior_history, store)
-        is_foreign = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, plan.prior_history))
+        earlier = history if plan.restore_test_of else plan.prior_history
+        origin = _find_origin(summary, earlier, store)
+        is_foreign = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, earlier))
         summary = summary.model_copy(update={"origin": origin, "has_foreign_members": is_foreign})
         notes.append(f"{name}: {snapshot_section.summarize_snapshot(summary)}")
         warnings += _warn_about_doubts(summary, name, plan)
@@ -115,8 +119,10 @@ def _is_known_member(member: SnapshotMember, known: Collection[tuple[str, str]])
 
 def _warn_about_doubts(summary: RestoredSnapshot, name: str, plan: Plan) -> Iterator[str]:
     has_control_planes = bool(plan.cluster.control_planes)
-    if doubts := list(snapshot_section.list_doubts(summary, plan.cluster.name, has_control_planes=has_control_planes)):
+    cluster = plan.restore_test_of or plan.cluster.name
+    correction = "" if plan.restore_test_of else f"; once {plan.name} is built, add --amend {plan.name}"
+    if doubts := list(snapshot_section.list_doubts(summary, cluster, has_control_planes=has_control_planes)):
         yield UrgentWarning(
             f"{name} {'; it '.join(doubts)}. Its members are: {snapshot_section.format_members(summary)}. If it is the "
-            f"wrong file, repeat the command with the right one; once {plan.name} is built, add --amend {plan.name}"
+            f"wrong file, repeat the command with the right one{correction}"
         )

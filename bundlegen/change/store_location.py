@@ -70,7 +70,7 @@ def require_expected_store(
 
 
 def confirm_new_ca(cluster: Cluster, pki: Path, request: Request) -> None:
-    """Ask on a terminal before a restore creates a CA. That is right for a drill or a move, and wrong in an outage.
+    """Ask on a terminal before a restore creates a CA. That is right for a move, and wrong in an outage.
 
     Raises:
         StoreError: The user did not agree.
@@ -83,7 +83,8 @@ def confirm_new_ca(cluster: Cluster, pki: Path, request: Request) -> None:
     question = (
         f"There is no store of {cluster.name} in {pki.absolute()}.\n"
         "This restore would start a NEW cluster with a new CA, which no existing API server trusts.\n"
-        f"That is right for a drill, or to move a cluster in. Otherwise, answer no and {remedy}.\n"
+        f"That is right to move a cluster in. To test a snapshot, answer no and add --test-on ADDRESS.\n"
+        f"Otherwise, answer no and {remedy}.\n"
         "Create a new CA?"
     )
     if ask_confirmation(question) is False:

@@ -72,6 +72,7 @@ class Arguments(NamedTuple):
     now: bool = False
     stolen: str = ""
     snapshot: str | None = None
+    test_on: str = ""
     lost: tuple[str, ...] = ()
     lost_passphrase: bool = False
     accept_loss: bool = False

@@ -214,7 +214,7 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
     warnings = [*result.warnings, *_warn_about_repeated_command(result, arguments)]
     if arguments.json:
         print_warnings(result, warnings, console)
-        console.print_json(_build_json_output(result, [*warnings, *filter(None, [result.rejection])]))
+        console.print_json(build_json_output(result, [*warnings, *filter(None, [result.rejection])]))
     else:
         print_build_summary(result, warnings, arguments, console)
 
@@ -232,7 +232,8 @@ def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> I
         yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
 
 
-def _build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
+def build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
+    """Return the ``--json`` output of a build."""
     plan = result.plan
     return {
         "format": 1,

@@ -136,9 +136,10 @@ COMMAND_DEFINITIONS: Final = {
             "Builds bundles that stop all members, move their data aside and start a new cluster from a snapshot, "
             "possibly on other hosts. All writes made after the snapshot are lost. As a cluster's first change, it "
             "moves an existing etcd to new hosts. Only then can you omit --snapshot, and give the snapshot to the "
-            "bundles when they run.",
+            "bundles when they run. With --test-on, neither the cluster nor its store changes.",
             (
                 "--snapshot",
+                "--test-on",
                 "--new",
                 "--base",
                 "--require-signer",

@@ -75,6 +75,8 @@ def run_command(arguments: Arguments, console: Console) -> int:
         _require_linux(arguments.command)
     if len(arguments.specs) > 1:
         module_name = "bundlegen.commands.multi_spec"
+    elif arguments.test_on:
+        module_name = "bundlegen.commands.restore_test"
     with use_invocation(capture_invocation(arguments)), console.show_activity():
         module = import_module(module_name)
         try:

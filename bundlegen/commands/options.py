@@ -109,6 +109,7 @@ OPTIONS: Final = {
         Option("--now", "", "rotate in one round, with downtime; use this if the CA is compromised or has expired"),
         Option("--stolen", "HOSTS", "never certify the known keys of these hosts again; separate names with commas"),
         Option("--snapshot", "FILE", "snapshot to restore, or sha256:CHECKSUM for a snapshot that is on the hosts"),
+        Option("--test-on", "ADDRESS", "only test the snapshot, on this spare machine"),
         Option("--lost", "HOST", "treat this host's machine or data as permanently lost; can be repeated"),
         Option("--lost-passphrase", "", "treat the passphrase of the CA key as lost"),
         Option("--accept-loss", "", "give up the newer data that the last diagnosis has asked about"),

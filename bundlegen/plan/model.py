@@ -51,6 +51,7 @@ class Plan(Transition):
         token_suffix: What a new restore appends to the store's cluster token. Empty for other changes.
         lapsed_protections: The protections that the change lacks. The build adds them once it has loaded the CA.
         snapshot_summary: What the snapshot of a restore contains, if that is known. The build adds it too.
+        restore_test_of: In a restore test, the name of the real cluster.
     """
 
     operation: Operation
@@ -64,6 +65,7 @@ class Plan(Transition):
     token_suffix: str
     lapsed_protections: tuple[Protection, ...] = ()
     snapshot_summary: RestoredSnapshot | None = None
+    restore_test_of: str = ""
 
     @property
     def name(self) -> str:

@@ -103,12 +103,7 @@ def _stop_writes(change: Outline) -> list[Step]:
 def _stop_api_servers(change: Outline, hosts: Sequence[BundleHost], description: str, note: str = "") -> list[Step]:
     """Return the step that stops the API servers of ``hosts`` or, without any, of the unlisted control planes."""
     if not hosts:
-        # A restore test prints the same steps, and its operator must read the exception before the instruction.
-        description = f"Unless you only test a snapshot, {description[0].lower()}{description[1:]}"
-        note = (
-            "In a test, skip every step that concerns the API servers or the old etcd. Otherwise, move the API "
-            f"server's manifest out of `{layout.STATIC_POD_DIR}`, together with any copy of it. {note}"
-        )
+        note = f"Move the API server's manifest out of `{layout.STATIC_POD_DIR}`, together with any copy of it. {note}"
         return do_at("control-planes", description, kind="stop-api-server", note=" ".join(note.split()))
     return run_bundles(
         change,

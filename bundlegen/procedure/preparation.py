@@ -54,7 +54,8 @@ def _admit_new_addresses(change: Outline, hosts: Sequence[BundleHost]) -> list[S
     )
 
 
-def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
+def describe_software(change: Outline, host: BundleHost) -> str:
+    """Describe what a new machine needs before its bundle runs, apart from open ports."""
     is_member = host.role == layout.ROLE_MEMBER
     needs = "It needs Linux with systemd, its address, and a correct clock."
     if host.has_binaries:
@@ -68,7 +69,12 @@ def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
     if host.host_images:
         images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
         needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or, for CRI-O, `sudo podman pull IMAGE`."
-    if is_member:
+    return needs
+
+
+def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
+    needs = describe_software(change, host)
+    if host.role == layout.ROLE_MEMBER:
         return f"{needs} Open {describe_member_ports(change.client_port, change.peer_port)}."
     return (
         f"{needs} Enable IP forwarding, open TCP port {API_SERVER_PORT}, and allow connections to port "

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from bundlegen.procedure import move_in, restore, rolling
+from bundlegen.procedure import move_in, restore, restore_test, rolling
 from bundlegen.procedure.completion import list_cancellation_steps, list_completion_steps
 from bundlegen.procedure.outline import Outline, outline_record
 from bundlegen.record.procedure import Procedure
@@ -34,4 +34,8 @@ def build_procedure(change: Outline) -> Procedure:
 
 def add_procedure(change: ChangeRecord) -> ChangeRecord:
     """Return the record with the procedure that follows from its other fields."""
-    return change.model_copy(update={"procedure": build_procedure(outline_record(change))})
+    outline, snapshot = outline_record(change), change.snapshot_summary
+    if change.restore_test_of:
+        key_count = None if snapshot is None else snapshot.object_count + snapshot.other_key_count
+        return change.model_copy(update={"procedure": restore_test.list_restore_test_steps(outline, key_count)})
+    return change.model_copy(update={"procedure": build_procedure(outline)})

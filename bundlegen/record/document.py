@@ -39,6 +39,8 @@ BLANK_FIELD: Final = "." * 40
 
 def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
     """Assemble all sections of the change record."""
+    if change.restore_test_of:
+        return _build_restore_test_document(change, narrative)
     sections = [
         DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
         *_build_diff_section(change),
@@ -52,8 +54,23 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
         DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
         DocumentSection("versions", "Versions", _build_versions(change)),
     ]
-    subject = "the etcd cluster" if change.cluster == "etcd" else f"etcd cluster {change.cluster}"
-    return Document(f"Change “{change.change}” for {subject}", tuple(sections))
+    return Document(f"Change “{change.change}” for {_name_cluster(change.cluster)}", tuple(sections))
+
+
+def _build_restore_test_document(change: ChangeRecord, narrative: Narrative) -> Document:
+    """Assemble the record of a restore test. It omits what matters only for a cluster that stays."""
+    sections = (
+        DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
+        *_build_snapshot_section(change),
+        *runbook.build_sections(change, narrative),
+        DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
+        DocumentSection("versions", "Versions", _build_versions(change)),
+    )
+    return Document(f"Restore test for {_name_cluster(change.restore_test_of)}", sections)
+
+
+def _name_cluster(name: str) -> str:
+    return "the etcd cluster" if name == "etcd" else f"etcd cluster {name}"
 
 
 def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:

@@ -17,6 +17,9 @@ def warn_about_plain_keys(change: ChangeRecord) -> list[Paragraph]:
     """Return the warning of the approval summary if anyone who has a bundle can read its keys."""
     if change.sealed or change.has_host_keys:
         return []
+    if change.restore_test_of:
+        text = f"WARNING: Attach neither the bundle nor `{layout.TESTED_SNAPSHOT_FILE}` to a ticket. They are secret."
+        return [Paragraph(text, is_warning=True)]
     text = (
         "WARNING: The bundles contain unencrypted private keys. Do not attach them to a ticket. For bundles that may "
         "be attached, build with `--seal`, or set `pki.keys: host`."

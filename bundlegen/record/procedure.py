@@ -44,6 +44,7 @@ StepKind: TypeAlias = Literal[
     "import-receipts",
     "withdraw",
     "back-up-store",
+    "delete-test",
     # A step that no reader treats specially.
     "other",
 ]

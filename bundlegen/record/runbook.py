@@ -44,7 +44,7 @@ def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[Docum
         *_format_steps(change, procedure.verification, numbers),
         *narrative.closing_notes,
         *_format_steps(change, procedure.completion, numbers),
-        *render_blocks("receipts", change=change),
+        *(() if change.restore_test_of else render_blocks("receipts", change=change)),
     )
     yield DocumentSection("after", "Post-change verification", verification)
     yield DocumentSection("rollback", "Rollback plan", tuple(_describe_rollback(change, narrative)))
@@ -138,6 +138,7 @@ def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str
         f"`cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
         "import-receipts": f"On the workstation, run: `bundlegen reconcile cluster.yaml {drive}`",
         "withdraw": f"On the workstation, run: `bundlegen withdraw cluster.yaml --change {change.change}`",
+        "delete-test": f"On the workstation, run: `rm -r {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
         "back-up-store": f"The store is in `{DEFAULT_PKI}/`, and contains the CA key. Include the specification and "
         "its allowed signers. See `bundlegen help backups`.",
     }

@@ -293,6 +293,9 @@ class ChangeRecord(RecordModel):
     moves_in: bool = Field(
         default=False, description="whether the change starts a new cluster from the snapshot of another one"
     )
+    restore_test_of: str = Field(
+        default="", description="in a restore test on a spare machine, the name of the real cluster; otherwise empty"
+    )
     ticket: Ticket = Field(default_factory=Ticket, description="the ticket details that the user provided")
     signer: str = Field(default="", description="the signer that hosts require, or empty if they require none")
     members_before: tuple[RecordMember, ...] = Field(
@@ -336,6 +339,15 @@ class ChangeRecord(RecordModel):
         """Derive ``movesIn`` for the records of version 0.5, which could move a cluster in but lack the field."""
         if "moves_in" not in self.model_fields_set and self.operation == "restore" and not self.members_before:
             return self.model_copy(update={"moves_in": True})
+        return self
+
+    @model_validator(mode="after")
+    def _check_restore_test(self) -> Self:
+        """Keep the record of a real change from passing as a harmless test. ``verify`` compares the other fields."""
+        if self.restore_test_of:
+            has_test_name = self.cluster == layout.name_restore_test(self.restore_test_of)
+            if not (has_test_name and self.moves_in and len(self.hosts) == 1):
+                raise ValueError("restoreTestOf is set, but the change is not a restore test")
         return self
 
     @property

@@ -72,7 +72,8 @@ def warn_about_snapshot(change: ChangeRecord) -> list[Paragraph]:
     """Return the warning of the approval summary if the snapshot may be the wrong one."""
     if change.snapshot_summary is None:
         return []
-    doubts = list_doubts(change.snapshot_summary, change.cluster, has_control_planes=bool(change.control_planes))
+    cluster = change.restore_test_of or change.cluster
+    doubts = list_doubts(change.snapshot_summary, cluster, has_control_planes=bool(change.control_planes))
     text = ". It ".join(doubts)
     return [Paragraph(f"WARNING: The snapshot {text}.", is_warning=True)] if text else []
 

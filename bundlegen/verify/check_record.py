@@ -184,6 +184,9 @@ def _check_unexpected_files(files: ChangeFiles, bundles: Sequence[Bundle]) -> It
         *(name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX)),
     ]
     known_names = (*layout.RECORD_FILES, layout.RECORD_ANNEX, *ca_rotation.list_api_server_files(bundles))
+    snapshots = {bundle.conf.get("SNAPSHOT_SHA256", "") for bundle in bundles}
+    if files.checksums.get(layout.TESTED_SNAPSHOT_FILE) in snapshots:
+        known_names += (layout.TESTED_SNAPSHOT_FILE,)
     for name in sorted(files.checksums):
         if name not in known_names and not any(is_split_part(name, original) for original in splittable_names):
             yield VerifyFinding(name, "does not belong in a change directory")

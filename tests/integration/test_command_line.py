@@ -40,7 +40,7 @@ def test_command_help_fits_one_page_and_lists_its_options(
     assert call_main([command, *args]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
-    assert len(lines) <= 62
+    assert len(lines) <= 63
     assert lines[0].startswith(f"bundlegen {command}: ")
     shown = [line.split()[0] for line in lines if line.startswith("  --")]
     shown += re.findall(r"--[a-z-]+", " ".join(lines).partition("Also accepted:")[2].partition(".")[0])

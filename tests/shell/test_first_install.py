@@ -76,4 +76,4 @@ def test_member_refuses_a_corrected_first_change_with_other_members(host):
 def test_bare_host_is_told_once_that_bundles_can_carry_the_binaries(host):
     payload = Payload()
     payload.conf.update(KUBELET_BINARY="/opt/kubelet", RUNTIME_ENDPOINT="unix:///run/missing.sock")
-    assert host.expect_exit(11, payload, "preflight").count("bundlegen build --amend create") == 1
+    assert host.expect_exit(11, payload, "preflight").count("then: bundlegen build cluster.yaml --amend create") == 1

@@ -51,6 +51,8 @@ def render_operation_narrative(change: ChangeRecord) -> Narrative:
 
 
 def _combine_roles(change: ChangeRecord) -> Narrative:
+    if change.restore_test_of:
+        return Narrative(**_render_fields("restore-test", change))
     if change.moves_in:
         return Narrative(**_render_fields("move-in", change))
     template_name = "-".join(filter(None, (change.operation, change.ca_round)))

@@ -1,0 +1,140 @@
+"""The build of a restore test, which moves a snapshot into a temporary cluster on one spare machine.
+
+The real cluster's store is only read. The temporary cluster's store, and with it its CA key, ends with the build.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.addresses import InvalidValueError, canonical_member_address
+from bundlegen.change import contents, identity, preparation, saved_stub
+from bundlegen.change.build import BuildResult
+from bundlegen.change.restored_snapshot import review_snapshot
+from bundlegen.change.settings import BuildSettings
+from bundlegen.errors import ConflictError, UsageError, VerificationError
+from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
+from bundlegen.payload.change_payload import list_payload_warnings, prepare_payload
+from bundlegen.payload.downloads import read_downloads
+from bundlegen.plan.model import Plan
+from bundlegen.record.files import load_change_record
+from bundlegen.spec import canonical
+from bundlegen.spec.load import load_spec
+from bundlegen.spec.model import Cluster
+from bundlegen.spec.restore_test import derive_test_cluster, list_addresses
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
+from bundlegen.store.history import History
+from bundlegen.store.history_file import load_history
+from bundlegen.store.store import Store
+from bundlegen.system import clock
+
+_BLOCK_SIZE: Final = 1 << 20
+
+
+def build_restore_test(
+    spec: Path,
+    address: str,
+    snapshot: Path,
+    request: Request,
+    settings: BuildSettings,
+    progress: contents.ProgressCallback,
+) -> BuildResult:
+    """Write the directory of a restore test, in place of any earlier one.
+
+    Args:
+        spec: The path of the real cluster's specification.
+        address: The address of the spare machine.
+        snapshot: The snapshot, whose checksum is in ``request``.
+        request: What the user asked for.
+        settings: Where and how to build.
+        progress: Called to report progress.
+
+    Raises:
+        BundlegenError: An input is invalid, the address belongs to the cluster, or a write failed.
+    """
+    loaded = load_spec(spec, running=canonical.spec_to_dict, needs_ca=False)
+    cluster = loaded.cluster
+    real_store = settings.pki / cluster.name
+    real_history = load_history(real_store)
+    test_cluster = derive_test_cluster(cluster, _require_spare_address(address, cluster, real_history))
+    clock.require_usable_clock(test_cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
+    directory = settings.output / test_cluster.name / layout.change_name(FIRST_CHANGE_NUMBER, request.operation)
+    require_output_outside_store(directory, settings.pki)
+    _require_replaceable(directory, settings.pki / test_cluster.name)
+    downloads = read_downloads(replace(loaded, cluster=test_cluster), None, directory.parent, are_optional=False)
+    stub = saved_stub.obtain_stub(real_store, settings.output / cluster.name)
+    now = clock.issuing_time(allow_skew=settings.source_date)
+
+    with (
+        TemporaryDirectory(prefix="bundlegen-") as temporary,
+        Store.open(Path(temporary, "pki"), test_cluster.name) as store,
+        staging_directory(directory) as staging,
+    ):
+        empty_site = BuildSettings(output=Path(temporary, "out"), pki=store.path.parent)
+        plan = preparation.prepare_plan(downloads, request, empty_site, History(), now)
+        plan = replace(plan, restore_test_of=cluster.name)
+        review = review_snapshot(plan, real_history, settings.snapshot, real_store)
+        payload = prepare_payload(plan, downloads, is_exact_rebuild=False)
+        issued = store.issue_missing(plan.required_certificates, now, clock.now(), jobs=settings.jobs)
+        plan = identity.add_lineage(plan, identity.identify_change(plan, issued, History()).id, History())
+        plan = replace(plan, snapshot_summary=review.recorded)
+        _copy_snapshot(snapshot, staging, plan)
+        record, _, _ = contents.write_change_files(staging, plan, issued, store, payload, stub, None, (), progress)
+        staging.publish()
+    warnings = (*clock.list_clock_warnings(), *list_payload_warnings(plan, payload), *review.warnings)
+    notes = list(review.notes)
+    if cluster.trust is not None or settings.sign_key is not None:
+        notes.append(f"a restore test is never signed, so that no host of {cluster.name} accepts it as a change")
+    return BuildResult(directory, record, issued.issuance_messages, warnings, True, plan, notes=tuple(notes))
+
+
+def _require_spare_address(text: str, cluster: Cluster, history: History) -> str:
+    """Return the canonical address. Raise UsageError if it is invalid, or if the cluster may still use it."""
+    try:
+        address = canonical_member_address(text)
+    except InvalidValueError as error:
+        raise UsageError(f"--test-on: {error.message}", hint=error.hint) from error
+    owners = {member.address: member.name for member in history.possibly_running_members}
+    if history.latest is not None:
+        # The specification may have edits that are not built yet.
+        owners |= {member.address: member.name for member in history.latest.members}
+        planes = history.latest.spec.get("controlPlane", {}).get("hosts", ())
+        owners |= {host["address"]: host["name"] for host in planes}
+    owners |= dict(list_addresses(cluster))
+    if address in owners:
+        raise UsageError(
+            f"--test-on: {address} belongs to {owners[address]} of {cluster.name}",
+            hint="give the address of a spare machine that is not part of the cluster",
+        )
+    return address
+
+
+def _require_replaceable(directory: Path, namesake_store: Path) -> None:
+    """Raise ConflictError if the test would take the place of anything but an earlier test."""
+    if os.path.lexists(namesake_store):
+        raise ConflictError(
+            f"{namesake_store} is the store of a cluster that has the name of this restore test",
+            hint="if it is left from an earlier test, delete it; otherwise, select another directory with --pki",
+        )
+    if not os.path.lexists(directory):
+        return
+    with suppress(UsageError, VerificationError):
+        if load_change_record(directory).restore_test_of:
+            return
+    raise ConflictError(f"{directory} exists, and is not a restore test", hint="move it away, or use --output")
+
+
+def _copy_snapshot(snapshot: Path, staging: StagingDirectory, plan: Plan) -> None:
+    """Put the snapshot where the bundle finds it. Raise UsageError if it has changed since it was checked."""
+    with snapshot.open("rb") as stream:
+        blocks = iter(partial(stream.read, _BLOCK_SIZE), b"")
+        _, checksum = staging.write(layout.TESTED_SNAPSHOT_FILE, blocks, layout.MODE_SECRET)
+    if checksum != plan.request.snapshot:
+        raise UsageError(f"{snapshot} changed while it was being read", hint="wait until it is complete, and try again")

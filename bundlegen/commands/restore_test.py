@@ -1,0 +1,70 @@
+"""The ``restore`` command with ``--test-on``, which builds a restore test for a spare machine."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.change.build import BuildResult
+from bundlegen.change.restore_test import build_restore_test
+from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.build import build_json_output, build_request, build_settings
+from bundlegen.commands.drive import list_copy_lines
+from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.plan.request import DIGEST_PREFIX
+from bundlegen.record.visit import format_step_visit, name_drive_directory
+from bundlegen.system.console import Console
+from bundlegen.system.invocation import quote_path
+
+_UNSUPPORTED_OPTIONS: Final = (
+    *("--amend", "--seal", "--encrypt-ca-key", "--thin", "--shared-images"),
+    *("--base", "--require-signer", "--allowed-signers"),
+)
+"""The options that need a lasting store or golden images."""
+
+
+def run(arguments: Arguments, console: Console) -> int:
+    """Build the test, and print its steps."""
+    for option in _UNSUPPORTED_OPTIONS:
+        if getattr(arguments, option.removeprefix("--").replace("-", "_")):
+            raise UsageError(f"{option} cannot be combined with --test-on", hint=f"remove {option}")
+    if arguments.snapshot is None or arguments.snapshot.startswith(DIGEST_PREFIX):
+        raise UsageError(
+            "--test-on needs the file of a snapshot", hint="fetch one from your backup storage, and add --snapshot FILE"
+        )
+    request = build_request(arguments._replace(sign_key=None, replace=False, new=False), "restore")
+    with closing(console.progress_bars()) as progress:
+        result = build_restore_test(
+            arguments.spec, arguments.test_on, Path(arguments.snapshot), request, build_settings(arguments), progress
+        )
+    if arguments.json:
+        console.print_json(build_json_output(result, list(result.warnings)))
+    else:
+        console.print_summary(list(_describe_test(result)))
+        for note in result.notes:
+            console.info(note)
+    for warning in result.warnings:
+        console.warn(warning)
+    return EXIT_OK
+
+
+def _describe_test(result: BuildResult) -> Iterator[str]:
+    """Yield the lines of the numbered steps. Every indented line is a command."""
+    record = result.record
+    drive = name_drive_directory(record.cluster, record.change)
+    yield f"The restore test is in {result.directory}{os.sep}, with a copy of the snapshot. Treat it as a secret."
+    yield f"It has a CA of its own, and changes nothing in {record.restore_test_of} or its store."
+    yield ""
+    for number, step in enumerate(record.procedure.required_steps, start=1):
+        yield f"{number}. {step.description} {step.note}".rstrip()
+        if step.kind == "copy-files":
+            yield from list_copy_lines(result.directory, drive)
+        elif step.kind == "delete-test":
+            yield f"  rm -r {quote_path(result.directory)} {drive}"
+        elif command := step.actions[0].command:
+            yield from ("On the spare machine:", f"  {format_step_visit(step, command, drive)}")
+    yield from ("", f"The record of the test: {result.directory / layout.RECORD_MARKDOWN}")

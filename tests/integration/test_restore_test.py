@@ -1,0 +1,119 @@
+"""The restore test (``restore --test-on``), which must neither change nor reach the cluster whose snapshot it uses."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+import yaml
+
+from bundlegen import layout
+from tests.support.builds import read_host_bundle, read_tree
+from tests.support.builds import run_cli_in_process as run
+from tests.support.etcd_database import make_snapshot, read_real_snapshot
+from tests.support.site_choices import FULL_SITE
+from tests.support.sites import OUTPUT, PKI, Site
+from tests.support.spec_changes import edit_spec
+
+SPARE = "10.0.0.50"
+TEST = ("restore", "cluster.yaml", "--snapshot", "night.db", "--test-on")
+DIRECTORY = "out/prod-restore-test/1-restore"
+
+
+@pytest.fixture
+def cluster(workdir: Path) -> Path:
+    (workdir / "night.db").write_bytes(make_snapshot("3.5.0"))
+    return workdir
+
+
+def test_test_of_a_production_site_shares_nothing_with_it(tmp_path: Path) -> None:
+    site = Site(tmp_path, FULL_SITE)
+    site.spec["backup"] = {"directory": "/mnt/offsite", "afterSnapshot": "/usr/local/sbin/ship"}
+    site.spec["health"] = {"metricsDirectory": "/var/lib/exporter", "timer": True}
+    flags = {"quota-backend-bytes": "4294967296", "experimental-distributed-tracing-address": "tracing.example:4317"}
+    site.spec["etcd"] = {"metricsOn": "address", "extraArgs": flags}
+    production = site.create()["change"]
+    (tmp_path / "night.db").write_bytes(read_real_snapshot())
+    # The test needs neither the passphrase nor the key of the CA.
+    (tmp_path / "passphrase").unlink()
+    store, changes = read_tree(tmp_path / PKI), read_tree(tmp_path / OUTPUT / "prod")
+
+    output = site.run("restore", "--snapshot", "night.db", "--test-on", SPARE)
+    record, directory = output["change"], tmp_path / output["folder"]
+
+    assert (read_tree(tmp_path / PKI), read_tree(tmp_path / OUTPUT / "prod")) == (store, changes)
+    assert run(tmp_path, "verify", str(directory), "--full").returncode == 0
+    assert record["ca"]["sha256Fingerprint"] != production["ca"]["sha256Fingerprint"]
+    assert not (directory / layout.SIGNATURE_FILE).exists()
+    bundle = read_host_bundle(directory, "spare")
+    spec = json.loads(bundle.files[layout.SPEC_FILE])
+    assert (spec["profile"], spec["etcd"]["extraArgs"]) == ("cis", {"quota-backend-bytes": "4294967296"})
+    assert not {"backup", "health", "trust", "controlPlane"} & spec.keys()
+    assert spec["etcd"]["metricsOn"] == "loopback"
+    assert {item["place"] for item in record["hosts"][0]["items"]} == {"bundle"}
+    for host in (*site.spec["hosts"], *site.spec["controlPlane"]["hosts"]):
+        assert f'"{host["address"]}"' not in json.dumps(spec)
+        assert host["address"] not in str(dict(bundle.conf))
+
+
+def test_steps_and_record_concern_only_the_spare_machine(cluster: Path) -> None:
+    result = run(cluster, *TEST, SPARE)
+    assert result.returncode == 0, result.stderr
+    procedure = json.loads((cluster / DIRECTORY / "change.json").read_text())["procedure"]
+    steps = [step for phase in procedure.values() for step in phase]
+    assert {step["place"] for step in steps} == {"host", "workstation"}
+    assert {action["address"] for step in steps for action in step["actions"]} == {SPARE, ""}
+    assert "--count-only" in procedure["verification"][0]["actions"][0]["command"]
+    assert [step["bundleVerb"] for step in procedure["completion"]] == ["uninstall", ""]
+    documents = [(cluster / DIRECTORY / name).read_text() for name in ("CHANGE.md", "change.txt")]
+    for text in (result.stdout + result.stderr, *documents):
+        for words in ("API server", "bundlegen reconcile", "bundlegen withdraw", "bundlegen renew", "old etcd"):
+            assert words not in text
+    assert not (cluster / DIRECTORY / layout.RECORD_CALENDAR).exists()
+
+
+def test_repeated_test_replaces_the_last_one_and_leaves_no_trace_in_the_cluster(cluster: Path) -> None:
+    assert run(cluster, *TEST, SPARE).returncode == 0
+    (cluster / "night.db").write_bytes(make_snapshot("3.4.0"))
+    assert run(cluster, *TEST, "10.0.0.51").returncode == 0
+    assert (cluster / DIRECTORY / "snapshot.db").read_bytes() == make_snapshot("3.4.0")
+    assert read_host_bundle(cluster / DIRECTORY, "spare").conf["ADDRESS"] == "10.0.0.51"
+    status = run(cluster, "status")
+    assert (status.returncode, "restore" in status.stdout + status.stderr) == (0, False)
+    assert run(cluster, "plan", "--exit-code").returncode == 0
+
+
+def test_test_needs_no_store(cluster: Path) -> None:
+    shutil.rmtree(cluster / "pki")
+    assert run(cluster, *TEST, SPARE).returncode == 0
+    assert not (cluster / "pki").exists()
+
+
+@pytest.mark.parametrize("address", ["10.0.0.6", "10.0.0.8", "10.0.0.20", "10.0.0.21", "spare.example", "127.0.0.1"])
+def test_address_that_is_invalid_or_belongs_to_the_cluster_is_refused(cluster: Path, address: str) -> None:
+    # Only the history still knows the third member.
+    hosts = yaml.safe_load((cluster / "cluster.yaml").read_text())["hosts"][:2]
+    control_plane = {"endpoint": "10.0.0.21:6443", "hosts": [{"name": "cp0", "address": "10.0.0.20"}]}
+    edit_spec(cluster, hosts=hosts, controlPlane=control_plane)
+    result = run(cluster, *TEST, address)
+    assert (result.returncode, "--test-on" in result.stderr) == (2, True)
+    assert not (cluster / DIRECTORY).parent.exists()
+
+
+@pytest.mark.parametrize(
+    "options",
+    [(), ("--snapshot", f"sha256:{'5c' * 32}"), ("--snapshot", "night.db", "--amend", "3-configure")],
+    ids=["no snapshot", "checksum", "amend"],
+)
+def test_options_that_a_test_cannot_honor_are_refused(cluster: Path, options: tuple[str, ...]) -> None:
+    result = run(cluster, "restore", "cluster.yaml", "--test-on", SPARE, *options)
+    assert (result.returncode, "--test-on" in result.stderr) == (2, True)
+
+
+def test_change_of_a_real_cluster_with_the_name_of_the_test_is_kept(cluster: Path) -> None:
+    shutil.copytree(cluster / "out/prod/create", cluster / DIRECTORY)
+    before = read_tree(cluster / DIRECTORY)
+    assert "is not a restore test" in run(cluster, *TEST, SPARE).stderr
+    assert read_tree(cluster / DIRECTORY) == before
