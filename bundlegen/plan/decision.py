@@ -291,6 +291,8 @@ def _describe_differences(
         if difference.kind == "fixed":
             message = f"differs from {latest.name}: {values}, but cannot be changed on an existing cluster"
             hint = "revert the edit"
+            if difference.field == "etcd.dataDir":
+                hint += "; to use another disk, see: bundlegen help routine-care/move-the-data-to-its-own-disk"
         else:
             [operation] = registry.operations_for_differences([difference])
             message = f"differs from {latest.name} ({operation.name}): {values}"

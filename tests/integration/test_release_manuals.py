@@ -75,7 +75,7 @@ class Difference(NamedTuple):
     Attributes:
         last_release: The last release with the old status.
         pattern: Matches ``SITUATION: COMMAND LINE: OLD -> NEW``.
-        explanation: Text from the page about upgrading.
+        explanation: Text from the changelog.
     """
 
     last_release: str
@@ -88,7 +88,7 @@ DIFFERENCES: Final = (
     Difference("0.1.0", r"(wrong output: build|.* --output out2).*: [02] -> 4", "is gone, `build` exits with status 4"),
     Difference("0.1.0", r".*: reconcile .*: 2 -> 0", "`reconcile` also searches subdirectories"),
     Difference("0.2.0", r"wrong store: (build|plan) .*: [02] -> 4", "`plan` and `build` exit with status 4"),
-    Difference("0.4.0", r"wrong store and output: restore .*: 4 -> 0", "`restore` failed if the cluster had no store"),
+    Difference("0.4.0", r"wrong store and output: restore .*: 4 -> 0", "it builds a new cluster instead of failing"),
     Difference("0.4.0", r"missing image.*: (replace|build .*--replace).*: 0 -> 3", "a new or replaced host would lack"),
     Difference("0.4.0", r"missing image.*: build .*: 4 -> 0", "cannot notice that an image archive is missing"),
     Difference("0.8.0", r"missing image: build .*: 4 -> 0", "intact directory of an earlier release is kept"),
@@ -184,7 +184,6 @@ def test_restore_of_0_4_exits_as_it_did(tmp_path: Path) -> None:
     assert_explained("0.4.0", compare_exit_statuses(tmp_path, "0.4.0", names, commands))
 
 
-def test_page_about_upgrading_lists_every_difference() -> None:
-    texts = ((ROOT / f"docs/{name}.md").read_text() for name in ("upgrading", "older-releases"))
-    page = " ".join("".join(texts).split())
+def test_changelog_lists_every_difference() -> None:
+    page = " ".join((ROOT / "docs/changelog.md").read_text().split())
     assert [item.explanation for item in DIFFERENCES if item.explanation not in page] == []

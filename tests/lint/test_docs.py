@@ -89,9 +89,7 @@ def test_host_commands_have_sudo_and_their_full_paths() -> None:
     for name, page in manual.PAGES.items():
         blocks = "".join(text for kind, text in manual.read_code_blocks(name) if kind == "sh host")
         wrong += re.findall(rf"^(?:{needs_root}|sudo bundlegen-).*", blocks, re.MULTILINE)
-        # The upgrade notes quote the commands of earlier releases.
-        if name not in ("upgrading.md", "older-releases.md"):
-            wrong += re.findall(r"\b[Rr]un\s+`(?:(?:sudo )?bundlegen-|(?:ba)?sh |systemctl )[^`]*`", page.read_text())
+        wrong += re.findall(r"\b[Rr]un\s+`(?:(?:sudo )?bundlegen-|(?:ba)?sh |systemctl )[^`]*`", page.read_text())
     assert wrong == []
 
 

@@ -104,7 +104,14 @@ def make_bundle_disk(disk: Path, *files: Path) -> Iterator[str]:
     run(["mkfs.ext4", "-q", "-L", "BUNDLEGEN", "-O", "^has_journal", disk])
     for file in files:
         run(["debugfs", "-w", "-R", f"write {file} {file.name}", disk])
-    created = run(["losetup", "--find", "--show", "--read-only", disk], check=False)
+    with create_loop_device(disk, "--read-only") as device:
+        yield device
+
+
+@contextmanager
+def create_loop_device(disk: Path, *options: str) -> Iterator[str]:
+    """Provide a loop device for the file ``disk``."""
+    created = run(["losetup", "--find", "--show", *options, disk], check=False)
     if created.returncode != 0:
         pytest.skip(f"no loop device here: {created.stderr}")
     device = created.stdout.strip()
@@ -114,12 +121,12 @@ def make_bundle_disk(disk: Path, *files: Path) -> Iterator[str]:
         run(["losetup", "--detach", device], check=False)
 
 
-def attach_disk(host: Host, device: str) -> None:
+def attach_disk(host: Host, device: str, label: str = "BUNDLEGEN") -> None:
     """Create the device node and the by-label link on the host, as udev would."""
     number = Path(device).name.removeprefix("loop")
     host.exec(["mknod", device, "b", "7", number], check=False)
     host.exec(["mkdir", "-p", "/dev/disk/by-label"])
-    host.exec(["ln", "-s", device, "/dev/disk/by-label/BUNDLEGEN"])
+    host.exec(["ln", "-s", device, f"/dev/disk/by-label/{label}"])
     if host.exec(["head", "-c", "1", device], check=False).returncode != 0:
         pytest.skip("a host in a container may not use that device here")
 
