@@ -1,6 +1,7 @@
 """The printed steps that bake a golden image and turn its clones into members. Every indented line is a command.
 
-Each step can be repeated, and none has to follow another within a certain time.
+Each step can be repeated, and none has to follow another within a certain time. With host keys, the operator has to
+visit each clone to enroll it, so a clone is treated like any other machine. Otherwise, it installs at its first boot.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout, packer
-from bundlegen.plan.hints import list_output_options
+from bundlegen.plan.hints import list_output_options, make_withdraw_command
 from bundlegen.plan.model import Plan
 from bundlegen.procedure.rolling import format_stop_command
 from bundlegen.spec.model import Cluster
@@ -20,6 +21,9 @@ from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_pat
 
 _MANUAL_POINTER: Final = "bundlegen help golden-images"
 _VARIABLES_FILE: Final = "mine.pkrvars.hcl"
+_IMPORT_FIRST: Final = (
+    "If hosts have run them, import their receipts and start again, for the steps that move a running cluster."
+)
 _START_FIRSTBOOT: Final = "sudo systemctl start bundlegen-firstboot"
 _DESTINATIONS: Final = "on a drive labeled BUNDLEGEN, or in /var/lib/bundlegen-firstboot"
 
@@ -41,8 +45,10 @@ def format_image_steps(cluster: Cluster, history: History, directory: Path, *, h
     first = len(steps) + 1
     if _is_running(history):
         clone_steps = _list_next_image_steps(cluster, is_signed=is_signed)
+    elif cluster.pki.has_host_keys:
+        clone_steps = _list_enrollment_steps(history)
     else:
-        clone_steps = _list_new_cluster_steps(cluster, history, directory.parent, is_signed=is_signed)
+        clone_steps = _list_first_boot_steps(cluster, history, directory.parent, is_signed=is_signed)
     builders = ", ".join(builder.name for builder in packer.BUILDERS)
     lines = [
         *([f"The base bundle is in {directory / layout.BASE_BUNDLE_NAME}."] if has_base else []),
@@ -51,7 +57,7 @@ def format_image_steps(cluster: Cluster, history: History, directory: Path, *, h
         f"The null builder has no plugin, so it also skips step {first + 1}.",
         f"For your own template, replace steps {first} to {first + 2} with the provisioners in: {_MANUAL_POINTER}",
     ]
-    steps += [*_list_baking_steps(directory), *clone_steps, _format_receipt_step(cluster)]
+    steps += [*_list_baking_steps(directory), *clone_steps]
     for number, (first_line, *other_lines) in enumerate(steps, start=1):
         lines += ["", f"{number}. {first_line}", *other_lines]
     return lines
@@ -84,52 +90,66 @@ def _list_baking_steps(directory: Path) -> list[Sequence[str]]:
     ]
 
 
-def _list_new_cluster_steps(
+def _list_enrollment_steps(history: History) -> list[Sequence[str]]:
+    """Return the steps in which clones with host keys form a new cluster. ``enroll`` prints the rest."""
+    boot = ["Boot a clone with each host's address."]
+    if history.latest is not None:
+        boot.append(f"The bundles of {history.latest.name} are already built. {_IMPORT_FIRST}")
+    return [boot, ["Enroll the clones, and continue with the steps that this prints:", f"  {Command('enroll', SPEC)}"]]
+
+
+def _list_first_boot_steps(
     cluster: Cluster, history: History, cluster_output: Path, *, is_signed: bool
 ) -> list[Sequence[str]]:
-    """Return the steps in which clones form a new cluster."""
+    """Return the steps in which clones form a new cluster at their first boot."""
     key, first = _list_key_words(is_signed=is_signed), history.latest
-    boot = ["Boot a clone with each host's address."]
     if first is None:
-        if cluster.pki.has_host_keys:
-            boot = ["Boot a clone with each host's address, and enroll the clones:", f"  {Command('enroll', SPEC)}"]
         withdrawn = history.last_withdrawn
         command = "restore" if withdrawn and withdrawn.request.operation == "restore" else "build"
         build = ["Build the bundles:", f"  {Command(command, SPEC, *_list_thin_words(cluster), *key)}"]
     else:
-        build = [
-            f"The bundles are in {cluster_output / first.name}.",
-            "If hosts have run them, import their receipts and start again, for the steps that move a running cluster.",
-        ]
-        if rebuild := _make_thin_rebuild_command(first.request, cluster):
-            build += ["Otherwise, leave out the binaries and images, which the clones have:", f"  {rebuild}"]
-    return [boot, build, _format_delivery_step("each clone", is_signed=is_signed)]
+        build = [f"The bundles are in {cluster_output / first.name}.", _IMPORT_FIRST]
+        if rebuild := _list_thin_rebuild_lines(first.name, first.request, cluster):
+            build += ["Otherwise, leave out the binaries and images, which the clones have:", *rebuild]
+    return [
+        ["Boot a clone with each host's address."],
+        build,
+        _format_delivery_step("each clone", is_signed=is_signed),
+        _format_receipt_step(cluster),
+    ]
 
 
 def _list_next_image_steps(cluster: Cluster, *, is_signed: bool) -> list[Sequence[str]]:
     """Return the steps that move one member of a running cluster to a clone."""
     key = _list_key_words(is_signed=is_signed)
-    boot = ["Boot a clone with the member's address."]
+    stop = [
+        "Do the remaining steps for one member at a time. Stop the member, and then switch its machine off:",
+        f"  sudo {format_stop_command(cluster.name)}",
+    ]
+    wait = ["On the clone, wait until the cluster is healthy:", f"  sudo {layout.HEALTH_COMMAND} --cluster --wait 300"]
     if cluster.pki.has_host_keys:
-        boot = ["Boot a clone with the member's address, and enroll it:", f"  {Command('enroll', SPEC)}"]
-    build = [
-        "Build its bundle. If the clone has taken over the member's data disk:",
-        f"  {Command('renew', SPEC, 'HOST', *key)}",
-    ]
-    if len(cluster.hosts) > 2:
-        build += ["Otherwise:", f"  {Command('replace', SPEC, 'HOST', *_list_thin_words(cluster), *key)}"]
-    else:
-        build.append("With fewer than three members, there is no way to do without that disk. Expect downtime.")
+        return [
+            stop,
+            ["Boot a clone with the member's address, and enroll it:", f"  {Command('enroll', SPEC)}"],
+            ["Build its bundle, and follow the printed steps.", *_list_member_builds(cluster, key, thin=())],
+            wait,
+        ]
     return [
-        [
-            "Do the remaining steps for one member at a time. Stop the member, and then switch its machine off:",
-            f"  sudo {format_stop_command(cluster.name)}",
-        ],
-        boot,
-        build,
+        stop,
+        ["Boot a clone with the member's address."],
+        ["Build its bundle.", *_list_member_builds(cluster, key, thin=_list_thin_words(cluster))],
         _format_delivery_step("the clone", is_signed=is_signed),
-        ["On the clone, wait until the cluster is healthy:", f"  sudo {layout.HEALTH_COMMAND} --cluster --wait 300"],
+        wait,
+        _format_receipt_step(cluster),
     ]
+
+
+def _list_member_builds(cluster: Cluster, key: Sequence[str], *, thin: Sequence[str]) -> list[str]:
+    """Return the commands that build the bundle of a clone with the member's data, and of one without it."""
+    lines = ["If the clone has taken over the member's data disk:", f"  {Command('renew', SPEC, 'HOST', *key)}"]
+    if len(cluster.hosts) > 2:
+        return [*lines, "Otherwise:", f"  {Command('replace', SPEC, 'HOST', *thin, *key)}"]
+    return [*lines, "With fewer than three members, there is no way to do without that disk. Expect downtime."]
 
 
 def _format_delivery_step(clones: str, *, is_signed: bool) -> list[str]:
@@ -154,12 +174,13 @@ def _get_receipts_dir(cluster: Cluster) -> str:
     return f"{layout.state_dir(cluster.name)}/receipts"
 
 
-def _make_thin_rebuild_command(request: Request, cluster: Cluster) -> Command | None:
-    """Return the command that rebuilds a change without the payload of base.run, or None if it has none to drop."""
+def _list_thin_rebuild_lines(change: str, request: Request, cluster: Cluster) -> list[str]:
+    """Return the commands that build a change again without the payload of base.run, if it has one to drop."""
     if not _list_thin_words(cluster) or request.thin or request.shared_images or request.embed_payload:
-        return None
+        return []
     options = list_output_options(request.model_copy(update={"thin": True}))
-    return Command("build", SPEC, *options, *_list_key_words(is_signed=request.signed), "--replace")
+    build = Command("build", SPEC, *options, *_list_key_words(is_signed=request.signed))
+    return [f"  {make_withdraw_command(change)}", f"  {build}"]
 
 
 def _list_thin_words(cluster: Cluster) -> tuple[str, ...]:
@@ -181,12 +202,12 @@ def list_image_notes(plan: Plan) -> list[str]:
         f"To bake base.run into a golden image, follow these steps from step 2, with change_folder=../../{plan.name}:",
         f"  {Command('packer', SPEC)}",
     ]
-    if plan.prior_history.latest is not None:
+    if plan.prior_history.latest is not None or plan.cluster.pki.has_host_keys:
         return lines
-    if rebuild := _make_thin_rebuild_command(plan.request, plan.cluster):
+    if rebuild := _list_thin_rebuild_lines(plan.name, plan.request, plan.cluster):
         lines += [
             "Clones have the binaries and images. If no host has run a bundle yet, leave them out of the bundles:",
-            f"  {rebuild}",
+            *rebuild,
         ]
     return [
         *lines,

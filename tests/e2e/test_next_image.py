@@ -2,7 +2,8 @@
 
 Each site starts on clones of one image that the real Packer has baked. Its members move to a second image without their
 data disks, are renewed, and move to a third image with their disks. The disks are bind mounts. In each cycle, one clone
-has given up before its bundle arrives, and another gets its disks only after its install has been refused.
+has given up before its bundle arrives. Clones with host keys run their bundles from a drive. The others install at
+their first boot, and one of them gets its disks only after its install has been refused.
 """
 
 from __future__ import annotations
@@ -43,8 +44,7 @@ pytestmark = pytest.mark.long("takes minutes; test_replace.py and tests/shell/te
 
 PAGE = "golden-images.md"
 _, BAKING_COMMANDS = (block.text for block in read_code_blocks(PAGE, "Bake the image"))
-FIRST_BUILD, DELIVERY_COMMANDS = (block.text for block in read_code_blocks(PAGE, "Start the cluster"))
-[RECEIPT_COMMANDS] = (block.text for block in read_code_blocks(PAGE, "Import the receipts"))
+FIRST_BUILD, DELIVERY_COMMANDS, RECEIPT_COMMANDS = (block.text for block in read_code_blocks(PAGE, "The first boot"))
 MOVE_COMMANDS = [
     *(block.text.strip() for block in read_code_blocks(PAGE, "Move to the next image")),
     *(command.replace("infra0", "HOST") for command in inline_commands_for("workstation", PAGE) if "infra0" in command),
@@ -140,6 +140,10 @@ class Site:
     def install_bundle(self, name: str, change_dir: Path, disk: Path | None) -> None:
         clone = self.hosts[name]
         prepare_site(self.session, change_dir)
+        if self.has_host_keys:
+            self._attach_data_disk(clone, disk)
+            self.run_from_drive(name, change_dir)
+            return
         assert (change_dir / f"{name}.run").stat().st_size < 1 << 20
         pack, unpack, start = (line.strip(" |").removeprefix("ssh infra0 ") for line in DELIVERY_COMMANDS.splitlines())
         pack = pack.replace("out/prod-etcd/create", str(change_dir)).replace("infra0", name)
@@ -154,6 +158,16 @@ class Site:
             self._attach_data_disk(clone, disk)
         self.run_on_host(name, self.find_step(start))
 
+    def run_from_drive(self, name: str, change_dir: Path) -> None:
+        for file in (*change_dir.glob("SHA256SUMS*"), change_dir / f"{name}.run"):
+            bundle = self.hosts[name].put(file, f"{USB_DIR}/")
+        self.run_on_host(name, f"bundlegen-apply {bundle}" if self.has_host_keys else f"sh {bundle}")
+
+    def assert_first_boot_ends(self, name: str) -> None:
+        """Start the service as the next boot would. On a member, it only disables itself."""
+        self.run_on_host(name, f"systemctl start {FIRSTBOOT_UNIT}")
+        assert_is_member(self.hosts[name])
+
     def _attach_data_disk(self, clone: Host, disk: Path | None) -> None:
         clone.path(DISK).mkdir(mode=0o700)
         if disk is not None:
@@ -166,16 +180,17 @@ class Site:
         for name in names:
             with self.hosts[name].start(shlex.split(on_host), stdout=subprocess.PIPE) as sender:
                 subprocess.run(shlex.split(on_workstation), stdin=sender.stdout, cwd=self.cluster.directory, check=True)
-        self.run_bundlegen(self.find_step(reconcile))
+        self.run_bundlegen(reconcile if self.has_host_keys else self.find_step(reconcile))
 
     def create_cluster(self) -> None:
         image, names = self.bake_image("first"), [host.name for host in self.cluster.hosts]
         for name in names:
             self.boot_clone(name, image)
-        change_dir = self.build_change(self.find_step(FIRST_BUILD.strip()))
+        build = "bundlegen build cluster.yaml" if self.has_host_keys else self.find_step(FIRST_BUILD.strip())
+        change_dir = self.build_change(build)
         for name in names:
             self.install_bundle(name, change_dir, None)
-        assert_is_member(self.hosts["infra0"])
+        self.assert_first_boot_ends("infra0")
         self.import_receipts(*names)
 
     def move_members(self, image_name: str, *, keeps_disk: bool) -> None:
@@ -189,9 +204,8 @@ class Site:
             self.boot_clone(name, image)
             change_dir = self.build_change((renew if keeps_disk else replace).replace("HOST", name))
             self.install_bundle(name, change_dir, old_files and old_files / DISK[1:])
-            self.run_on_host(name, self.find_step("systemctl start"))
             self.run_on_host(name, check_health)
-            assert_is_member(self.hosts[name])
+            self.assert_first_boot_ends(name)
             self.import_receipts(name)
         new_ids = self.list_member_ids()
         assert [host.read("/etc/image") for host in self.hosts.values()] == [image_name] * 3
@@ -199,10 +213,8 @@ class Site:
 
     def renew(self) -> None:
         change_dir = self.build_change("bundlegen renew cluster.yaml")
-        for name, host in self.hosts.items():
-            for file in (*change_dir.glob("SHA256SUMS*"), change_dir / f"{name}.run"):
-                bundle = host.put(file, f"{USB_DIR}/")
-            self.run_on_host(name, f"bundlegen-apply {bundle}" if self.has_host_keys else f"sh {bundle}")
+        for name in self.hosts:
+            self.run_from_drive(name, change_dir)
         self.import_receipts(*self.hosts)
 
     def list_member_ids(self) -> set[int]:

@@ -16,6 +16,7 @@ import pytest
 from bundlegen.verify.reader import read_bundle
 from tests.support import builds, image_archives
 from tests.support.cli import run_bundlegen
+from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.packer_templates import (
     checksum_variables,
     generate_packer_templates,
@@ -62,7 +63,10 @@ def test_printed_steps_lead_to_bundles_without_the_images(tmp_path: Path, state:
         run_bundlegen(tmp_path, "build", "--seal")
     if state == "amended":
         run_bundlegen(tmp_path, "build", "--amend", "create")
-    _, build, reconcile = list_printed_commands(run_bundlegen(tmp_path, "packer").stdout)
+    _, *withdrawals, build, reconcile = list_printed_commands(run_bundlegen(tmp_path, "packer").stdout)
+    assert [words[0] for words in withdrawals] == ["withdraw"] * (state != "new")
+    for words in withdrawals:
+        run_bundlegen(tmp_path, *words)
     record = json.loads(run_bundlegen(tmp_path, *build, "--json").stdout)["change"]
     assert (record["payload"]["file"], record["sealed"]) == ("payload.tar.gz", state != "new")
     assert reconcile == ["reconcile", "cluster.yaml", "receipts"]
@@ -83,10 +87,25 @@ def test_build_with_a_base_bundle_starts_its_steps_with_the_image_and_thin_bundl
     image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
     builds.write_spec(tmp_path, builds.make_spec_data(1, images=["*.tar"]))
     notes = run_bundlegen(tmp_path, "build", "--base").stdout.partition("\n1. ")[0]
-    packer, rebuild = re.findall(r"^  bundlegen (.*)", notes, re.MULTILINE)
-    assert packer == "packer cluster.yaml"
-    assert "--thin" not in run_bundlegen(tmp_path, *shlex.split(rebuild)).stdout
-    assert (tmp_path / "out/prod/create/payload.tar.gz").is_file()
+    packer, withdraw, rebuild = list_printed_commands(notes)
+    assert packer == ["packer", "cluster.yaml"]
+    run_bundlegen(tmp_path, *withdraw)
+    assert "--thin" not in run_bundlegen(tmp_path, *rebuild).stdout
+    assert {"base.run", "payload.tar.gz"} < {path.name for path in (tmp_path / "out/prod/2-create").iterdir()}
+
+
+def test_clones_with_host_keys_are_enrolled_and_installed_like_other_machines(tmp_path: Path) -> None:
+    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
+    site = EnrolledCluster(tmp_path)
+    site.write_spec(images=["*.tar"])
+    outputs = [run_bundlegen(tmp_path, "packer", "--base").stdout]
+    assert list_printed_commands(outputs[0]) == [["enroll", "cluster.yaml"]]
+    site.enroll(*MEMBERS)
+    outputs += [run_bundlegen(tmp_path, command, "--base").stdout for command in ("build", "packer")]
+    site.install(tmp_path / "out/prod/create", *MEMBERS)
+    outputs.append(run_bundlegen(tmp_path, "packer", "--base").stdout)
+    assert [words[0] for words in list_printed_commands(outputs[-1])] == ["enroll", "renew", "replace"]
+    assert re.findall("--thin|firstboot", "".join(outputs)) == []
 
 
 def test_next_image_requires_the_signer_of_the_previous_one(tmp_path: Path) -> None:
