@@ -21,6 +21,8 @@ from tests.support.e2e.running_cluster import install_all
 HEALTH = "/usr/local/sbin/bundlegen-health"
 FLAG = "--snapshot-count=20000"
 KEY_COUNT = 20
+# The oldest release and the two latest. tests/integration/test_releases.py covers the store and receipts of every one.
+RELEASES = (next(iter(RELEASE_COMMITS)), *[*RELEASE_COMMITS][-2:])
 
 pytestmark = pytest.mark.long(
     "tests/integration/test_legacy_store.py covers old stores, and tests/shell/test_run_failures.py old journals"
@@ -56,7 +58,7 @@ class Inherited:
         return self.hosts[name].snapshot(without=without, times=times)
 
 
-@pytest.fixture(scope="module", params=RELEASE_COMMITS)
+@pytest.fixture(scope="module", params=RELEASES)
 def inherited(
     request: pytest.FixtureRequest,
     make_cluster: Callable[..., BuiltCluster],
