@@ -3,16 +3,13 @@
 PYTEST := .venv/bin/python -m pytest
 # The tests can run only the programs that .ci/setup installs.
 DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
-# With the default time limit, the slowest long test would count as hanging.
-LONG_PYTEST := $(DECLARED_ONLY) $(PYTEST) -o faulthandler_timeout=2700
-RECOVERY_TESTS := tests/e2e/test_diagnose.py tests/e2e/test_diagnose_random.py
 E2E_TESTS := tests/e2e
 # Together, these start etcd, restart it in its Pod and in a new one, and stop it.
 KUBELET_TESTS := $(patsubst %,tests/e2e/test_%.py,cluster configure rotate_ca restore undo bare_host programs real_readers)
 SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
-.PHONY: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older
+.PHONY: test-long-status test-older-kubernetes
 .PHONY: quick test-rest test-versions test-default-versions mutate mutate-installer picture
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
@@ -41,27 +38,15 @@ test-rest: ## run the other tests that are not marked long; CI runs them after m
 	@.ci/setup test
 	@.ci/test rest
 
-test-long: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older ## run the parts below
-
-test-long-workstation: ## run the long tests outside tests/shell, tests/e2e and tests/vm
+test-long: ## run the shards of the long tests that this commit has not passed (needs root): make test-long [SHARDS=...]
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal -m 'long and not shell and not e2e and not bench'
+	@.venv/bin/python -m tests.shards run $(SHARDS)
 
-test-long-shell: ## run the long tests of the installer in the sandbox
-	@.ci/setup test
-	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal -m long tests/shell
+test-long-status: ## list the shards that have passed on this commit
+	@.ci/setup demo
+	@.venv/bin/python -m tests.shards status
 
-# With more workers than CPUs, the tests with five members or an API server miss their own time limits.
-test-long-hosts: ## run every end-to-end test except those of diagnose (needs root)
-	@.ci/setup test
-	$(LONG_PYTEST) -n $$(nproc) --dist loadfile --no-loadscope-reorder $(RECOVERY_TESTS:%=--ignore=%) tests/e2e
-
-# Each worker sets up its own site, so these tests can run in any order.
-test-long-recovery: ## run the end-to-end tests of diagnose (needs root)
-	@.ci/setup test
-	$(LONG_PYTEST) -n $$(nproc) --dist worksteal $(RECOVERY_TESTS)
-
-test-long-older: ## run the end-to-end tests that depend on kubelet or kubeadm with older versions (needs root)
+test-older-kubernetes: ## run the end-to-end tests that depend on kubelet or kubeadm with older versions (needs root)
 	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e E2E_TESTS='$(KUBELET_TESTS)'
 	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.22.4 $(MAKE) e2e E2E_TESTS='$(KUBELET_TESTS)'
 
@@ -129,6 +114,7 @@ dist-oldest: ## build dist/ in Debian 11 for older systems, and test it in Debia
 
 release: ## record HEAD as the release of this version, and start the next one: make release NEXT=X.Y.Z
 	@.ci/setup demo
+	@.venv/bin/python -m tests.shards status || echo "release: warning: HEAD is not known to pass the long tests" >&2
 	.venv/bin/python .ci/release.py $(NEXT)
 
 clean: ## remove build and test artifacts, but never bundles, a PKI store or .venv

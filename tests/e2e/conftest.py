@@ -17,6 +17,7 @@ from tests.e2e.rig.hardening import Hardening
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
+from tests.shards import SLOWEST_MODULES
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
 from tests.support.e2e.controllers import assert_controllers_act
 from tests.support.e2e.data_comparison import assert_same_data
@@ -25,14 +26,6 @@ from tests.support.e2e.running_cluster import RunningCluster, start_cluster, sta
 from tests.support.e2e.site_preparation import prepare_for_delivery
 
 BootHosts = Callable[..., list[Host]]
-
-FIRST_MODULES = (
-    # With their long tests, these are the slowest of all.
-    *("life_ca", "diagnose", "life", "move_in", "birth", "host_systems", "life_kubernetes", "bare_host_life"),
-    # The modules of the default run, slowest first.
-    *("restore", "rotate_ca", "host_keys", "control_plane", "bare_host", "remove", "configure", "undo"),
-)
-"""An order in which all workers finish at about the same time."""
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -46,8 +39,8 @@ def pytest_xdist_auto_num_workers() -> int:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start the modules of FIRST_MODULES first, in that order."""
-    rank = {f"test_{name}.py": index for index, name in enumerate(FIRST_MODULES)}
+    """Start the modules of SLOWEST_MODULES first, in that order."""
+    rank = {f"test_{name}.py": index for index, name in enumerate(SLOWEST_MODULES)}
     items.sort(key=lambda item: rank.get(item.path.name, len(rank)))
 
 

@@ -16,6 +16,7 @@ from tests.e2e.own_versions import read_version_fields
 from tests.lint.tree import ROOT
 from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
 from tests.support.download_server import serve_downloads
+from tests.support.packaging import run_git
 
 WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
 PINS = "alpha==1.0 \\\n    --hash=sha256:aa\nbeta==2.0 \\\n    --hash=sha256:bb\n"
@@ -83,11 +84,6 @@ def test_audit_checks_every_list_and_fails_if_one_has_an_advisory(tmp_path: Path
     audited = [line.split()[-1] for line in read_calls(tmp_path).splitlines() if line.startswith("pip-audit --strict ")]
     assert audited == sorted(f".ci/pins/{path.name}" for path in (ROOT / ".ci/pins").iterdir())
     assert (result.returncode, affected in result.stderr) == (status, bool(status))
-
-
-def run_git(directory: Path, *arguments: str) -> str:
-    identity = ("-c", "user.name=Test", "-c", "user.email=test@example.net")
-    return subprocess.check_output(["git", *identity, *arguments], cwd=directory, text=True)
 
 
 @pytest.fixture

@@ -44,6 +44,11 @@ def run_make_recipe(project: Path, target: str) -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
+def run_git(directory: Path, *arguments: str) -> str:
+    identity = ("-c", "user.name=Test", "-c", "user.email=test@example.net")
+    return subprocess.check_output(["git", *identity, *arguments], cwd=directory, text=True)
+
+
 def build_wheel(project: Path) -> Path:
     """Run `make wheel` and return the path of the wheel."""
     run_make_recipe(project, "wheel")
