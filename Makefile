@@ -6,11 +6,14 @@ DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 E2E_TESTS := tests/e2e
 # Together, these start etcd, restart it in its Pod and in a new one, and stop it.
 KUBELET_TESTS := $(patsubst %,tests/e2e/test_%.py,cluster configure rotate_ca restore undo bare_host programs real_readers)
+# These depend on how etcd stops, defragments, hashes its data and lays out its files.
+ETCD_TESTS := $(patsubst %,tests/e2e/test_%.py,stopping maintain routine_care timers divergence)
+ETCD_TESTS += $(patsubst %,tests/e2e/test_%.py,backup data_snapshot snapshot_contents)
 SPEC := cluster.yaml
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 .PHONY: test-long-status test-older-kubernetes
-.PHONY: quick test-rest test-versions test-default-versions mutate mutate-installer picture
+.PHONY: quick test-rest test-versions test-etcd test-default-versions mutate mutate-installer picture
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
 
@@ -58,7 +61,12 @@ test-versions: ## run a cluster's life with your downloads (needs root): make te
 	@.ci/setup test
 	@.venv/bin/python -m tests.e2e.own_versions "$(SPEC)" $(if $(PREVIOUS),"$(PREVIOUS)")
 
-test-default-versions: ## download the default versions, and run make test-versions on them (needs root and internet)
+test-etcd: ## run the tests that depend on etcd's version with your image (needs root): make test-etcd ARCHIVE=FILE
+	$(if $(ARCHIVE),,$(error name an archive of the etcd image: make test-etcd ARCHIVE=FILE))
+	@.ci/setup test
+	BUNDLEGEN_E2E_ETCD_ARCHIVE="$(ARCHIVE)" $(DECLARED_ONLY) $(PYTEST) -n $$(nproc) --dist loadfile $(ETCD_TESTS)
+
+test-default-versions: ## download the default versions, and run the two targets above on them (needs root and internet)
 	@.ci/setup test
 	.ci/default-versions
 

@@ -11,7 +11,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 180
     container:
       image: debian:13
       # The tests boot hosts in their own namespaces.
@@ -23,6 +23,10 @@ jobs:
           apt-get install --no-install-recommends --yes ca-certificates git make python3
       - uses: actions/checkout@v6
         with:
+          # One test starts with a cluster of an earlier release from the history.
+          fetch-depth: 0
           persist-credentials: false
-      - name: Download the default versions, and run a cluster with them
-        run: make test-default-versions
+      - name: Download the default versions, and run clusters with them
+        run: |
+          git config --global --add safe.directory "${GITHUB_WORKSPACE}"
+          make test-default-versions

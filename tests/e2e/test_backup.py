@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.rig import images
+from tests.e2e.rig import etcd_image, images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support.e2e.clusters import BuiltCluster, run_bundle
@@ -76,7 +76,7 @@ class LargeMember:
 
     def status(self, name: str) -> dict[str, Any]:
         """Return etcdutl's status of a snapshot on the host. Raises CommandError if it is corrupt."""
-        tool = images.etcd_programs() / "usr/bin/etcdutl"
+        tool = etcd_image.programs() / "usr/bin/etcdutl"
         result = self.session.run([tool, "snapshot", "status", "-w", "json", self.host.shared_path(name)])
         status: dict[str, Any] = json.loads(result.stdout)
         return status

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.snapshot.etcd_database import read_cluster_version
-from tests.e2e.rig import images
+from tests.e2e.rig import etcd_image
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support.e2e.clusters import BuiltCluster, run_bundle
@@ -26,7 +26,7 @@ NAMES = ("1", "2", "3")
 
 
 def run_etcdctl(session: Session, name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-    etcdctl = images.etcd_programs() / "usr/bin/etcdctl"
+    etcdctl = etcd_image.programs() / "usr/bin/etcdctl"
     return session.run([etcdctl, f"--endpoints=127.0.0.{name}:2379", "--write-out=json", *arguments], check=False)
 
 
@@ -40,7 +40,7 @@ def run_until_crash(session: Session, directory: Path, *names: str, extra_flags:
             flags = [f"--name={name}", f"--data-dir={directory / name}", f"--initial-cluster={members}"]
             flags += [f"--{kind}-peer-urls=http://127.0.0.{name}:2380" for kind in ("listen", "initial-advertise")]
             flags += [f"--{kind}-client-urls=http://127.0.0.{name}:2379" for kind in ("listen", "advertise")]
-            argv = session.entering([images.etcd_programs() / "usr/bin/etcd", *flags, *extra_flags])
+            argv = session.entering([etcd_image.programs() / "usr/bin/etcd", *flags, *extra_flags])
             processes.append(subprocess.Popen(argv, stderr=subprocess.DEVNULL, process_group=0))
         wait_until(lambda: all(run_etcdctl(session, name, "get", "x").returncode == 0 for name in names))
         yield
@@ -83,7 +83,7 @@ def read_keys(session: Session, snapshot: Path) -> set[str]:
     """Restore a snapshot with etcd's own tool, and return its keys."""
     url = "http://127.0.0.1:2380"
     options = ["--name=1", f"--initial-cluster=1={url}", f"--initial-advertise-peer-urls={url}"]
-    etcdutl = images.etcd_programs() / "usr/bin/etcdutl"
+    etcdutl = etcd_image.programs() / "usr/bin/etcdutl"
     session.run([etcdutl, "snapshot", "restore", snapshot, f"--data-dir={snapshot.parent}/1", *options])
     with run_until_crash(session, snapshot.parent, "1"):
         response = json.loads(run_etcdctl(session, "1", "get", "", "--prefix").stdout)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.rig import images, systems
+from tests.e2e.rig import etcd_image, systems
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import HostSpec
@@ -68,7 +68,7 @@ def test_create_leaves_a_healthy_cluster_and_nothing_to_repeat(running: RunningC
 
 def test_snapshot_is_readable_by_etcdutl(running: RunningCluster) -> None:
     running.run_installed_script("infra0", "snapshot", "--output", "/root/s.db")
-    etcdutl = images.etcd_programs() / "usr/bin/etcdutl"
+    etcdutl = etcd_image.programs() / "usr/bin/etcdutl"
     status = run([etcdutl, "snapshot", "status", "--write-out=json", running.hosts["infra0"].path("/root/s.db")])
     assert json.loads(status.stdout)["revision"] >= 2
 

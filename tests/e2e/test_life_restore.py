@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.rig import images
+from tests.e2e.rig import etcd_image
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import run_bundle
@@ -37,7 +37,7 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
 
 def read_database_status(database: Path) -> dict[str, Any]:
     """Return etcdutl's status of a member's database."""
-    result = run([images.etcd_programs() / "usr/bin/etcdutl", "snapshot", "status", "-w", "json", database])
+    result = run([etcd_image.programs() / "usr/bin/etcdutl", "snapshot", "status", "-w", "json", database])
     status: dict[str, Any] = json.loads(result.stdout)
     return status
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.rig import images, systems
+from tests.e2e.rig import etcd_image, images, systems
 from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host, HostSpec
@@ -63,7 +63,7 @@ def userland(
 ) -> Iterator[Userland]:
     make: Callable[[Path], list[Path]] = request.param
     binaries = of_version(OLD_KUBERNETES) if make is bullseye else binaries
-    archives = (images.etcd_archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
+    archives = (etcd_image.archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     cluster = BuiltCluster.make(tmp_path_factory.mktemp("single"), "single", binaries.version, ["10.0.0.6"], pki=pki)
     # The session's directory is normally in memory, like the host's other files.

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from bundlegen.images.archive import read_archive
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from tests.e2e.own_versions import read_version_fields
 from tests.lint.tree import ROOT
@@ -52,7 +53,7 @@ def test_workflow_calls_only_scripts_and_targets_that_exist(workflow: Path) -> N
             assert os.access(ROOT / program, os.X_OK), program
 
 
-def test_default_versions_are_downloaded_and_passed_to_the_test_of_versions(tmp_path: Path) -> None:
+def test_default_versions_are_downloaded_and_passed_to_the_tests(tmp_path: Path) -> None:
     write_stub(tmp_path, "make", "exit 7")
     with serve_downloads(tmp_path) as server:
         server.publish_stand_ins(KUBERNETES_VERSION)
@@ -60,7 +61,8 @@ def test_default_versions_are_downloaded_and_passed_to_the_test_of_versions(tmp_
         result = run_script(tmp_path, ROOT / ".ci/default-versions", "files", **server.environment)
     spec = tmp_path / "files/defaults.yaml"
     assert result.returncode == 7, result.stderr
-    assert read_calls(tmp_path).endswith(f" test-versions SPEC={spec}\n")
+    archive = Path(read_calls(tmp_path).strip().partition(f" test-versions SPEC={spec} test-etcd ARCHIVE=")[2])
+    assert read_archive(archive).images[0].names[0].endswith(f"/etcd:{ETCD_TAG}")
     fields = read_version_fields(spec)
     assert (fields["kubernetesVersion"], fields["etcd"]) == (KUBERNETES_VERSION, {"imageTag": ETCD_TAG})
     write_spec(tmp_path, make_spec_data(1, **fields))

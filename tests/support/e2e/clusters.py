@@ -10,7 +10,7 @@ from typing import Any, Self
 
 import yaml
 
-from tests.e2e.rig import images
+from tests.e2e.rig import etcd_image, images
 from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
@@ -64,14 +64,15 @@ class BuiltCluster:
             **({"kubelet": kubelet} if kubelet else {}),
             **spec,
         }
-        (directory / "cluster.yaml").write_text(yaml.safe_dump(document, sort_keys=False))
+        (directory / "cluster.yaml").write_text(yaml.safe_dump(etcd_image.add_image_tag(document), sort_keys=False))
         build(["build", "cluster.yaml", *options], directory)
         return cls(name, directory, hosts, document.get("ports", {}).get("client", 2379))
 
     def edit(self, **spec: Any) -> None:
         """Replace top-level fields of the specification."""
         file = self.directory / "cluster.yaml"
-        file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | spec, sort_keys=False))
+        document = etcd_image.add_image_tag(yaml.safe_load(file.read_text()) | spec)
+        file.write_text(yaml.safe_dump(document, sort_keys=False))
 
     def edit_and_build(self, **spec: Any) -> Self:
         """Replace top-level fields of the specification, and build the resulting change."""

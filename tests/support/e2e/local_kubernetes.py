@@ -13,7 +13,7 @@ from typing import Any
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from tests.e2e.rig import images, kubernetes
+from tests.e2e.rig import etcd_image, kubernetes
 from tests.e2e.rig.commands import SYSTEM_PATH, run
 from tests.e2e.rig.keeper import Keeper
 
@@ -109,7 +109,7 @@ class LocalKubernetes:
 def open_local_kubernetes(directory: Path, etcd_programs: Path | None = None) -> Iterator[LocalKubernetes]:
     """Create the private network, and remove it with all its processes on exit."""
     directory.mkdir(exist_ok=True)
-    programs = etcd_programs or images.etcd_programs()
+    programs = etcd_programs or etcd_image.programs()
     keeper = Keeper()
     site = LocalKubernetes(directory, keeper, programs)
     try:
