@@ -18,8 +18,9 @@ import pytest
 from tests.e2e.rig import etcd_image, images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import BuiltCluster, run_bundle
+from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
 from tests.support.e2e.running_cluster import HEALTH
+from tests.support.shell.hints import read_report_file
 
 pytestmark = pytest.mark.long("tests/shell/test_backup.py and test_snapshot.py cover snapshots with stubs")
 
@@ -67,6 +68,7 @@ MEGABYTES = 60
 class LargeMember:
     """A member with a large database. ``client`` is an etcdctl command line that connects to it."""
 
+    cluster: BuiltCluster
     host: Host
     session: Session
     client: str
@@ -80,6 +82,10 @@ class LargeMember:
         result = self.session.run([tool, "snapshot", "status", "-w", "json", self.host.shared_path(name)])
         status: dict[str, Any] = json.loads(result.stdout)
         return status
+
+    def read_raft_index(self) -> int:
+        result = self.session.run(["bash", "-c", f"{self.client} endpoint status -w json"])
+        return int(json.loads(result.stdout)[0]["Status"]["raftIndex"])
 
     def list_output_files(self) -> list[str]:
         return self.host.exec(["sh", "-c", f"ls -A {OUTPUT_DIR}"]).stdout.split()
@@ -109,13 +115,14 @@ def large(make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Ho
     script = f"for i in $(seq {MEGABYTES}); do head -c 750000 /dev/urandom | base64 -w 0 | {client} put large/$i; done"
     session.run(["bash", "-c", script], timeout=300)
     host.exec(["mkdir", OUTPUT_DIR])
-    return LargeMember(host, session, client)
+    return LargeMember(cluster, host, session, client)
 
 
 def test_large_snapshot_matches_the_one_from_etcdctl(large: LargeMember) -> None:
     start = time.monotonic()
-    large.host.exec(large.snapshot_argv("--output", "/root/own.db"), timeout=100)
+    result = large.host.exec(large.snapshot_argv("--output", "/root/own.db"), timeout=100)
     seconds = time.monotonic() - start
+    assert "HTTP gateway" not in result.stderr, "a database of this size is saved with etcdctl"
     save_command = f"{large.client} snapshot save {large.host.shared_path('/root')}/theirs.db"
     large.session.run(["bash", "-c", save_command], timeout=100)
     actual, expected = (large.status(f"/root/{name}.db") for name in ("own", "theirs"))
@@ -125,8 +132,18 @@ def test_large_snapshot_matches_the_one_from_etcdctl(large: LargeMember) -> None
     assert [actual[field] for field in fields] == [expected[field] for field in fields]
 
 
+def test_report_finds_the_position_in_a_wal_of_which_it_reads_only_the_end(large: LargeMember) -> None:
+    run_bundlegen(["report", "cluster.yaml"], large.cluster.directory)
+    script = large.host.put(large.cluster.change_dir.parent / "report/report.run")
+    before = large.read_raft_index()
+    large.host.exec(["sh", script, "--", "--output", "/root"], timeout=100)
+    data = read_report_file(large.host.path("/root/infra0.report.txt"), "large").data
+    assert data is not None
+    assert MEGABYTES < before <= data.index <= large.read_raft_index()
+
+
 def test_interrupted_snapshot_never_leaves_an_incomplete_file(large: LargeMember) -> None:
-    """Depends on the previous test."""
+    """Depends on the first test of the large member."""
     start = time.monotonic()
     large.host.exec(large.snapshot_argv("--output", f"{OUTPUT_DIR}/complete.db"))
     seconds, outcomes = time.monotonic() - start, Counter[str]()

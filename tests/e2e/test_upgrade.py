@@ -98,6 +98,13 @@ def _import_new_image(host: Host, programs: Binaries, step: Step) -> None:
     host.exec(["ctr", "--namespace", "k8s.io", "images", "import", remote_path])
 
 
+def test_timer_does_not_defragment_an_etcd_that_can_corrupt_its_database(running: RunningCluster, step: Step) -> None:
+    """This test is the first, because it needs the old version."""
+    result = running.run_installed_script("infra0", "maintain", "--scheduled")
+    assert f"a defragmentation corrupts the database of etcd {step.old}" in result.stderr
+    assert "Skipped the scheduled run" in result.stdout
+
+
 def test_rolling_upgrade_loses_no_writes(running: RunningCluster, programs: Binaries, step: Step) -> None:
     """A host without the new image refuses before it stops etcd, and one host is rolled back midway."""
     change = running.cluster.edit_and_build(etcd={"imageTag": step.tags[1]})
