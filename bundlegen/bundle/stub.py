@@ -24,6 +24,7 @@ from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.bundle.stub_edits import FINAL_EDITS, STUB_EDITS
 from bundlegen.errors import ToolError
 from bundlegen.system import process, resources
+from bundlegen.system.prose import mark_command
 
 _FORMER_STUBS: Final = {
     "bb5dd02d2e9782986c9d7dc35894f3675b5198ce56ac7a89e134f17dbd4905e1": "2.4.5",
@@ -68,7 +69,8 @@ _MAKESELF: Final = "makeself"
 _UPSTREAM_MAKESELF: Final = "makeself.sh"
 _MAKESELF_HEADER: Final = "makeself-header.sh"
 _INSTALL_HINT: Final = (
-    "on Debian or Ubuntu, run: sudo apt-get install makeself; on RHEL, enable EPEL and run: sudo dnf install makeself"
+    f"on Debian or Ubuntu, run: {mark_command('sudo apt-get install makeself')}; "
+    f"on RHEL, enable EPEL and run: {mark_command('sudo dnf install makeself')}"
 )
 
 # makeself records its command line in the stub, so these values are fixed and the paths are relative.

@@ -14,6 +14,7 @@ from bundlegen.store.entries import HistoryEntry, Protection, Request
 from bundlegen.store.history import History
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import mark_command
 
 _OMISSIONS: Final[dict[Protection, tuple[str, str]]] = {
     "sealing": (
@@ -95,7 +96,9 @@ def warn_about_plain_ca_key(plan: Plan) -> Iterator[UrgentWarning]:
         reason = "pki.encryptCaKey is true" if pki.encrypt_ca_key else "the cluster had that protection"
         remedy = f"To encrypt it, run: {Command('encrypt-ca-key', SPEC)}"
         if pki.ca_files is not None:
-            remedy = "Set pki.ca.key to an encrypted copy: openssl pkey -aes256 -in ca.key -out ca-encrypted.key"
+            remedy = "Set pki.ca.key to an encrypted copy: " + mark_command(
+                "openssl pkey -aes256 -in ca.key -out ca-encrypted.key"
+            )
         yield UrgentWarning(f"the CA key is not encrypted, although {reason}. {remedy}")
 
 

@@ -17,6 +17,7 @@ from bundlegen.store import external_ca, key_pairs, store_json
 from bundlegen.store.history import History
 from bundlegen.store.inventory import load_inventory
 from bundlegen.store.private_files import STORE_JSON
+from bundlegen.system.prose import mark_command
 
 
 def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -> None:
@@ -37,7 +38,7 @@ def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -
         raise StoreError(
             f"{store} was created by an unfinished build, using a CA that does not match pki.ca",
             hint="revert the edit to pki.ca, or, if no host uses this store, run: "
-            + shlex.join(["mv", "--", str(store), destination]),
+            + mark_command(shlex.join(["mv", "--", str(store), destination])),
         )
 
 
@@ -66,5 +67,6 @@ def require_unexpired_leftovers(store: Path, plan: Plan, history: History, now: 
         commands = (["mkdir", "-m", "700", "--", destination], ["mv", "--", *expired, destination])
         raise StoreError(
             f"a failed build left certificates for {plan.name} in {store}, and they have expired",
-            hint=f"they are not used in any bundle; to issue new ones, run: {' && '.join(map(shlex.join, commands))}",
+            hint="they are not used in any bundle; to issue new ones, run: "
+            + mark_command(" && ".join(map(shlex.join, commands))),
         )

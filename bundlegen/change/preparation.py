@@ -42,6 +42,7 @@ from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import get_invocation
+from bundlegen.system.prose import mark_command
 from bundlegen.verify import signature
 
 
@@ -243,6 +244,7 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload
             host, _, _ = edit.old.partition("=")
             warnings.append(
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
-                f"host and follow its hints: sudo bash {layout.installed_script_path(plan.cluster.name)} uninstall"
+                "host and follow its hints: "
+                + mark_command(f"sudo bash {layout.installed_script_path(plan.cluster.name)} uninstall")
             )
     return (*warnings, *list_new_store_warnings(plan, get_invocation().pki))

@@ -20,6 +20,7 @@ from bundlegen.store.history import History
 from bundlegen.store.store import Store, load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.invocation import quote_path
+from bundlegen.system.prose import mark_command
 
 
 class WithdrawalResult(NamedTuple):
@@ -87,7 +88,7 @@ def format_kept_directory_warning(directory: Path) -> str:
     """Return the warning for a directory that :func:`remove_change_directory` did not remove."""
     return (
         f"{directory} was modified after the build, so it was not deleted; "
-        f"to make sure that nobody runs its bundles, run: rm -r {quote_path(directory)}"
+        f"to make sure that nobody runs its bundles, run: {mark_command(f'rm -r {quote_path(directory)}')}"
     )
 
 

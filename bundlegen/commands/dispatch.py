@@ -27,6 +27,7 @@ from bundlegen.errors import (
 )
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import quote_path, use_invocation
+from bundlegen.system.prose import mark_command
 from bundlegen.system.signals import raise_if_interrupted
 
 _VERIFYING_COMMANDS: Final = ("audit", "diff", "extract", "inspect", "verify")
@@ -143,6 +144,6 @@ def _suggest_remedy(error: OSError, path: Path) -> str:
         with suppress(OSError, KeyError):
             owner = path.stat().st_uid
             if owner == os.geteuid():
-                return f"to give yourself access, run: chmod u+rwX {quote_path(path)}"
+                return "to give yourself access, run: " + mark_command(f"chmod u+rwX {quote_path(path)}")
             return f"it belongs to {path.owner()}; run the command as that user, or ask for a copy"
     return "choose another path"

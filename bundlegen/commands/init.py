@@ -14,6 +14,7 @@ from bundlegen.spec.starter import DEFAULT_CLUSTER_NAME, SIGNER, SIGNERS_FILE, r
 from bundlegen.system.console import Console, UrgentWarning
 from bundlegen.system.files import write_new_file
 from bundlegen.system.invocation import Command, quote_path
+from bundlegen.system.prose import mark_command
 
 _SIGNING_KEY: Final = "signing-key"
 
@@ -40,7 +41,9 @@ def _render_spec(arguments: Arguments) -> tuple[str, list[str]]:
     if arguments.from_file is not None:
         return render_imported_spec(arguments.from_file, arguments)
     if not arguments.host_addresses:
-        raise UsageError("init needs NAME=ADDRESS or --from FILE", hint="example: bundlegen init infra0=10.0.0.6")
+        raise UsageError(
+            "init needs NAME=ADDRESS or --from FILE", hint="example: " + mark_command("bundlegen init infra0=10.0.0.6")
+        )
     text = render_starter_spec(
         arguments.host_addresses, arguments.name, arguments.kubernetes_version, production=arguments.production
     )

@@ -16,6 +16,7 @@ from typing import Any, Final
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_operands, list_required_operands
 from bundlegen.errors import UsageError
 from bundlegen.system.invocation import DEFAULT_OUTPUT
+from bundlegen.system.prose import mark_command
 
 DEFAULT_SPEC: Final = "cluster.yaml"
 SPEC_SUFFIXES: Final = (".yaml", ".yml")
@@ -65,7 +66,8 @@ def _require_default_spec(command: str, operand: str) -> str:
     if not os.path.lexists(DEFAULT_SPEC):
         raise UsageError(
             f"{command} needs {operand}, because there is no {DEFAULT_SPEC} in this directory",
-            hint=f"name your specification, or create one: bundlegen init NAME=ADDRESS... --file {DEFAULT_SPEC}",
+            hint="name your specification, or create one: "
+            + mark_command(f"bundlegen init NAME=ADDRESS... --file {DEFAULT_SPEC}"),
         )
     return DEFAULT_SPEC
 

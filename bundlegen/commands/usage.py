@@ -25,6 +25,7 @@ from bundlegen.commands.parser import resolve_separator
 from bundlegen.errors import UsageError
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import mark_command
 
 _BUNDLE_VERBS: Final = ("health", "install", "preflight", "rollback", "snapshot", "stop", "uninstall")
 """Verbs of a bundle that users mistake for commands of bundlegen."""
@@ -54,7 +55,7 @@ def resolve_command(operands: Sequence[str]) -> str:
     from bundlegen.plan.operations.registry import get_operation  # Imported here to keep --help instant.
 
     if name in _BUNDLE_VERBS:
-        hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"
+        hint = "run this on the host, with its bundle: " + mark_command(f"sh HOST.run -- {name}")
         hint += "; on a host that requires signatures, use bundlegen-apply instead of sh"
     elif name == "import":
         hint = f"to import the hosts' receipts, run: {Command('reconcile', SPEC, 'RECEIPT')}"

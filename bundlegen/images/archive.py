@@ -21,6 +21,7 @@ from bundlegen.bundle.entry import ImageFile
 from bundlegen.errors import Problem, SpecError
 from bundlegen.images import contents
 from bundlegen.images.contents import ArchiveEntry, Image, ImageError, find_common_architecture
+from bundlegen.system.prose import mark_command
 
 _BLOCK_SIZE: Final = 1 << 20
 _MAX_ENTRIES: Final = 20000
@@ -91,7 +92,7 @@ def _decompress(path: Path) -> Iterator[bytes]:
         elif start == b"\xfd7zXZ\0":
             yield from _decompress_xz(raw)
         elif start.startswith(b"\x28\xb5\x2f\xfd"):
-            raise ImageError("is compressed with zstd", f"decompress it first: zstd -d {path.name}")
+            raise ImageError("is compressed with zstd", "decompress it first: " + mark_command(f"zstd -d {path.name}"))
         else:
             yield from _read_blocks(raw)
 
@@ -291,7 +292,7 @@ def _decompress_xz(raw: IO[bytes]) -> Iterator[bytes]:
             rest = inflater.unused_data.lstrip(b"\0") or raw.read(_BLOCK_SIZE).lstrip(b"\0")
             if not rest:
                 return
-            raise ImageError("consists of several xz streams", "decompress it first: xz -d")
+            raise ImageError("consists of several xz streams", "decompress it first: " + mark_command("xz -d"))
 
 
 def _tar_oci_layout(path: Path) -> Iterator[bytes]:

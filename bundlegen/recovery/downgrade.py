@@ -13,6 +13,7 @@ from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.result import Finding
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.system.prose import mark_command
 
 
 def list_findings(survey: Survey) -> Iterator[Finding]:
@@ -35,7 +36,7 @@ def ask_about_rollback(survey: Survey, problems: Sequence[Finding]) -> Finding |
         "unfinished-downgrade",
         f"All members serve, so you can choose. To go back, continue the rollback plan of {upgrade}. To keep the new "
         f"version, run this on {survey.name_machine(witness)}, and diagnose again with new reports: "
-        f"sudo {CANCEL_COMMAND}",
+        + mark_command(f"sudo {CANCEL_COMMAND}"),
     )
 
 

@@ -30,6 +30,7 @@ from bundlegen.addresses import (
 from bundlegen.kubernetes import MAX_MINOR, OLDEST_MINOR
 from bundlegen.layout import BINARY_FIELDS
 from bundlegen.spec import signers, systemd_calendar
+from bundlegen.system.prose import mark_command
 
 _PATH: Final = "/[A-Za-z0-9._+@/-]*"
 _MACHINE_ID: Final = "[0-9a-f]{32}"
@@ -41,7 +42,7 @@ _REGISTRY: Final = "[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?(:[0-9]{1,5})?"
 _REPOSITORY: Final = rf"{_REGISTRY}(/[a-z0-9]+((\.|_{{1,2}}|-+)[a-z0-9]+)*)*"
 _VERSION: Final = r"v?([0-9]{1,3})\.([0-9]{1,3})\.([0-9]{1,3})"
 _EXECUTABLE: Final = r"[a-z0-9-]+ (v[0-9]\.[0-9]{1,2}\.[0-9]{1,3})? [a-z0-9_]{1,16} [1-9][0-9]{0,9} [0-9a-f]{64}"
-_FINGERPRINT_COMMAND: Final = "openssl x509 -in ca.crt -noout -fingerprint -sha256"
+_FINGERPRINT_COMMAND: Final = mark_command("openssl x509 -in ca.crt -noout -fingerprint -sha256")
 _EXAMPLE_SOCKET: Final = "unix:///run/containerd/containerd.sock"
 _SOCKET_PATH_MAX: Final = 107
 NO_HOST: Final = "none"
@@ -119,7 +120,7 @@ def _validate_machine_id(text: str) -> str:
     """Validate a machine ID in the format of /etc/machine-id."""
     if text == "0" * 32:
         raise InvalidValueError(
-            "is all zeros, which is not a valid machine ID", "on the host, run: cat /etc/machine-id"
+            "is all zeros, which is not a valid machine ID", "on the host, run: " + mark_command("cat /etc/machine-id")
         )
     if _fullmatch(_MACHINE_ID, text):
         return text
@@ -127,7 +128,7 @@ def _validate_machine_id(text: str) -> str:
     if _fullmatch(_MACHINE_ID, normalized):
         raise invalid_value_error(text, "is not in the format of /etc/machine-id", f"use {normalized}")
     raise invalid_value_error(
-        text, "is not a machine ID of 32 hexadecimal digits", "on the host, run: cat /etc/machine-id"
+        text, "is not a machine ID of 32 hexadecimal digits", "on the host, run: " + mark_command("cat /etc/machine-id")
     )
 
 

@@ -22,6 +22,7 @@ from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, Witness
 from bundlegen.store.runs import UNKNOWN_RECEIPTS_DIR, Run, UnknownReceipt, find_last_runs, load_unknown_receipts
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, get_invocation, quote_path
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp, truncate_list
 
 _LOSS_CAUSES: Final = (
@@ -170,7 +171,9 @@ def _describe_lost_lines(
     message = f"{store} {state}: its history has lost {_format_names(subjects)}. {_LOSS_CAUSES}"
     if fork is None:
         command = _format_restoration(store, lost)
-        restoration = f"To restore the lost lines, take the specification that goes with them, and run: {command}"
+        restoration = (
+            f"To restore the lost lines, take the specification that goes with them, and run: {mark_command(command)}"
+        )
         trial = _describe_way_to_drop(store, graph, lost)
         return Contradiction(message, [restoration, *ways_out.list_ways_out(store, can_pull=False, set_aside=trial)])
     message += f" One copy of the store built {fork[0]}, and another built {fork[1]}."
@@ -208,7 +211,7 @@ def _describe_way_to_drop(
         commands.append(ways_out.format_move(directories, cluster_output))
     return (
         f"{ways_out.format_host_query(store)}\nIf that build was only a trial, and no host has run it or will, run: "
-        + " && ".join(commands)
+        + mark_command(" && ".join(commands))
     )
 
 
@@ -253,7 +256,8 @@ def _describe_unknown_run(store: Path, graph: ChangeGraph, witness: Witness, run
     command = ways_out.format_move([store / UNKNOWN_RECEIPTS_DIR], store.parent)
     ways = ways_out.list_ways_out(
         store,
-        set_aside=f"If those receipts are from another cluster, or from machines that no longer exist, run: {command}",
+        set_aside="If those receipts are from another cluster, or from machines that no longer exist, run: "
+        + mark_command(command),
         wanted_copy=f"the copy of the store that built {witness}",
         roll_back="To discard that change instead",
     )
@@ -276,7 +280,9 @@ def _offer_to_set_aside(
 ) -> Contradiction:
     """Return the conflict with files that do not show whether a host has run their change."""
     command = ways_out.format_move(paths, destination)
-    ways = ways_out.list_ways_out(store, set_aside=f"{ways_out.format_host_query(store)}\n{condition}, run: {command}")
+    ways = ways_out.list_ways_out(
+        store, set_aside=f"{ways_out.format_host_query(store)}\n{condition}, run: {mark_command(command)}"
+    )
     return Contradiction(message, ways, command)
 
 

@@ -34,6 +34,7 @@ from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store_json import StoreInfo
 from bundlegen.store.ways_out import format_missing_files_hint
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import mark_command
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -238,7 +239,7 @@ def _leftover_ca_error(directory: Path, description: str) -> StoreError:
     return StoreError(
         f"{directory} was created for {description}",
         hint="revert the edit to pki.ca, or, if the earlier build failed and no bundle uses that CA, run: "
-        + shlex.join(["mv", "--", str(directory), destination]),
+        + mark_command(shlex.join(["mv", "--", str(directory), destination])),
     )
 
 

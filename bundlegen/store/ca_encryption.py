@@ -19,6 +19,7 @@ from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, replace_private_file
 from bundlegen.store.store import Store
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import mark_command
 
 
 class EncryptionResult(NamedTuple):
@@ -95,6 +96,7 @@ def _load_generated_cas(store: Path) -> dict[Path, Authority]:
     if not cas:
         raise UsageError(
             f"{store} contains no CA key, because the cluster uses an external CA",
-            hint="encrypt the file in pki.ca.key instead: openssl pkey -aes256 -in ca.key -out ca-encrypted.key",
+            hint="encrypt the file in pki.ca.key instead: "
+            + mark_command("openssl pkey -aes256 -in ca.key -out ca-encrypted.key"),
         )
     return cas

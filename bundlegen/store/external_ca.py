@@ -29,6 +29,7 @@ from bundlegen.system.archives import ArchiveMember, unpack
 from bundlegen.system.file_types import detect_compression, diagnose_non_text
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, open_regular_file
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp, sanitize_line, truncate_list
 
 if TYPE_CHECKING:
@@ -72,7 +73,8 @@ def load_external_ca(files: CaFiles, store: Path) -> Authority:
         if actual_certificate != known_certificate:
             raise StoreError(
                 f"the copy of {certificate_file.path} in {store / ca_copies.COPIES_DIR} has another certificate",
-                hint=f"delete the copy: rm {shlex.quote(str(store / ca_copies.COPIES_DIR / digest))}.crt",
+                hint="delete the copy: "
+                + mark_command(f"rm {shlex.quote(str(store / ca_copies.COPIES_DIR / digest))}.crt"),
             )
         return key
 

@@ -35,6 +35,7 @@ from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
 from bundlegen.store.store_json import FEATURES_FORMAT, InitialCa, StoreInfo
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp
 from bundlegen.system.workers import available_cpu_count
 
@@ -69,7 +70,7 @@ def find_missing_certificates(inventory: StoreInventory, now: datetime, today: d
             raise UsageError(
                 f"{request.label} would already be expired: if issued on {format_timestamp(now)}, "
                 f"it expires on {format_timestamp(end)}",
-                hint="that date comes from the environment; run: unset SOURCE_DATE_EPOCH",
+                hint="that date comes from the environment; run: " + mark_command("unset SOURCE_DATE_EPOCH"),
             )
     for request in inventory.missing:
         validity_window(request, now, None if inventory.signer is None else inventory.signer.certificate)

@@ -23,6 +23,7 @@ from bundlegen.store.storage_states import (
     require_no_encrypted_copy,
 )
 from bundlegen.system.files import MAX_KEY_FILE_BYTES
+from bundlegen.system.prose import mark_command
 
 MAX_LOG_BYTES: Final = 512 << 20
 STORE_JSON: Final = "store.json"
@@ -311,7 +312,8 @@ def require_no_hard_links(path: Path, status: os.stat_result) -> None:
     if status.st_nlink > 1:
         raise StoreError(
             f"{path} has more than one hard link",
-            hint=f"remove the other links; to find them, run: find / -xdev -samefile {shlex.quote(str(path))}",
+            hint="remove the other links; to find them, run: "
+            + mark_command(f"find / -xdev -samefile {shlex.quote(str(path))}"),
         )
 
 
@@ -340,11 +342,12 @@ def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:
     if filesystem := describe_filesystem_without_modes(path):
         return StoreError(
             f"{path} is on {filesystem}, which cannot protect private keys from other users",
-            hint=f"copy it to a Linux file system and use that path: install -b -m 600 {shlex.quote(str(path))} ~/",
+            hint="copy it to a Linux file system and use that path: "
+            + mark_command(f"install -b -m 600 {shlex.quote(str(path))} ~/"),
         )
     return StoreNotReadyError(
         f"{path} is accessible to other users (mode {mode:04o})",
-        hint=f"check whether anyone has read it, then run: {remedy}",
+        hint=f"check whether anyone has read it, then run: {mark_command(remedy)}",
     )
 
 

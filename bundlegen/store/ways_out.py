@@ -7,6 +7,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.system.invocation import SPEC, Command, quote_path
+from bundlegen.system.prose import mark_command
 
 
 def list_ways_out(
@@ -29,13 +30,16 @@ def list_ways_out(
     path = quote_path(store)
     pull = (
         "If you share the store, get the latest copy and try again (bundlegen help certificates). In Git, commit your "
-        f"files and run: git pull --no-rebase && chmod -R go-rwx {quote_path(store.parent)}"
+        "files and run: " + mark_command(f"git pull --no-rebase && chmod -R go-rwx {quote_path(store.parent)}")
+    )
+    move = format_move([store], store.parent)
+    copy = mark_command(
+        f"ls COPY/store.json && mkdir -p {path} && {move} && cp -R COPY {path} && chmod -R go-rwx {path}"
     )
     switch = (
         f"You can use {wanted_copy}, from another workstation or a backup. Take its specification too, and afterward "
         "repeat any reconcile, enroll or encrypt-ca-key that it lacks.\n"
-        f"With that copy in the directory COPY, run: ls COPY/store.json && mkdir -p {path} && "
-        f"{format_move([store], store.parent)} && cp -R COPY {path} && chmod -R go-rwx {path}"
+        f"With that copy in the directory COPY, run: {copy}"
     )
     ways = [pull if can_pull else "", set_aside, switch, roll_back and f"{roll_back}, {format_rollback(store)}"]
     return [way for way in ways if way]
@@ -45,7 +49,8 @@ def format_missing_files_hint(store: Path) -> str:
     """Return how to get the files of a change that is in the history. ``git commit -a`` leaves out new files."""
     return (
         "restore the files from a backup; if the store is in Git and they were not committed, go to where the change "
-        f"was built, and run: git add {quote_path(store)} && git commit -m 'Add the new files of the store'"
+        "was built, and run: "
+        + mark_command(f"git add {quote_path(store)} && git commit -m 'Add the new files of the store'")
     )
 
 
@@ -67,7 +72,7 @@ def format_before_rebuild(problem: str, ways: Sequence[str]) -> str:
 def format_host_query(store: Path) -> str:
     """Return how to find out which side the hosts are on."""
     conf = f"{layout.state_dir(store.name)}/bundle/{layout.BUNDLE_CONF}"
-    return f"To see which change a host has, run there: sudo grep '^CHANGE' {conf}"
+    return "To see which change a host has, run there: " + mark_command(f"sudo grep '^CHANGE' {conf}")
 
 
 def format_rollback(store: Path) -> str:

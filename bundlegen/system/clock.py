@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 
 from bundlegen import RELEASE_DATE, __version__
 from bundlegen.errors import UsageError
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp
 
 _MAX_EPOCH = 253402300799  # 9999-12-31T23:59:59Z, the latest time that a certificate can express.
@@ -73,13 +74,13 @@ def issuing_time(*, allow_skew: bool = False) -> datetime:
     if not is_number or int(epoch) > _MAX_EPOCH:
         raise UsageError(
             f"SOURCE_DATE_EPOCH is not a number of seconds since 1970: {epoch[:40]!r}",
-            hint="set it to an integer such as 1763840000, or run: unset SOURCE_DATE_EPOCH",
+            hint="set it to an integer such as 1763840000, or run: " + mark_command("unset SOURCE_DATE_EPOCH"),
         )
     source_date = datetime.fromtimestamp(int(epoch), UTC)
     if not allow_skew and abs(source_date - current_time).total_seconds() > _MAX_SKEW_SECONDS:
         raise UsageError(
             f"SOURCE_DATE_EPOCH is {format_timestamp(source_date)}, but the system clock shows "
             f"{format_timestamp(current_time)}: certificate dates would be off by more than a day",
-            hint="add --source-date if this is intentional; otherwise run: unset SOURCE_DATE_EPOCH",
+            hint="add --source-date if this is intentional; otherwise run: " + mark_command("unset SOURCE_DATE_EPOCH"),
         )
     return source_date

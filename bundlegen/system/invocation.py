@@ -17,6 +17,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from bundlegen.system.prose import mark_command
+
 SPEC: Final = "SPEC"
 """The operand that stands for the user's specification. It prints as it is if the command line names none."""
 DEFAULT_OUTPUT: Final = Path("out")
@@ -97,7 +99,7 @@ class Command:
         return [_disambiguate_path(word) if isinstance(word, Path) else word for word in words]
 
     def __str__(self) -> str:
-        return shlex.join(["bundlegen", *self.arguments])
+        return mark_command(shlex.join(["bundlegen", *self.arguments]))
 
 
 def quote_path(path: Path | str) -> str:

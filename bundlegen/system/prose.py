@@ -6,29 +6,23 @@ how it is shown:
 * A line that starts with a space is a command, and is never changed. :class:`Remark` marks indented prose.
 * A line that starts with a number and a period begins a step, and gets a blank line before it.
 * A line with a gap of two spaces is a row of a table, which breaks between its cells or inside the last one.
-* Any other line is a paragraph. It is wrapped, but never inside a command or between backticks.
+* Any other line is a paragraph. It is wrapped, but never between backticks or inside a marked command.
+
+A command in a paragraph is marked where it is written, with :func:`mark_command`. Nothing else is taken for a command,
+except a pointer to bundlegen's help, because a paragraph can quote the user or another tool.
 """
 
 from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
-COMMAND_NAMES: Final = (
-    "adopt|audit|build|completion|diagnose|diff|downloads|encrypt-ca-key|enroll|extract|help|images|init|inspect|manual"
-    "|packer|payload|plan|reconcile|renew|replace|report|restore|rotate-ca|schema|status|unlock-codes|verify|withdraw"
-)
-"""The words after which ``bundlegen`` is a command, and not the subject of a sentence."""
 STEP_HEADING: Final = re.compile(r"\d+\. (?=\S)")
 
-_PROGRAMS: Final = "bash|cat|chmod|cp|git|journalctl|mkdir|mv|openssl|rm|sh|ssh-keygen|sudo|systemctl|tar|xz|zstd"
-_COMMAND_START: Final = re.compile(
-    rf"(?<!\S)bundlegen (?:--|(?:{COMMAND_NAMES})(?![\w-]))|(?<=: )(?:{_PROGRAMS}) |(?<=\b[Rr]un: )(?!bundlegen )\S"
-)
-_SHELL_TOKEN: Final = re.compile(r"""'[^']*'|"[^"]*"|\s+|\S""")
-_PROSE_AFTER_COMMAND: Final = re.compile(r"(?:and|does|first|has|if|instead|is|needs|or|prints|takes|to|would)\b(?!\S)")
+_HELP_POINTER: Final = re.compile(r"bundlegen (?:help(?: [\w./-]*\w)?|(?:[a-z-]+ )?--(?:help|version))")
+_AND: Final = " && "
 _CODE_SPAN: Final = re.compile(r"`[^`]+`")
 _OPEN_PARENTHESIS: Final = re.compile(r" \((?=(?:[^()]|\([^()]*\))*$)")
 _CELL: Final = re.compile(r" *\S.*?  +")
@@ -37,6 +31,18 @@ _LIST_MARKER: Final = re.compile(r" *(?:\* |\d+\. )?")
 _MIN_CELL_WIDTH: Final = 24
 _GLUE: Final = "\0"
 """Stands for a space at which no line may break. Text that has been sanitized cannot contain it."""
+
+_marked_commands: Final[set[str]] = set()
+
+
+def mark_command(command: str) -> str:
+    """Return ``command`` unchanged, and keep it on one line in any paragraph that this process lays out.
+
+    The mark is not part of the text, because messages also go into JSON and into change records. Marked commands that
+    are joined by ``&&`` count as one.
+    """
+    _marked_commands.add(command)
+    return command
 
 
 class Remark(str):
@@ -83,7 +89,7 @@ def wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> lis
     if _measure(prefix + text) <= width:
         return [prefix + text]
     text = _CODE_SPAN.sub(lambda span: span[0].replace(" ", _GLUE), text)
-    for start, end in list(_find_commands(text)):
+    for start, end in _find_commands(text):
         text = text[:start] + text[start:end].replace(" ", _GLUE) + text[end:]
         if text[end:] == ")" and (opening := _OPEN_PARENTHESIS.search(text, endpos=start)):
             # The closing parenthesis would be copied with the command.
@@ -123,28 +129,17 @@ def _wrap_row(first_cells: str, last_cell: str, width: int) -> list[str]:
     return [first_cells.rstrip(), *wrap_prose(last_cell, width, "    ", "    ")]
 
 
-def _find_commands(text: str) -> Iterator[tuple[int, int]]:
-    """Yield the start and the end of each command in a paragraph."""
-    position = 0
-    while start := _COMMAND_START.search(text, position):
-        position = max(_find_command_end(text, start.start()), start.end())
-        yield start.start(), position
-
-
-def _find_command_end(text: str, start: int) -> int:
-    """Return where the sentence resumes: at punctuation or a common word outside quotes and parentheses."""
-    depth = 0
-    for token in _SHELL_TOKEN.finditer(text, start):
-        depth += {"(": 1, ")": -1}.get(token[0], 0)
-        is_gap = depth == 0 and token[0].isspace()
-        if depth < 0 or (is_gap and _is_sentence_resumed(text[: token.start()], text[token.end() :])):
-            return token.start()
-    return len(text)
-
-
-def _is_sentence_resumed(before: str, after: str) -> bool:
-    has_punctuation = before.endswith((",", ";", ":", ".")) and not before.endswith((" .", "/."))
-    return has_punctuation or bool(_PROSE_AFTER_COMMAND.match(after))
+def _find_commands(text: str) -> list[tuple[int, int]]:
+    """Return the start and the end of each marked command and each pointer to the help in a paragraph."""
+    patterns = [rf"(?<![\w-]){re.escape(command)}(?![\w-])" for command in _marked_commands if command in text]
+    found = [match.span() for pattern in (_HELP_POINTER.pattern, *patterns) for match in re.finditer(pattern, text)]
+    spans: list[tuple[int, int]] = []
+    for start, end in sorted(found):
+        if spans and (start < spans[-1][1] or text[spans[-1][1] : start] == _AND):
+            spans[-1] = (spans[-1][0], max(end, spans[-1][1]))
+        else:
+            spans.append((start, end))
+    return spans
 
 
 def _measure(text: str) -> int:

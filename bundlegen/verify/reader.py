@@ -25,6 +25,7 @@ from bundlegen.spec.canonical import read_executables
 from bundlegen.spec.types import Executable
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.prose import mark_command
 from bundlegen.verify import image_index
 from bundlegen.verify.image_index import ImageIndexEntry
 from bundlegen.verify.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
@@ -53,7 +54,7 @@ class EnrollScriptError(VerificationError):
     def __init__(self, path: Path, script: str, *, has_private_key: bool) -> None:
         super().__init__(
             f"{path} is not a bundle, but the script {script}, which is the same for all hosts",
-            hint=f"to unpack it, run: sh {script} --noexec --target DIR",
+            hint="to unpack it, run: " + mark_command(f"sh {script} --noexec --target DIR"),
         )
         self.script = script
         self.has_private_key = has_private_key

@@ -1,15 +1,45 @@
 """The layout of prose, commands and tables for a terminal."""
 
+import re
+
 import pytest
 
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS
-from bundlegen.system.prose import COMMAND_NAMES, Remark, render_lines, render_message
+from bundlegen.system.invocation import Command
+from bundlegen.system.prose import Remark, mark_command, render_lines, render_message
+from tests.support.builds import ROOT
 
 FILLER = "some words that fill the line"
 
 
-def test_every_command_is_recognized():
-    assert set(COMMAND_NAMES.split("|")) == {*COMMAND_DEFINITIONS, "help"}
+@pytest.mark.parametrize(
+    "quotation",
+    [
+        "(kubelet has failed: mkdir /var/lib/kubelet/pods is on a read-only file system)",
+        "the tool failed to run: exit status 1 after three attempts at the same request",
+        "the reason is: bundlegen renew was postponed until the next window for changes",
+    ],
+)
+def test_quoted_text_that_resembles_a_command_is_wrapped_and_keeps_its_words(quotation):
+    text = f"{FILLER} {quotation}"
+    lines = render_lines([text], 40)
+    assert (" ".join(lines), max(map(len, lines)) <= 40) == (text, True)
+
+
+def test_commands_mark_themselves_and_stay_together_in_a_list():
+    commands = f"{Command('withdraw', 'a.yaml')} && {Command('build', 'a.yaml', '--reason', 'first, and last')}"
+    assert render_lines([f"to correct it, run: {commands}"], 30) == ["to correct it, run:", f"  {commands}"]
+
+
+def test_pointer_to_the_help_stays_whole():
+    assert "bundlegen help a/b-c," in render_lines([f"{FILLER} bundlegen help a/b-c, {FILLER}"], 42)[1]
+
+
+def test_every_command_that_a_message_spells_out_is_marked():
+    """Write a Command, or use mark_command. A terminal could otherwise break the command."""
+    unmarked = re.compile(r"\b[Rr]un(?: there)?: (?!bundlegen (?:can|help|manual|(?:\w+ )?--))[a-z(].*")
+    # A calendar file is not laid out for a terminal.
+    files = (file for file in (ROOT / "bundlegen").rglob("*.py") if file.name != "calendar.py")
+    assert [line for file in files for line in unmarked.findall(file.read_text()) if '"' in line] == []
 
 
 @pytest.mark.parametrize(
@@ -27,7 +57,7 @@ def test_every_command_is_recognized():
 )
 @pytest.mark.parametrize("width", [20, 40, 60])
 def test_command_stays_whole_and_the_prose_around_it_fits(before, command, after, width):
-    text = f"{FILLER} {before} {command}{after}"
+    text = f"{FILLER} {before} {command if '`' in command else mark_command(command)}{after}"
     lines = render_lines([text], width)
     assert " ".join(lines).split() == text.split()
     assert [line.strip().rstrip(",;)") for line in lines if len(line) > width] in ([], [command.rstrip(")")])
@@ -64,7 +94,8 @@ def test_cell_that_is_wider_than_the_terminal_loses_nothing(width):
 
 
 def test_command_on_its_own_line_has_no_parenthesis_of_the_hint():
-    assert render_lines([f"{FILLER} (mode 0755) (then (as root) run: chmod -R go-rwx pki)"], 62) == [
+    command = mark_command("chmod -R go-rwx pki")
+    assert render_lines([f"{FILLER} (mode 0755) (then (as root) run: {command})"], 62) == [
         f"{FILLER} (mode 0755); then (as root) run:",
         "  chmod -R go-rwx pki",
     ]

@@ -14,6 +14,7 @@ from bundlegen.recovery.result import Fetch, RecoveryStep
 from bundlegen.recovery.steps import certificates, host_steps
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
+from bundlegen.system.prose import mark_command
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
 _KUBECTL: Final = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
@@ -93,7 +94,9 @@ def complete_control_planes(runbook: Runbook) -> None:
         install_files(runbook, machine)
         _apply_files(runbook, machine)
         if machine.report is not None and not machine.report.is_kubelet_active:
-            description = "Check that kubelet stays active. If not, fix the error in: journalctl -u kubelet -n 50"
+            description = "Check that kubelet stays active. If not, fix the error in: " + mark_command(
+                "journalctl -u kubelet -n 50"
+            )
             runbook.add_host_step(machine, description, "systemctl is-active kubelet", "active")
     for machine in runbook.control_planes:
         if machine not in initialized and host_steps.needs_bundle(runbook, machine):
@@ -133,7 +136,7 @@ def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:
             runbook.add_manual_step(machine, description, "The check etcd of bundlegen-health passes.")
             api_server.is_unverified = True
     for check in obstacles:
-        restart = "Then run: sudo systemctl restart kubelet"
+        restart = "Then run: " + mark_command("sudo systemctl restart kubelet")
         description = f"Fix what the check {check.name} reports: {check.quotation} {restart}"
         runbook.add_manual_step(machine, description, f"bundlegen-health no longer warns in the check {check.name}.")
         api_server.is_unverified = True

@@ -21,6 +21,7 @@ from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
 from bundlegen.store.formats import is_older_version
+from bundlegen.system.prose import mark_command
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
 _HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED, Condition.STALLED)
@@ -226,7 +227,8 @@ def require_no_withdrawn_change(survey: Survey, member: Member) -> None:
     is_withdrawn = change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure"))
     if is_withdrawn and member.condition is Condition.WAITING:
         raise NoPlanError(
-            f"{member.name} has the withdrawn {change}. To undo it, run there: sudo bash {script} rollback"
+            f"{member.name} has the withdrawn {change}. To undo it, run there: "
+            + mark_command(f"sudo bash {script} rollback")
         )
 
 
