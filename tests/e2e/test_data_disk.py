@@ -72,7 +72,8 @@ def test_leader_moves_to_a_new_disk_although_kubelet_is_restarted_and_the_disk_f
     assert (read_member_id(host), host.exec(identity).stdout) == (member_id, permissions)
     assert host.exec(["findmnt", "-no", "SOURCE", "--target", f"{DATA}/member/wal"]).stdout == f"{device}\n"
     host.exec([HEALTH, "--cluster", "--full-hash"])
-    # In a container, systemd ignores the entries of /etc/fstab that name a label or a path in /dev.
+    # Test hosts mask the generator that reads /etc/fstab. In a container, it ignores labels and paths in /dev.
+    host.exec(["rm", "/etc/systemd/system-generators/systemd-fstab-generator"])
     host.exec(["cp", "--archive", device, "/srv/device"])
     host.write("/etc/fstab", host.read("/etc/fstab").replace("LABEL=etcd", "/srv/device"))
     host.exec(["systemctl", "daemon-reload"])
