@@ -9,6 +9,8 @@ There are three scripts:
 
 Shared files may call only each other, and on a control plane the functions in the files named ``role.sh``.
 
+Each function in ``effects/`` that changes anything gains a first line, which enforces the table of allowed effects.
+
 The scripts contain no host-specific data, so each one is identical in every bundle of a bundlegen version.
 """
 
@@ -18,17 +20,18 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Final
 
-from bundlegen.bundle import conf, restart_effects
+from bundlegen.bundle import conf, effect_gate, effect_table, restart_effects
 from bundlegen.bundle.script_layout import join_with_contents, sort_parts
 from bundlegen.spec import etcd_flags
 from bundlegen.system.resources import list_templates, read_template
 
 GENERATED_TABLES: Final[Mapping[str, Callable[[], str]]] = {
+    effect_gate.TABLE_PART: lambda: effect_gate.render_allowed_effects(effect_table.MEMBER_ROWS),
     "keys": conf.render_conf_shell_table,
     "effects": restart_effects.render_effects_shell_table,
     "gates": etcd_flags.render_feature_gate_table,
 }
-"""The parts that are generated from Python tables: bundle.conf keys, restart effects, and etcd feature gates."""
+"""The parts that are generated from Python tables: allowed effects, bundle.conf keys, restarts and feature gates."""
 
 CALL: Final = 'main "$@"\n'
 """The last line of an installer. All other code is in functions, so a truncated script does nothing."""
@@ -76,14 +79,16 @@ def read_shell_files(directory: str) -> dict[str, str]:
 def load_script_parts() -> Mapping[str, str]:
     """Return the text of every part of the members' install.sh and image.sh, by name and in script order."""
     tables = {name: f"{_SHELLCHECK_DIRECTIVE}{render()}" for name, render in GENERATED_TABLES.items()}
-    parts = read_shell_files("install") | read_shell_files("shared") | tables
+    parts = effect_gate.insert_gates(read_shell_files("install") | read_shell_files("shared")) | tables
     return {name: parts[name] for name in sort_parts(parts)}
 
 
 @cache
 def load_control_plane_parts() -> Mapping[str, str]:
     """Return the text of every part of the control planes' install.sh, by name and in script order."""
-    parts = read_shell_files("control-plane") | read_shell_files("shared")
+    parts = effect_gate.insert_gates(read_shell_files("control-plane") | read_shell_files("shared"))
+    allowed_effects = effect_gate.render_allowed_effects(effect_table.CONTROL_PLANE_ROWS)
+    parts[effect_gate.TABLE_PART] = _SHELLCHECK_DIRECTIVE + allowed_effects
     parts["effects"] = load_script_parts()["effects"]
     parts["keys"] = _SHELLCHECK_DIRECTIVE + conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)
     return {name: parts[name] for name in sort_parts(parts)}

@@ -22,8 +22,8 @@ LAYERS: Final = (
 )
 """The directories in ``templates/install``, ``templates/shared`` and ``templates/control-plane``, from the top down."""
 
-_LEADING_PARTS: Final = ("header.sh", "main.sh", "core/patterns.sh", "keys", "effects", "gates")
-"""The entry point, and then the constants from which those of any later part may be built."""
+_LEADING_PARTS: Final = ("header.sh", "main.sh", "allowed-effects", "core/patterns.sh", "keys", "effects", "gates")
+"""The entry point, what each task may do, and then the constants from which those of any later part may be built."""
 _FIRST_IN_LAYER: Final = ("golden/header.sh", "verbs/install.sh", "operations/tasks.sh", "checks/table.sh")
 _LINE_WIDTH: Final = 120
 

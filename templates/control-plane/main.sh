@@ -6,8 +6,9 @@
 # Arguments:
 #   The command line.
 # Globals:
-#   Sets RUN_STARTED_AT, PAYLOAD_DIR, CONTROL_PLANES and CONTROL_PLANE_ADDRESS.
+#   Sets EFFECT_ROW, RUN_STARTED_AT, PAYLOAD_DIR, CONTROL_PLANES and CONTROL_PLANE_ADDRESS.
 main() {
+  EFFECT_ROW=start
   begin_run
   get_epoch_seconds RUN_STARTED_AT
   PAYLOAD_DIR=$(cd -P -- "${BASH_SOURCE[0]%/*}" && pwd)
@@ -28,12 +29,13 @@ main() {
     at_exit write_step_receipt
   fi
   if verb_requires lock; then
-    settle_pending_edits
+    EFFECT_ROW=resume settle_pending_edits
   fi
   load_host_keys
   cache_api_server_flags
   exclude_edited_kubeadm_file
   locate_kubelet_and_runtime
+  EFFECT_ROW=${VERB/#uninstall/rollback}
   if [[ ${VERB} == rollback ]] && has_only_stopped; then
     cancel_stop
   else

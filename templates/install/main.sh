@@ -4,8 +4,9 @@
 
 # Runs the installer: reads and verifies the bundle, enforces the verb's requirements, and runs the verb.
 # Arguments: the command line.
-# Globals: sets RUN_STARTED_AT and PAYLOAD_DIR.
+# Globals: sets EFFECT_ROW, RUN_STARTED_AT and PAYLOAD_DIR.
 main() {
+  EFFECT_ROW=start
   begin_run
   get_epoch_seconds RUN_STARTED_AT
   PAYLOAD_DIR=$(cd -P -- "${BASH_SOURCE[0]%/*}" && pwd)
@@ -34,6 +35,7 @@ main() {
   load_host_keys
   load_snapshot_checksum
   require_expected_data
+  EFFECT_ROW=${VERB/#uninstall/rollback}
   if is_local_uninstall; then
     uninstall_locally
   else

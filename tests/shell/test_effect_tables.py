@@ -65,6 +65,8 @@ def test_effects_refuse_paths_units_and_processes_that_are_not_theirs():
         "FIRSTBOOT_CONFIG[FOLDER]=; ask remove_firstboot_bundle /data/m1.run": "no",
         "ask control_unit kubelet.service stop": "systemctl yes",
         "ask control_unit containerd.service stop": "no",
+        "ask control_bundlegen_unit bundlegen-health.timer restart": "systemctl yes",
+        "ask control_bundlegen_unit kubelet.service stop": "no",
         "systemctl() { false; }; ask control_unit kubelet.service stop": "no",
         "terminate_etcd_process 100": "kill",
         "terminate_etcd_process 10": "ok",

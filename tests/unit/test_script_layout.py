@@ -18,7 +18,7 @@ def test_contents_give_the_line_of_every_part_in_the_order_of_the_layers(build: 
     script = build().decode()
     rows = ROW.findall(script.partition("\n# main.sh: ")[0])
     lines = enumerate(script.split("\n"), start=1)
-    starts = ((number, re.match(r"# (\S+\.sh|keys|effects|gates): ", line)) for number, line in lines)
+    starts = ((number, re.match(r"# (\S+\.sh|allowed-effects|keys|effects|gates): ", line)) for number, line in lines)
     assert rows == [(str(number), match[1]) for number, match in starts if match]
     names = [name for _, name in rows if "/" in name and name != "core/patterns.sh"]
     layers = [layer for layer, _ in groupby(name.partition("/")[0] for name in names)]

@@ -5,20 +5,20 @@
 # Globals:
 #   Sets IS_UPDATE.
 do_install() {
-  recover_interrupted_run
+  EFFECT_ROW=resume recover_interrupted_run
   # A rollback may have replaced an installed key.
   load_host_keys
   select_task
   if [[ ${TASK} == switch ]]; then
-    switch_api_server
+    EFFECT_ROW=switch switch_api_server
     return 0
   elif is_moving_in && is_switch_unfinished && is_move_in_installed; then
-    finish_switch
+    EFFECT_ROW=switch finish_switch
     return 0
   fi
   collect_desired_files ''
   if ! has_missing_files; then
-    repair_image_store
+    EFFECT_ROW=repair repair_image_store
     start_containerd
     import_images
     record_written_files

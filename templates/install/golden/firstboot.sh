@@ -22,7 +22,8 @@ do_firstboot() {
   unmount_medium
   log_info "First-boot setup is complete."
   if has_command systemctl; then
-    control_unit "${unit}" disable || warn "${unit} could not be disabled; it will do nothing at the next boot"
+    control_bundlegen_unit "${unit}" disable \
+      || warn "${unit} could not be disabled; it will do nothing at the next boot"
   fi
 }
 

@@ -57,6 +57,18 @@ select_task() {
   TASK=$(decide_task "${TASK}" "${member}" "${version}" "${quorum}")
 }
 
+# Selects the row of ALLOWED_EFFECTS for the steps of the task. Call select_task first.
+# Globals: sets EFFECT_ROW.
+select_task_effects() {
+  if [[ ${IS_REVIVING} == yes && ${TASK} == @(configure|upgrade) ]]; then
+    EFFECT_ROW=revive
+  elif [[ ${TASK} == renew && -n ${CONF[REMOVES]} ]]; then
+    EFFECT_ROW=remove-lost
+  else
+    EFFECT_ROW=${TASK}
+  fi
+}
+
 # Classifies the member on this host for decide_task. Call derive_task_from_bundle first.
 # Arguments: result variable.
 classify_member_for_task() {

@@ -40,13 +40,14 @@ start_bundlegen_units() {
   is_live_system || return 0
   # The unit acts when it is stopped, so it must be active. Its start may have to wait for the network.
   if [[ -f /etc/systemd/system/${SHUTDOWN_UNIT} ]] \
-    && ! control_unit "${SHUTDOWN_UNIT}" enable --now --no-block --no-reload; then
+    && ! control_bundlegen_unit "${SHUTDOWN_UNIT}" enable --now --no-block --no-reload; then
     warn "cannot start ${SHUTDOWN_UNIT}, so a shutdown of this host may cost a leader election" \
       "Enable it: systemctl enable --now ${SHUTDOWN_UNIT}"
   fi
   apply_timer_settings
   [[ -n ${schedule} ]] || return 0
-  if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
+  if ! control_bundlegen_unit "${SNAPSHOT_TIMER}" enable --now \
+    || ! control_bundlegen_unit "${SNAPSHOT_TIMER}" restart; then
     warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
       "Check the timer: systemctl status ${SNAPSHOT_TIMER}"
   fi

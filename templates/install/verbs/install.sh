@@ -4,28 +4,31 @@
 # Implements `install`: applies the bundle to this host in a transaction, which is rolled back on failure. The tables in
 # operations/tasks.sh list the checks and the steps of each task.
 do_install() {
+  local EFFECT_ROW=install
   local required_health=waiting
   # `firstboot` also calls this function, and does not hold the lock yet.
   take_lock
   finish_interrupted_run
   select_task
   if [[ ${TASK} == leave ]]; then
-    remove_this_member
+    EFFECT_ROW=leave remove_this_member
     return 0
   fi
   # A second run of the bundle is a repair, which reads everything.
   if [[ ${TASK} == restore ]] && ! is_change_complete; then
     load_prepared_checksums
   fi
-  repair_member_image_store
+  EFFECT_ROW=repair repair_member_image_store
   if is_already_installed; then
-    reimport_missing_images
+    EFFECT_ROW=repair reimport_missing_images
     report_existing_install
     return 0
   fi
 
   begin_phase preflight
   require_preflight_pass
+  # The preflight can still change the task.
+  select_task_effects
   stage_restored_data
   if ! has_task_property no-restart; then
     keep_open_database
@@ -89,6 +92,7 @@ run_task_steps() {
 # install.
 # Globals: sets JOURNAL_DIR in the second case.
 finish_interrupted_run() {
+  local EFFECT_ROW=resume
   local journal_dir=${HOST_STATE_DIR}/transaction
   if find_pending_rollback; then
     # The subshell keeps the effects of that rollback out of this run's receipt.

@@ -5,6 +5,7 @@ readonly CURRENT_DATA_ATTEMPTS=5 # How often to ask the member for a read, becau
 
 # Takes a snapshot into the backup directory.
 take_scheduled_snapshot() {
+  local EFFECT_ROW=scheduled-snapshot
   require_target_host
   [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
   if [[ -z ${CONF[BACKUP_DIR]} ]]; then

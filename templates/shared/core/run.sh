@@ -114,6 +114,8 @@ on_exit() {
   trap '' HUP INT TERM
   trap - ERR
   set +e
+  # From here on, the run only undoes its changes, cleans up and records its result.
+  EFFECT_ROW=rollback
   if [[ ${TRANSACTION_STATE} == open ]]; then
     "${ROLLBACK_HANDLER}"
     status=${EXIT_FAILED}

@@ -60,6 +60,7 @@ record_verdict() {
 # Arguments: check names.
 # Globals: sets CURRENT_CHECK.
 run_checks() {
+  local EFFECT_ROW=checks
   for CURRENT_CHECK in "$@"; do
     "check_${CURRENT_CHECK//-/_}"
     pass_check_by_default "${CURRENT_CHECK}" ''

@@ -25,6 +25,15 @@ create_directory() {
   restore_selinux_labels "${path}"
 }
 
+# Exits if the file at the given path is a binary or needs a restart, and the current task may not change such files.
+# They include the Pod manifest, whose replacement or removal stops etcd.
+require_effect_of_file() {
+  local path=$1
+  if is_binary_path "${path}" || ! has_restart_effect none "${path}"; then
+    require_effect configuration
+  fi
+}
+
 # Installs files, after backing up their previous versions in the open journal.
 # All files are staged and flushed to disk first; then each one is renamed into place atomically.
 # Arguments: four per file: the destination path; the mode; the owner as USER:GROUP; the source file.
@@ -38,6 +47,7 @@ write_files() {
       log_refused_effect "write '${path}', which is not an allowed destination"
       return 1
     fi
+    require_effect_of_file "${path}"
     paths+=("${path}")
     create_directory "${path%/*}"
     # Staged files are hidden, because kubelet ignores hidden files in its manifest directory.
@@ -86,6 +96,7 @@ remove_files() {
       log_refused_effect "remove '${path}', which is not an allowed destination"
       return 1
     fi
+    require_effect_of_file "${path}"
   done
   disable_units "$@"
   back_up_files "$@"

@@ -3,19 +3,36 @@
 
 readonly SHUTDOWN_UNIT=bundlegen-shutdown.service
 
-# Runs systemctl on kubelet.service, a bundlegen unit, or the containerd of a bundle. Any other unit is refused.
+# Runs systemctl on kubelet.service, or on the containerd of a bundle. Any other unit is refused.
 # Arguments: the unit; the systemctl command and its options.
 # Returns: 1 if the unit is refused or systemctl fails.
 control_unit() {
   local unit=$1 runtime_unit=kubelet.service
-  shift
   if has_managed_binaries; then
     runtime_unit=containerd.service
   fi
-  if [[ ${unit} != @(kubelet.service|"${runtime_unit}"|bundlegen-+([a-z]).@(service|timer)) ]]; then
+  if [[ ${unit} != @(kubelet.service|"${runtime_unit}") ]]; then
     log_refused_effect "control the systemd unit '${unit}'"
     return 1
   fi
+  run_systemctl "$@"
+}
+
+# Works like control_unit, for the services and timers of bundlegen.
+control_bundlegen_unit() {
+  local unit=$1
+  if [[ ${unit} != bundlegen-+([a-z]).@(service|timer) ]]; then
+    log_refused_effect "control the systemd unit '${unit}'"
+    return 1
+  fi
+  run_systemctl "$@"
+}
+
+# Runs systemctl on a unit that the caller has checked, and records that for the receipt.
+# Arguments: the same as for control_unit.
+run_systemctl() {
+  local unit=$1
+  shift
   systemctl "$@" "${unit}" > /dev/null 2>&1 || return 1
   # systemctl does not flush the symbolic links that it creates or removes.
   if [[ $1 == @(enable|disable) ]]; then
@@ -49,7 +66,7 @@ apply_timer_settings() {
       '# Disabled by '*'.timer in the specification.') action=disable ;;
       *) continue ;;
     esac
-    if ! control_unit "${timer}" "${action}" --now; then
+    if ! control_bundlegen_unit "${timer}" "${action}" --now; then
       warn "cannot ${action} ${timer}" "Run: systemctl ${action} --now ${timer}"
     fi
   done
@@ -60,7 +77,7 @@ disable_units() {
   local path
   for path in "$@"; do
     if is_live_system && [[ ${path} == /etc/systemd/system/@(*.timer|"${SHUTDOWN_UNIT}") ]]; then
-      control_unit "${path##*/}" disable --now || true
+      control_bundlegen_unit "${path##*/}" disable --now || true
     fi
   done
 }

@@ -67,6 +67,7 @@ finish_pending_rollback() {
 #   journals; the directories of the journals.
 # Globals: ROLLED_BACK_CHANGES, ROLLBACK_HEALTH_ERROR
 run_rollback() {
+  local EFFECT_ROW=rollback
   local outcome=$1 nothing_to_do_message=$2 exit_code=0
   shift 2
   if (($# == 0)); then
@@ -176,6 +177,7 @@ save_edited_files() {
 # Rolls back the journals in the given directories, and deletes them if that succeeds.
 # Returns: 1 if a step fails.
 roll_back_and_discard_journals() {
+  local EFFECT_ROW=rollback
   local dir fields
   local -a remaining_dirs=()
   for dir in "$@"; do
