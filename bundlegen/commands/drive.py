@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from bundlegen.record.bundle_commands import format_bundle_command
+from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit
 from bundlegen.record.visit import MOUNT_POINT as MOUNT_POINT
 from bundlegen.system.invocation import quote_path
@@ -13,7 +13,7 @@ from bundlegen.system.invocation import quote_path
 COPY_DESCRIPTION: Final = "Copy it to a USB drive."
 WITH_VERIFIER: Final = "On a host that has bundlegen-apply:"
 WITHOUT_VERIFIER: Final = "On a new or reinstalled machine, or if bundlegen-apply does not work:"
-CHECKSUM_NOTE: Final = "Take the checksum from this screen, never from the drive."
+CHECKSUM_NOTE: Final = "Take the checksum from this screen, never from the drive. No output means that it is wrong."
 TYPED_DIGITS: Final = 32
 """How much of a SHA-256 checksum the operator types. Forging a file that matches 128 bits is infeasible."""
 
@@ -28,23 +28,22 @@ def list_copy_lines(directory: Path, drive_directory: str) -> list[str]:
     return [DRIVE_NOTE, f"  {format_copy_command(directory, drive_directory)}"]
 
 
-def format_checked_visit(script: str, drive_directory: str, checksum: str, arguments: str) -> str:
-    """Return the line that runs a script on a machine that knows no signer, if it has the checksum that was typed.
+def list_checked_visits(script: str, drive_directory: str, checksum: str, arguments: str) -> list[str]:
+    """Return the lines that run a script on a machine that knows no signer, if it has the checksum that was typed.
 
-    The checksum is compared with a local copy, because a drive can return other bytes when it is read again.
+    The checksum is compared with a local copy, because a drive can return other bytes when it is read again. The
+    comparison and the run share a line, so that pasting both lines cannot run a file with another checksum.
     """
     copy = _name_local_copy(script)
-    commands = (
+    return [
         f"sudo cat {drive_directory}/{script} > {copy}",
-        f"(sha256sum {copy} | grep {checksum[:TYPED_DIGITS]} || ! echo wrong checksum)",
-        format_local_visit(script, arguments),
-    )
-    return " && ".join(commands)
+        f"sha256sum {copy} | grep {checksum[:TYPED_DIGITS]} && {format_local_visit(script, arguments)}",
+    ]
 
 
 def format_local_visit(script: str, arguments: str) -> str:
-    """Return the line that runs the copy of a script that :func:`format_checked_visit` has verified."""
-    return f"sudo sh {_name_local_copy(script)} -- {arguments}"
+    """Return the line that runs the copy of a script that :func:`list_checked_visits` has verified."""
+    return f"sudo sh {_name_local_copy(script)} {arguments}"
 
 
 def _name_local_copy(script: str) -> str:
@@ -52,7 +51,7 @@ def _name_local_copy(script: str) -> str:
 
 
 def list_script_lines(
-    script: str, drive_directory: str, checksum: str, *, needs_proof: bool, can_be_applied: bool
+    script: str, drive_directory: str, checksum: str, *, needs_proof: bool, can_be_applied: bool, is_short: bool
 ) -> list[str]:
     """Return the lines that tell how to run ``enroll.run`` or ``report.run``, and leave its result on the drive.
 
@@ -62,10 +61,12 @@ def list_script_lines(
         checksum: Its SHA-256.
         needs_proof: Whether the site requires signatures, and so does not trust the drive.
         can_be_applied: Whether the script is signed, and some hosts may know the signer.
+        is_short: Whether those hosts have the short command.
     """
-    visit = format_visit(format_bundle_command(script, has_verifier=needs_proof), drive_directory, writes_back=True)
+    command = format_bundle_command(script, has_verifier=needs_proof)
     if not needs_proof:
-        return [f"  {visit}"]
-    checked_visit = format_checked_visit(script, drive_directory, checksum, f"--output {drive_directory}")
+        return [f"  {format_visit(command, drive_directory, writes_back=True)}"]
+    visit = format_visit(format_directory_command() if is_short else command, drive_directory, writes_back=True)
     lines = [WITH_VERIFIER, f"  {visit}", WITHOUT_VERIFIER] if can_be_applied else []
-    return [*lines, f"  {checked_visit}", CHECKSUM_NOTE]
+    checked_visits = list_checked_visits(script, drive_directory, checksum, MOUNT_POINT)
+    return [*lines, *(f"  {line}" for line in checked_visits), CHECKSUM_NOTE]

@@ -30,6 +30,7 @@ from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.payload import StoredArchive
+from bundlegen.store.short_command import have_all_short_command
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -43,6 +44,7 @@ _STATE_DESCRIPTIONS: Final = {
     "enrolled": "enrolled, no certificates yet",
     "certified": "has certificates",
 }
+_REPLACEMENT_NOTE: Final = "A machine that does not have its address yet asks which host it will be."
 
 
 class EnrollHostOutput(TypedDict):
@@ -116,7 +118,7 @@ def run(arguments: Arguments, console: Console) -> int:
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
         can_be_applied = is_signed and _may_have_verifier(history, directory.parent)
-        steps = _list_enrollment_steps(cluster, missing, directory, checksum, can_be_applied=can_be_applied)
+        steps = _list_enrollment_steps(cluster, missing, directory, checksum, history, can_be_applied=can_be_applied)
         console.print_summary([_format_hosts(hosts), "", *steps])
         console.print_closing(f"{layout.ENROLL_SCRIPT} is ready in {directory}.")
     return EXIT_OK
@@ -189,7 +191,13 @@ def _may_have_verifier(history: History, cluster_output: Path) -> bool:
 
 
 def _list_enrollment_steps(
-    cluster: Cluster, hosts: Sequence[AnyHostSpec], directory: Path, checksum: str, *, can_be_applied: bool
+    cluster: Cluster,
+    hosts: Sequence[AnyHostSpec],
+    directory: Path,
+    checksum: str,
+    history: History,
+    *,
+    can_be_applied: bool,
 ) -> list[str]:
     """Return the steps that enroll ``hosts``. Every indented line is a command."""
     drive = name_drive_directory(cluster.name, layout.ENROLL_DIR)
@@ -203,8 +211,14 @@ def _list_enrollment_steps(
         "",
         f"2. Run it on {targets}, and write down the key fingerprint that it prints.",
         *list_script_lines(
-            layout.ENROLL_SCRIPT, drive, checksum, needs_proof=cluster.trust is not None, can_be_applied=can_be_applied
+            layout.ENROLL_SCRIPT,
+            drive,
+            checksum,
+            needs_proof=cluster.trust is not None,
+            can_be_applied=can_be_applied,
+            is_short=have_all_short_command(history),
         ),
+        *([_REPLACEMENT_NOTE] if history.latest else []),
         "It also checks the host. Fix any failed check while you are there.",
         _describe_ports(cluster),
         "",

@@ -14,7 +14,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.commands import drive
-from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_command
+from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_command, format_directory_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
 from bundlegen.recovery.result import HOST_DIR, FileRun, Place, RecoveryStep, Target
 from bundlegen.system.invocation import Command, quote_path
@@ -23,7 +23,7 @@ from bundlegen.system.prose import Remark
 _CHECKSUM: Final = "CHECKSUM"
 _CHECKSUM_NOTE: Final = (
     f"{_CHECKSUM} stands for the first {drive.TYPED_DIGITS} digits of the SHA-256 that bundlegen report has printed. "
-    "Never take it from the drive."
+    "Never take it from the drive. No output means that it is wrong."
 )
 _REPORT_DESCRIPTION: Final = (
     "Write a report. If a machine is gone, skip it, and add --lost HOST to the last command. If it has neither its "
@@ -154,7 +154,10 @@ class _Drive:
         if step.run is None:
             names = (path.name for path in (*step.files, *(item.destination for item in step.fetch)))
             uses_working_directory = any(f" {name}" in step.command for name in names)
-            yield format_visit(step.command, HOST_DIR if uses_working_directory else "")
+            command = step.command
+            if step.has_short_command:
+                command = command.replace(f"bash {layout.installed_script_path(self._cluster)}", layout.APPLY_COMMAND)
+            yield format_visit(command, HOST_DIR if uses_working_directory else "")
             return
         condition, _, end = step.command.partition(step.run.command)
         for line in self._format_run(step, step.run):
@@ -167,18 +170,19 @@ class _Drive:
             self._receipt_dirs[step.target] = directory
         elif run.leaves_receipt:
             self._receipt_dirs.pop(step.target, None)
-        if not run.is_script:
-            yield format_visit(run.command, directory, writes_back=run.writes_back)
-            return
-        command = format_bundle_command(run.file.name, run.arguments, has_verifier=run.proof != "none")
+        command = run.command
+        if step.has_short_command and run.proof in ("signature", "either"):
+            command = format_directory_command(run.arguments)
+        elif run.is_script:
+            command = format_bundle_command(run.file.name, run.arguments, has_verifier=run.proof != "none")
         visit = format_visit(command, directory, writes_back=run.writes_back)
-        if run.proof in ("none", "signature"):
+        if not run.is_script or run.proof in ("none", "signature"):
             yield visit
             return
         if run.proof == "either":
             yield from (Remark(drive.WITH_VERIFIER), visit, Remark(drive.WITHOUT_VERIFIER))
         # The local copy of the script finds nothing next to itself.
-        words = [run.arguments, f"--output {directory}" if run.writes_back else ""]
+        words = [run.arguments, drive.MOUNT_POINT if run.writes_back else ""]
         words += [f"--payload {directory}/{path.name}" for path in step.files if path.name == layout.PAYLOAD_FILE]
         arguments = " ".join(filter(None, words))
         if step.target in self._checked_machines:
@@ -186,7 +190,8 @@ class _Drive:
             return
         if run.proof == "checksum":
             self._checked_machines.add(step.target)
-        yield from (drive.format_checked_visit(run.file.name, directory, _CHECKSUM, arguments), Remark(_CHECKSUM_NOTE))
+        yield from drive.list_checked_visits(run.file.name, directory, _CHECKSUM, arguments)
+        yield Remark(_CHECKSUM_NOTE)
 
     def _collect_files(self, step: RecoveryStep) -> Iterator[str]:
         """Yield the commands that put the results of a step on the drive, unless it leaves them there by itself."""

@@ -49,6 +49,7 @@ class Enrollment(JsonModel):
         pattern=r"^([0-9a-f]{64})?$",
         description="the checksum of the signer and the keys with which a new host verifies bundles, or empty",
     )
+    has_short_command: bool = Field(default=False, description="whether its bundlegen-apply accepts a directory")
     offered_keys: tuple[HostKey, ...] = Field(alias="keys", max_length=16)
 
 
@@ -60,6 +61,7 @@ class EnrolledHost(NamedTuple):
     public_keys: KeySet
     is_new: bool = True
     verifier: str = ""
+    has_short_command: bool = False
 
 
 def read_enrollments(paths: Sequence[Path]) -> tuple[list[HostFile], list[UnusedFile]]:
@@ -118,7 +120,11 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[HostFile]) -
         _raise_problems(_find_reused_keys([offer for offer in results if offer.is_new], KnownKeys(store.path, history)))
         entries = [
             HostKeysEntry(
-                host=result.host, time=clock.now(), public_keys=dict(result.public_keys), verifier=result.verifier
+                host=result.host,
+                time=clock.now(),
+                public_keys=dict(result.public_keys),
+                verifier=result.verifier,
+                has_short_command=result.has_short_command,
             )
             for result in results
             if result.is_new
@@ -184,8 +190,9 @@ def _validate_file(file: HostFile, cluster: Cluster, hosts: dict[str, AnyHostSpe
     )
     try:
         offer = [OfferedKey(key.name, key.public_key, key.proof) for key in enrollment.offered_keys]
+        keys = host_keys.validate_offer(subject, offer)
         return EnrolledHost(
-            host.name, file.name, host_keys.validate_offer(subject, offer), verifier=enrollment.verifier
+            host.name, file.name, keys, verifier=enrollment.verifier, has_short_command=enrollment.has_short_command
         )
     except OfferError as error:
         hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: {Command('enroll', SPEC)}"

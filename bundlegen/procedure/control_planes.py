@@ -13,7 +13,7 @@ from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
 from bundlegen.procedure import address_change
 from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
-from bundlegen.procedure.steps import StepOptions, do_on_hosts, expect_line, run_bundles
+from bundlegen.procedure.steps import StepOptions, do_on_hosts, expect_line, format_verb_command, run_bundles
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Step, StepKind
 
@@ -79,13 +79,8 @@ def _run_after_install(
     """Return a step that runs a verb through each host's bundle, next to which it can leave its receipt."""
     if change.next_signer and any(field.startswith("trust") for field in change.edited_fields):
         # The hosts may no longer accept the key that has signed these bundles.
-        return do_on_hosts(hosts, description, format_installed_command(change.cluster, *words), **options)
+        return do_on_hosts(hosts, description, lambda host: format_verb_command(change, host, *words), **options)
     return run_bundles(change, hosts, description, *words, is_installed=True, **options)
-
-
-def format_installed_command(cluster: str, *words: str) -> str:
-    """Return the command that runs the copy of the installer on a host."""
-    return " ".join(("bash", layout.installed_script_path(cluster), *words))
 
 
 def _link_running_hosts(change: Outline) -> list[Step]:
@@ -130,8 +125,10 @@ def finish_rollback(change: Outline) -> list[Step]:
 def _load_previous_ca(change: Outline) -> list[Step]:
     """Return the step that a bundle's rollback cannot do, because the members still had the new CA at that time."""
     hosts = [host for host in change.control_plane_hosts if host.after and change.ca_round == "now"]
-    command = format_installed_command(change.cluster, "link")
-    return do_on_hosts(hosts, "Make the API servers load the previous CA.", command, kind="restart-api-server")
+    description = "Make the API servers load the previous CA."
+    return do_on_hosts(
+        hosts, description, lambda host: format_verb_command(change, host, "link"), kind="restart-api-server"
+    )
 
 
 def _reapply_previous_config(change: Outline) -> list[Step]:
@@ -141,8 +138,13 @@ def _reapply_previous_config(change: Outline) -> list[Step]:
         f"`{layout.state_dir(change.cluster)}/previous`."
     )
     description = "Then apply the previous Kubernetes settings."
-    command = format_installed_command(change.cluster, "apply-config")
-    return do_on_hosts(_list_reconfigured_hosts(change), description, command, kind="apply-config", note=note)
+    return do_on_hosts(
+        _list_reconfigured_hosts(change),
+        description,
+        lambda host: format_verb_command(change, host, "apply-config"),
+        kind="apply-config",
+        note=note,
+    )
 
 
 def _list_reconfigured_hosts(change: Outline) -> list[BundleHost]:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from bundlegen import layout
 from bundlegen.procedure.control_planes import finish_rollback
-from bundlegen.procedure.outline import Outline
-from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_on_hosts, run_bundles
+from bundlegen.procedure.outline import BundleHost, Outline
+from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_on_hosts, format_verb_command, run_bundles
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import Step
 
@@ -22,7 +21,6 @@ def roll_back_with_bundles(change: Outline) -> list[Step]:
 
 def roll_back(change: Outline) -> list[Step]:
     """Return :func:`roll_back_with_bundles`, and the alternative for a change that does not alter the membership."""
-    command = f"bash {layout.installed_script_path(change.cluster)} rollback"
     notes = {
         "To review the effects first, omit `--yes`."
         if host.after
@@ -34,10 +32,15 @@ def roll_back(change: Outline) -> list[Step]:
         *do_on_hosts(
             change.hosts[::-1],
             "If you no longer have a bundle, use the copy of the installer on its host instead.",
-            lambda host: f"{command} --to {host.after} --yes" if host.after else command,
+            lambda host: _format_installed_rollback(change, host),
             kind="roll-back-without-bundle",
             note=" ".join(sorted(notes)),
             expected_output=(WILDCARD, ROLLED_BACK_LINE),
         ),
         *finish_rollback(change),
     ]
+
+
+def _format_installed_rollback(change: Outline, host: BundleHost) -> str:
+    options = ("--to", host.after, "--yes") if host.after else ()
+    return format_verb_command(change, host, "rollback", *options)

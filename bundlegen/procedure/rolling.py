@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from bundlegen import layout
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight
@@ -13,6 +12,7 @@ from bundlegen.procedure.rollback import roll_back, roll_back_with_bundles
 from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, do_on_hosts, make_optional, run_bundles, wait_for_members
 from bundlegen.procedure.way_back import roll_back_upgrade
 from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.record.formatting import quorum_size
 from bundlegen.record.procedure import Procedure, Step
 
@@ -22,9 +22,14 @@ _ROTATION_OPTIONS: Final = {"2": ("--control-planes-ready",), "now": ("--accept-
 """The option with which the operator confirms a round of a CA rotation on each member."""
 
 
-def format_stop_command(cluster: str) -> str:
+def format_stop_command(cluster: str, *, is_short: bool = False) -> str:
     """Return the command that stops a member on its host, unless the cluster cannot spare it."""
-    return f"bash {layout.state_dir(cluster)}/bundle/{layout.INSTALLER} stop --local"
+    return format_installed_command(cluster, "stop", "--local", is_short=is_short)
+
+
+def _format_old_machine_stop(change: Outline) -> str:
+    """Return the line that stops the first member of the change on the machine that has been installed so far."""
+    return f"sudo {format_stop_command(change.cluster, is_short=change.member_hosts[0].has_short_command)}"
 
 
 def list_create_steps(change: Outline) -> Procedure:
@@ -79,7 +84,7 @@ def list_renew_steps(change: Outline) -> Procedure:
     if len(change.member_hosts) == 1:
         note = (
             "Nothing restarts. If a new machine takes over the host's address and data disk, first stop the member "
-            f"with `sudo {format_stop_command(change.cluster)}` and switch the old machine off. The bundle then "
+            f"with `{_format_old_machine_stop(change)}` and switch the old machine off. The bundle then "
             "starts the member on the new machine."
         )
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
@@ -160,9 +165,10 @@ def list_replace_steps(change: Outline) -> Procedure:
         f"Make sure that the old member on {replaced.name} is lost or stopped.",
         kind="confirm",
         stops_member=True,
-        note=f"If it is running, stop it with `sudo {format_stop_command(change.cluster)}`, which refuses if the "
-        "cluster cannot spare it. If a new machine takes its place, then switch the old one off for good. If it is "
-        "down only because its disk is not mounted, mount the disk and do not run this change.",
+        note=f"Do this in the change window. If it is running, stop it with `{_format_old_machine_stop(change)}`, "
+        "which refuses if the cluster cannot spare it. If a new machine takes its place, then switch the old one off "
+        "for good, and give the new one its address. If the member is down only because its disk is not mounted, "
+        "mount the disk and do not run this change.",
     )
     steps = [
         *run_bundles(change, [replaced], "Replace the member, which copies any data that it lacks from the others."),

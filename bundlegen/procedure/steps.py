@@ -14,7 +14,7 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.record.blocks import WILDCARD
-from bundlegen.record.bundle_commands import SIGNED_RUNNER
+from bundlegen.record.bundle_commands import SIGNED_RUNNER, format_directory_command, format_installed_command
 from bundlegen.record.procedure import Action, Step, StepKind, StepPlace
 
 PREFLIGHT_PASSED_LINE: Final = "This host is ready for this bundle. Nothing was changed."
@@ -96,14 +96,27 @@ def run_bundles(
     words = " ".join(arguments if verb == "install" else (verb, *arguments))
     actions = []
     for host in hosts:
-        runner = _select_runner(change, host, is_installed=is_installed)
-        command = f"{runner} {host.bundle} -- {words}" if words else f"{runner} {host.bundle}"
+        command = _format_run(change, host, words, is_installed=is_installed)
         actions.append(Action(host=host.name, address=host.address, command=command, fetch_files=fetch_files))
     last_line = {"install": INSTALLED_LINE, "preflight": PREFLIGHT_PASSED_LINE, "rollback": ROLLED_BACK_LINE}.get(verb)
     options.setdefault("kind", "bundle")
     options.setdefault("expected_output", (WILDCARD, last_line) if last_line else ())
     steps = do_actions(actions, description, **options)
     return [step.model_copy(update={"bundle_verb": verb, "bundle_options": arguments}) for step in steps]
+
+
+def _format_run(change: Outline, host: BundleHost, words: str, *, is_installed: bool) -> str:
+    """Return the command that runs a host's bundle with the verb and options in ``words``."""
+    # A rollback may be run on a host that does not have this change, so the earlier command counts too.
+    if change.keeps_short_command(host) if is_installed else change.has_short_command(host):
+        return format_directory_command(words)
+    runner = _select_runner(change, host, is_installed=is_installed)
+    return f"{runner} {host.bundle} -- {words}" if words else f"{runner} {host.bundle}"
+
+
+def format_verb_command(change: Outline, host: BundleHost, *words: str) -> str:
+    """Return the command that runs a verb of the installer's copy on a host, with or without this change."""
+    return format_installed_command(change.cluster, *words, is_short=change.keeps_short_command(host))
 
 
 def _select_runner(change: Outline, host: BundleHost, *, is_installed: bool) -> str:

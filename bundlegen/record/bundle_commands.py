@@ -18,6 +18,8 @@ from bundlegen.spec.signers import SIGNATURE_NAMESPACE, has_signer
 
 WRITE_BACK_OPTION: Final = "--write-back"
 """The installer's option that leaves the results of a run next to the file that started it."""
+DIRECTORY_COMMAND: Final = f"{layout.APPLY_COMMAND} ."
+"""The command that verifies and runs the host's file in the working directory, and leaves its results there."""
 SIGNERS_FILE: Final = "/root/allowed_signers"
 """The trusted keys on a host without the apply command. A file next to the bundle could be replaced along with it."""
 SIGNED_RUNNER: Final = "/root/run-signed"
@@ -42,6 +44,22 @@ def format_bundle_command(bundle: str, arguments: str = "", *, signer: str = "",
     if not signer:
         return f"sh {bundle}{suffix}"
     return f"{_format_signature_command(signer)} && {format_checksum_command([bundle])} && sh {bundle}{suffix}"
+
+
+def format_directory_command(arguments: str = "") -> str:
+    """Return the short form of :func:`format_bundle_command`, which is the same for all hosts."""
+    return f"{DIRECTORY_COMMAND} {arguments}".rstrip()
+
+
+def format_installed_command(cluster: str, *words: str, is_short: bool) -> str:
+    """Return the command that runs a verb of the installer's copy on a host.
+
+    Args:
+        cluster: The name of the cluster.
+        *words: The verb and its options.
+        is_short: Whether the host is known to have an apply command of 0.10 or later.
+    """
+    return " ".join((layout.APPLY_COMMAND if is_short else f"bash {layout.installed_script_path(cluster)}", *words))
 
 
 def _format_signature_command(signer: str) -> str:

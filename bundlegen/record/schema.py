@@ -207,6 +207,12 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     has_enrolled_verifier: bool = Field(
         default=False, description="whether the enrollment that this change uses shows that the host can verify it"
     )
+    has_short_command: bool = Field(
+        default=False, description="whether the installed host is known to have a bundlegen-apply of 0.10 or later"
+    )
+    has_enrolled_short_command: bool = Field(
+        default=False, description="whether the enrollment that this change uses shows such a bundlegen-apply"
+    )
     earlier_installers: tuple[Annotated[str, Field(pattern=r"^[0-9A-Za-z.+-]+$")], ...] = Field(
         default=(), description="the versions of bundlegen whose installer the host may have; empty before 0.9"
     )

@@ -12,7 +12,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.record.blocks import WILDCARD
-from bundlegen.record.bundle_commands import WRITE_BACK_OPTION
+from bundlegen.record.bundle_commands import DIRECTORY_COMMAND, WRITE_BACK_OPTION
 from bundlegen.record.procedure import Step
 from bundlegen.record.step_kinds import STEP_KINDS
 
@@ -39,10 +39,14 @@ def format_visit(command: str, directory: str = "", *, writes_back: bool = False
         directory: The directory on the drive, if the command uses the files in its working directory.
         writes_back: Whether the command ends with the run of a file that is to leave its results on the drive.
     """
-    if writes_back:
+    names_directory = f"{command} ".startswith(f"{DIRECTORY_COMMAND} ")
+    if writes_back and not names_directory:
         command += f" {WRITE_BACK_OPTION}" if " -- " in command else f" -- {WRITE_BACK_OPTION}"
     words = command.split(" ")
-    if directory and words[0] in ("sh", layout.APPLY_COMMAND) and words[1].endswith(layout.BUNDLE_SUFFIX):
+    if directory and names_directory:
+        arguments = (f"{directory}/{word}" if _is_carried_file(word) else word for word in words[2:])
+        command = " ".join((layout.APPLY_COMMAND, directory, *arguments))
+    elif directory and words[0] in ("sh", layout.APPLY_COMMAND) and words[1].endswith(layout.BUNDLE_SUFFIX):
         command = " ".join(f"{directory}/{word}" if _is_carried_file(word) else word for word in words)
     elif directory:
         command = f"cd {directory} && {command}"

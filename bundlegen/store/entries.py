@@ -41,6 +41,7 @@ _IGNORABLE_FIELDS: Final = (
     "furtherSteps",
     "supersedes",
     "snapshotSummary",
+    "hasShortCommand",
 )
 """The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
@@ -379,6 +380,7 @@ class HostKeysEntry(JsonModel):
         public_keys: The keys by certificate name, each as a DER SubjectPublicKeyInfo in Base64.
         signed_by: For the next keys in a receipt, the host's public key that signed them. Empty for an enrollment.
         verifier: The checksum of the signature verifier that the enrollment installed. Otherwise it is omitted.
+        has_short_command: Whether that verifier accepts a directory, as of 0.10. Otherwise it is omitted.
         after_change: The highest change number above this line. It follows from the position, and is never recorded.
     """
 
@@ -389,6 +391,7 @@ class HostKeysEntry(JsonModel):
     public_keys: StoredKeySet
     signed_by: str = ""
     verifier: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    has_short_command: bool = False
     after_change: SkipJsonSchema[int] = Field(default=0, exclude=True)
 
 

@@ -338,8 +338,8 @@ def _rebuild_host(
     # Only the store knows the earlier bundles, keys and receipts.
     fields = (
         "earlier_payload_digests",
-        *(("has_enrolled_verifier",) if signer or not creates_cluster else ()),
-        *(() if creates_cluster else ("key_reuse", "has_verifier", "earlier_installers")),
+        *(("has_enrolled_verifier", "has_enrolled_short_command") if signer or not creates_cluster else ()),
+        *(() if creates_cluster else ("key_reuse", "has_verifier", "has_short_command", "earlier_installers")),
     )
     return host.model_copy(update={name: getattr(recorded_host, name) for name in fields})
 

@@ -14,8 +14,8 @@ shopt -s inherit_errexit
 
 readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11
 declare -rA HELP=(
-  [enroll]='Usage: sh enroll.run [-- OPTIONS]
-       bundlegen-apply enroll.run [-- OPTIONS]
+  [enroll]='Usage: sh enroll.run [DRIVE] [OPTIONS]
+       bundlegen-apply DIRECTORY [OPTIONS]
 
 Run this file as root on each host of the cluster. It checks the host, generates its private keys, and writes the
 public keys to HOST.enroll.json. Take that file to the workstation. The private keys never leave the host.
@@ -24,9 +24,10 @@ If the cluster requires signatures, a new host also gets the allowed signers and
 Running it again is safe: it generates new keys with a new fingerprint, and keeps the earlier ones.
 
 Options:
+  DRIVE         Write the file to the directory CLUSTER-enroll on this drive, such as /mnt/usb.
   --write-back  Write the file next to enroll.run, for example on a USB drive.
   --output DIR  Write the file to this directory instead of the current one.
-  --host NAME   Enroll this host. Needed only if the machine has the addresses of several hosts.
+  --host NAME   Enroll this host. Needed only if the machine does not have its address yet, or has those of several.
   --help        Show this help.
 
 Exit status:
@@ -37,10 +38,10 @@ Exit status:
   12  enroll.run is damaged.
   13  The keys or the file could not be written.
   15  Another run is in progress.'
-  [report]='Usage: sh report.run [-- OPTIONS]
+  [report]='Usage: sh report.run [DRIVE] [OPTIONS]
        sh report.run -- [--host NAME] VERB [OPTIONS]
 
-A host that requires signatures runs it with bundlegen-apply in place of sh.
+A host that requires signatures runs it with: bundlegen-apply DIRECTORY [VERB] [OPTIONS]
 
 Run this file as root on any machine: a member, a control plane, a copy of one, or a new machine. It writes
 HOST.report.txt, which contains no secrets. Take that file to the workstation, and pass it to bundlegen diagnose.
@@ -49,6 +50,7 @@ It restarts nothing. If the hosts generate their own keys, it also enrolls the m
 If the cluster requires signatures, a new machine also gets the allowed signers and bundlegen-apply.
 
 Options:
+  DRIVE         Write the files to the directory CLUSTER-report on this drive, such as /mnt/usb.
   --write-back  Write the files next to report.run, for example on a USB drive.
   --output DIR  Write the files to this directory instead of the current one.
   --host NAME   Report as this host. Needed only if the machine has neither its address nor its installation.
@@ -72,8 +74,9 @@ Exit status without a verb:
 
 VERB=''        # the content of the file `verb`
 HOST=''        # --host, or the host that has this machine's address
-OUTPUT_DIR=''  # --output or --write-back, as an absolute path
+OUTPUT_DIR=''  # DRIVE, --output or --write-back, as an absolute path
 OWN_COMMAND='' # the command that starts this script, for hints
+LOCAL_HOSTS=() # the hosts whose addresses this machine has
 COMMAND=()     # a verb for the installer other than VERB, with its options
 
 # Prints an error and a hint, and exits.
@@ -93,13 +96,28 @@ die_usage() {
   die "${EXIT_USAGE}" "$1" "To list the options, run: ${OWN_COMMAND} -- --help"
 }
 
+# Finds the directory of this script on a drive, or else takes the drive itself. Exits if that is not a directory.
+# Arguments: the drive; the directory from which the script was started.
+# Globals: sets OUTPUT_DIR.
+choose_drive_directory() {
+  local drive=$1 caller_dir=$2 state_dir
+  if [[ ${drive} != /* ]]; then
+    drive=${caller_dir}/${drive}
+  fi
+  [[ -d ${drive} ]] || die_usage "\"$1\" is neither a directory nor an option"
+  read -r state_dir < state-dir
+  OUTPUT_DIR=${drive%/}/${state_dir##*/}-${VERB}
+  if [[ ! -d ${OUTPUT_DIR} ]]; then
+    OUTPUT_DIR=${drive}
+  fi
+}
+
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the directory from which the script was started; the command line.
 # Globals: sets HOST, OUTPUT_DIR and COMMAND.
 parse_arguments() {
   local caller_dir=$1
   shift
-  OUTPUT_DIR=${caller_dir}
   while (($# > 0)); do
     if ((${#COMMAND[@]} > 0)) && [[ $1 != --host ]]; then
       COMMAND+=("$1")
@@ -109,7 +127,7 @@ parse_arguments() {
     case $1 in
       rejoin | stop | uninstall | snapshot | link)
         [[ ${VERB} == report ]] || die_usage "$1 requires report.run or a bundle"
-        [[ ${OUTPUT_DIR} == "${caller_dir}" ]] || die_usage "the options of $1 must follow it"
+        [[ -z ${OUTPUT_DIR} ]] || die_usage "the options of $1 must follow it"
         COMMAND=("$1")
         ;;
       -- | "${VERB}") ;;
@@ -136,41 +154,34 @@ parse_arguments() {
         [[ -d ${OUTPUT_DIR} ]] || die_usage "--output: \"$2\" is not a directory"
         shift
         ;;
+      [!-]*) choose_drive_directory "$1" "${caller_dir}" ;;
       *) die_usage "unknown option \"$1\"" ;;
     esac
     shift
   done
+  # The options of another verb may have relative paths, and that verb finds the directory of the script by itself.
+  if ((${#COMMAND[@]} == 0)); then
+    OUTPUT_DIR=${OUTPUT_DIR:-${BUNDLEGEN_DIRECTORY-}}
+  fi
+  OUTPUT_DIR=${OUTPUT_DIR:-${caller_dir}}
   if [[ ${COMMAND[0]-} == @(stop|uninstall) && " ${COMMAND[*]} " != *' '@(--local|--help)' '* ]]; then
     die_usage "report.run can run ${COMMAND[0]} only with --local"
   fi
 }
 
-# Finds the host whose address is on an interface of this machine. Exits unless there is exactly one.
-# Only a report can do without, because the machine may have lost its address.
-# Globals: sets HOST, which stays empty in that case.
-find_local_host() {
-  local name address interfaces addresses=''
-  local -a matches=()
+# Finds the hosts whose addresses are on an interface of this machine.
+# Globals: sets LOCAL_HOSTS.
+find_local_hosts() {
+  local name address interfaces
   if ! hash ip 2> /dev/null; then
     die "${EXIT_PREFLIGHT}" "cannot list this host's addresses because the ip command is not installed" \
       "Install the package iproute2 (named iproute on some distributions)."
   fi
   while read -r name address; do
-    addresses+=" ${name} (${address})"
     if interfaces=$(ip -oneline address show to "${address}" 2> /dev/null) && [[ -n ${interfaces} ]]; then
-      matches+=("${name}")
+      LOCAL_HOSTS+=("${name}")
     fi
   done < addresses
-  if ((${#matches[@]} == 0)) && [[ ${VERB} == report ]]; then
-    return 0
-  elif ((${#matches[@]} == 0)); then
-    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts:${addresses}" \
-      "Configure its address, or add it to the specification and run: bundlegen enroll cluster.yaml"
-  elif ((${#matches[@]} > 1)); then
-    die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${matches[*]}" \
-      "Choose one, for example: ${OWN_COMMAND} -- --host ${matches[0]}"
-  fi
-  HOST=${matches[0]}
 }
 
 # Chooses the host for a machine that has no host's address: the installed one, or else any member, whose settings
@@ -183,6 +194,48 @@ choose_host_without_address() {
   if [[ ! -f hosts/${HOST} ]]; then
     read -r HOST _ < addresses
     export BUNDLEGEN_HOST_CHOICE=unknown
+  fi
+}
+
+# Asks which host a machine without any host's address will be. Exits if there is no terminal, or no such host.
+# Globals: sets HOST.
+ask_for_future_host() {
+  local hosts hint
+  hosts=$(sed -E 's/ (.*)/ (\1)/' addresses | paste -s -d ' ')
+  hint="If it will get its address later, name its host: ${OWN_COMMAND} --output ${OUTPUT_DIR@Q} --host NAME"
+  hint+=$'\n       If its host is not listed, add that to the specification and run: bundlegen enroll cluster.yaml'
+  if [[ ! -t 0 ]]; then
+    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts: ${hosts}" "${hint}"
+  fi
+  printf 'This machine has the address of none of these hosts: %s\n' "${hosts}" >&2
+  read -r -p 'Which host will it be? ' HOST || true
+  if [[ ! ${HOST} =~ ^[a-z0-9][a-z0-9.-]*$ || ! -f hosts/${HOST} ]]; then
+    die "${EXIT_WRONG_HOST}" "the cluster has no host named \"${HOST}\"" "${hint}"
+  fi
+}
+
+# Decides which host this machine is. Only its bundle needs the address: an enrollment may precede that, and a report
+# may follow its loss.
+# Globals: sets HOST, and BUNDLEGEN_HOST_CHOICE for the installer unless the address has decided.
+choose_host() {
+  unset BUNDLEGEN_HOST_CHOICE
+  if [[ ${VERB} == report && -n ${HOST} ]]; then
+    export BUNDLEGEN_HOST_CHOICE=named
+    return 0
+  fi
+  find_local_hosts
+  if ((${#LOCAL_HOSTS[@]} == 0)) && [[ ${VERB} == report ]]; then
+    choose_host_without_address
+  elif ((${#LOCAL_HOSTS[@]} == 0)); then
+    if [[ -z ${HOST} ]]; then
+      ask_for_future_host
+    fi
+    export BUNDLEGEN_HOST_CHOICE=future
+  elif [[ -z ${HOST} ]] && ((${#LOCAL_HOSTS[@]} > 1)); then
+    die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${LOCAL_HOSTS[*]}" \
+      "Choose one, for example: ${OWN_COMMAND} -- --host ${LOCAL_HOSTS[0]}"
+  else
+    HOST=${HOST:-${LOCAL_HOSTS[0]}}
   fi
 }
 
@@ -237,14 +290,7 @@ main() {
   find_own_command
   parse_arguments "${caller_dir}" "$@"
   umask 077
-  if [[ -n ${HOST} ]]; then
-    export BUNDLEGEN_HOST_CHOICE=named
-  else
-    find_local_host
-  fi
-  if [[ -z ${HOST} ]]; then
-    choose_host_without_address
-  fi
+  choose_host
   assemble_payload
   if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
     if [[ ${COMMAND[0]-link} != link ]]; then

@@ -99,7 +99,9 @@ def test_sealed_and_signed_renewal_does_not_restart_api_servers(running: Kuberne
         for name in (f"{host.name}.run", "SHA256SUMS", "SHA256SUMS.sig"):
             host.put(change.change_dir / name, f"{USB_DIR}/")
         (command,) = (
-            step for step in read_record_commands(change) if step.host == host.name and step.text.endswith(".run")
+            step
+            for step in read_record_commands(change)
+            if step.host == host.name and step.text.endswith((".run", "-apply ."))
         )
         run_as_printed(command, change.change_dir, running.hosts, typed=codes)
         host.exec([HEALTH])

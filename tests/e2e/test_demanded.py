@@ -141,8 +141,8 @@ def test_apply_accepts_only_a_signed_intact_and_current_bundle(
     assert (refused.returncode, "it was altered, or belongs to another change" in refused.stderr) == (DAMAGED, True)
     copy_change_files(host, change, USB_DIR, *SIGNATURE_FILES)
     commands = [step for step in read_record_commands(change) if step.host]
-    assert [step.text for step in commands if " infra0.run" in step.text] == [
-        f"{APPLY} infra0.run{argv}" for argv in (" -- preflight", "", " -- rollback")
+    assert [step.text for step in commands if step.text.startswith(f"{APPLY} .")] == [
+        f"{APPLY} .{argv}" for argv in (" preflight", "", " rollback")
     ]
     rollback = next(step for step in commands if "rollback" in step.text)
     for command in commands[: commands.index(rollback)]:

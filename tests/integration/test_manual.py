@@ -164,9 +164,10 @@ def follow_production_page(directory: Path, *, with_downloads: bool) -> None:
 def write_enrollment(directory: Path, host: str) -> Path:
     """Leave the file on the drive that enroll.run writes on a new host, where it also installs bundlegen-apply."""
     verifier = compute_verifier_checksum(load_spec(directory / "cluster.yaml").cluster.trust)
+    evidence = {"verifier": verifier, "hasShortCommand": True}
     file = directory / f"drive/prod-etcd-enroll/{host}.enroll.json"
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(json.dumps(make_enrollment(host, generate_keys(host), "prod-etcd") | {"verifier": verifier}))
+    file.write_text(json.dumps(make_enrollment(host, generate_keys(host), "prod-etcd") | evidence))
     return file
 
 

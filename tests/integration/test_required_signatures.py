@@ -76,10 +76,10 @@ def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     result = run(directory, "build", "cluster.yaml", "--replace", "--sign-key", "key")
     assert (result.returncode, SIGNER in result.stderr) == (0, False), result.stderr
     change = directory / "out/prod/2-configure"
-    assert f"  sudo {layout.APPLY_COMMAND} /mnt/usb/prod-2-configure/infra0.run -- --write-back\n" in result.stdout
+    assert f"  sudo {layout.APPLY_COMMAND} /mnt/usb/prod-2-configure\n" in result.stdout
     for name in ("CHANGE.md", "change.html"):
         text = re.sub(r"</?(wbr|span)[^>]*>", "", (change / name).read_text())
-        assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-2-configure/infra0.run" in text
+        assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-2-configure" in text
         assert not re.search(r"\bsh \S*infra0.run", text)
     assert_signed_change_is_reproducible(change, directory)
 
@@ -95,9 +95,9 @@ def test_steps_use_ssh_keygen_on_replaced_or_moved_host(directory: Path) -> None
     (directory / "cluster.yaml").write_text(moved)
     result = run(directory, "restore", "cluster.yaml", "--snapshot", "snap.db", "--sign-key", "key")
     assert f"sh {SIGNED_RUNNER} infra0.run -- --write-back" in result.stdout, result.stderr
-    assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-3-restore/infra1.run -- --write-back" in result.stdout
+    assert f"{layout.APPLY_COMMAND} /mnt/usb/prod-3-restore\n" in result.stdout
     text = (directory / "out/prod/3-restore/CHANGE.md").read_text()
-    assert f"| infra1 | `sudo {layout.APPLY_COMMAND} /mnt/usb/prod-3-restore/infra1.run -- stop --write-back`" in text
+    assert f"| infra1 | `sudo {layout.APPLY_COMMAND} /mnt/usb/prod-3-restore stop`" in text
 
 
 @pytest.mark.parametrize(
@@ -165,7 +165,7 @@ def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_k
 
 def run_host_steps(output: str, files: Path, home: Path) -> bool:
     """Paste the printed commands for infra0 into a shell in ``files``, and return whether they start the bundle."""
-    commands = re.findall(r"^  (sudo .*)$", re.sub(r"/mnt/usb/[\w-]+", str(files), output), re.MULTILINE)
+    commands = re.findall(r"^  ((?:sudo|sha256sum) .*)$", re.sub(r"/mnt/usb/[\w-]+", str(files), output), re.MULTILINE)
     (home / "sh").write_text(
         '#!/bin/bash\n[[ $1 == *.run || $1 == $HOME/[er] ]] && echo started || exec /bin/sh "$@"\n'
     )
@@ -205,11 +205,7 @@ def test_no_command_starts_a_bundle_unverified_and_any_receipt_shows_the_apply_c
     enrollment.write_receipt(directory / "cp0.json", directory / "out/prod/create", "cp0")
     run(directory, "reconcile", "out/prod/create", "cp0.json", "--pki", "pki")
     outputs.append(run(directory, "rotate-ca", "cluster.yaml", "--sign-key", "key").stdout)
-    assert [bool(re.search(rf"{layout.APPLY_COMMAND} \S+/cp0.run", output)) for output in outputs] == [
-        False,
-        False,
-        True,
-    ]
+    assert [f"{SIGNED_RUNNER} cp0.run" in output for output in outputs] == [True, True, False]
     for text in (*outputs, *(path.read_text() for path in directory.glob("out/prod/*/CHANGE.md"))):
         assert not re.search(r"(?<!\| sha256sum -c &&)[ `\n]sh \S+\.run", text)
 

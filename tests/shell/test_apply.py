@@ -173,7 +173,7 @@ def test_member_that_lost_its_address_can_only_report_snapshot_and_uninstall(tar
 
 
 def test_invalid_arguments_exit_with_usage_error(target):
-    for args in ((), ("--help",), ("",), ("/media/nothing.run",), ("/media",)):
+    for args in ((), ("--hlep",), ("",), ("/media/nothing.run",), ("install",), ("/dev/null",)):
         assert target.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, *args).returncode == 2, args
 
 
@@ -192,3 +192,65 @@ def test_dropping_signature_requirement_removes_verifier_until_rollback(operatio
     rollback = target.host.execute("/bin/bash", "-p", f"{CLUSTER_STATE_DIR}/bundle/install.sh", "rollback")
     assert rollback.returncode == 0, rollback.stderr
     assert target.host.path(layout.ALLOWED_SIGNERS).read_bytes() == target.keys.allowed
+
+
+def apply_directory(target, *arguments):
+    return target.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, USB_DIR, *arguments)
+
+
+def put_signed_change(target):
+    """Write the bundle of this host, and two that precede it in SHA256SUMS."""
+    target.put_signed_bundle(BasePayload(), "base.run")
+    other = target.put_signed_bundle(Payload("infra1", MEMBERS), "another.run")
+    return other, target.put_signed_bundle()
+
+
+def test_directory_runs_the_bundle_of_this_host_and_gets_the_receipt(target):
+    other, _ = put_signed_change(target)
+    add_execution_marker(other)
+    assert apply_directory(target, "preflight").returncode == 0
+    assert not (target.stick / "receipts").exists()
+    result = apply_directory(target)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert [file.name.partition("-")[2] for file in target.stick.glob("receipts/*")] == ["infra0-install.json"]
+    assert not target.host.path(EXECUTION_MARKER).exists()
+
+    lose_address(target.host, "10.0.0.6")
+    assert apply_directory(target).returncode == WRONG_HOST
+    assert apply_directory(target, "uninstall", "--local").returncode == 0
+
+
+def test_directory_without_an_intact_signed_bundle_for_this_host_runs_nothing(target):
+    other, own = put_signed_change(target)
+    add_execution_marker(own)
+    target.assert_refused(DAMAGED, path=USB_DIR)
+    own.write_bytes(other.read_bytes())
+    assert apply_directory(target).returncode == DAMAGED
+    own.unlink()
+    result = apply_directory(target)
+    assert (result.returncode, "infra0.run" in result.stderr) == (WRONG_HOST, True)
+    target.put_signed_bundle()
+    sign_directory(target.stick, target.keys, target.keys.other)
+    target.assert_refused(REFUSED, path=USB_DIR)
+
+
+def test_directory_is_refused_on_a_new_machine_with_the_addresses_of_two_members(target):
+    target.put_signed_bundle(Payload("infra0", MEMBERS))
+    target.host.execute("/bin/sh", "-c", f"ip address add {MEMBERS['infra1']}/24 dev lo")
+    result = apply_directory(target, "preflight")
+    assert (result.returncode, "infra0 infra1" in result.stderr) == (2, True)
+
+
+def test_verb_runs_the_installed_copy_unless_another_user_can_modify_that(target):
+    def run_verb(*words):
+        return target.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, *words)
+
+    assert run_verb("rollback").returncode == REFUSED
+    target.put_signed_bundle()
+    assert target.apply().returncode == 0
+    installer = target.host.path(f"{CLUSTER_STATE_DIR}/bundle/install.sh")
+    installer.chmod(0o702)
+    assert run_verb("identify").returncode == REFUSED
+    installer.chmod(0o700)
+    assert run_verb("uninstall", "--local").returncode == 0
+    assert not target.host.path(POD_MANIFEST).exists()

@@ -114,7 +114,7 @@ def carry(host, site, *words):
     output = run_bundlegen(site, *words).stdout.replace(MOUNT_POINT, "/media")
     [(source, target)] = re.findall(r"^  cp -rT (\S+) (\S+)$", output, re.MULTILINE)
     shutil.copytree(site / source, host.path(target), dirs_exist_ok=True)
-    return re.findall(r"^  (sudo .*)$", output, re.MULTILINE)
+    return re.findall(r"^  (sudo .*(?:\n  sha256sum .*)?)$", output, re.MULTILINE)
 
 
 def enroll(host, site):
@@ -126,14 +126,16 @@ def test_script_that_was_replaced_on_the_drive_does_not_run(host, site, keys):
     write_production_spec(site, keys)
     [command] = carry(host, site, "enroll")
     host.write("/media/prod-enroll/enroll.run", "echo replaced\n")
-    assert run(host, command, expect=1) == "wrong checksum\n"
+    assert run(host, command, expect=1) == ""
 
 
 def test_enrollment_establishes_the_signer_of_a_new_host_but_not_of_an_installed_one(host, site, keys):
     write_production_spec(site, keys)
     enroll(host, site)
     [command] = carry(host, site, "build", "--sign-key", str(keys.good))
+    assert command == f"sudo {layout.APPLY_COMMAND} /media/prod-create"
     assert f"Signed by {SIGNER}" in run(host, command)
+    assert reconcile(site, host.path("/media/prod-create"), 0) == "installed"
     bundle = host.path("/media/prod-create/infra0.run")
     bundle.write_bytes(bundle.read_bytes().replace(b"\n", b"\r\n"))
     assert "line ends were converted" in run(host, command, expect=12)
@@ -171,7 +173,7 @@ def test_control_plane_verifies_its_first_bundle_and_leaves_its_receipts(host, s
     enroll(host, site)
     run(host, f"rm {layout.APPLY_COMMAND}; ip address del 10.0.0.6/24 dev lo; ip address add 10.0.1.21/24 dev lo")
     enroll(host, site)
-    [command] = (line for line in carry(host, site, "build", "--sign-key", str(keys.good)) if "cp0.run" in line)
+    command = carry(host, site, "build", "--sign-key", str(keys.good))[1]
     run(host, command, expect=11)
     # The sandbox has neither a cluster nor the kernel settings of a control plane.
     assert f"Signed by {SIGNER}" in run(host, f"{command} --ignore etcd --ignore forwarding --ignore system")
@@ -215,11 +217,13 @@ def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scri
     signers = host.path(layout.ALLOWED_SIGNERS).read_text()
     write_production_spec(site, keys, "someone-else")
     carry(host, site, "enroll", *signing)
-    run(host, f"{layout.APPLY_COMMAND} /media/prod-enroll/enroll.run -- --write-back")
+    run(host, f"{layout.APPLY_COMMAND} /media/prod-enroll")
     assert host.path("/media/prod-enroll/infra0.enroll.json").exists()
     assert host.path(layout.ALLOWED_SIGNERS).read_text() == signers
 
     run(host, f"{layout.APPLY_COMMAND} --identify /media/prod-enroll/enroll.run", expect=11)
+    disguised = f"cp -r /media/prod-enroll /media/prod-create && {layout.APPLY_COMMAND} /media/prod-create"
+    assert "instead of a change" in run(host, disguised, expect=11)
     renamed = f"cd /media/prod-enroll && cp enroll.run infra0.run && {layout.APPLY_COMMAND} infra0.run -- --write-back"
     assert "renamed copy of enroll.run" in run(host, renamed, expect=11)
 
@@ -242,6 +246,34 @@ def test_verifier_of_an_earlier_release_runs_a_signed_report(host, site, keys, t
     script = host.path("/media/prod-report/report.run")
     script.write_bytes(script.read_bytes() + b"x")
     run(host, with_verifier, expect=12)
+
+
+def test_steps_name_the_directory_only_once_a_receipt_shows_that_the_command_of_0_9_is_gone(host, site, keys, tmp_path):
+    write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
+    signing = ("--sign-key", str(keys.good))
+    assert OldRelease(tmp_path / "release", "0.9.0").run(["build", "cluster.yaml", *signing], site).returncode == 0
+    shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
+    run(host, "sh /media/infra0.run")
+    run(host, carry(host, site, "renew", *signing)[0])
+    assert reconcile(site, host.path("/media/prod-2-renew"), 0) == "installed"
+    command = carry(host, site, "renew", "cluster.yaml", "--new", *signing)[0]
+    assert command == f"sudo {layout.APPLY_COMMAND} /media/prod-3-renew"
+    run(host, command)
+
+
+def test_machine_without_its_address_enrolls_by_name_and_installs_only_with_the_address(host, site, keys):
+    write_production_spec(site, keys)
+    [command] = carry(host, site, "enroll")
+    assert max(len(line.strip()) for line in command.replace("/media", MOUNT_POINT).splitlines()) <= 80
+    run(host, "ip address del 10.0.0.6/24 dev lo")
+    assert "--host NAME" in run(host, f"({command}) < /dev/null", expect=10)
+    typed = shlex.quote(command.replace("sudo ", ""))
+    output = run(host, f"echo infra0 | SHELL=/bin/bash script -qec {typed} /dev/null")
+    assert ("Which host" in output, "not ready" in output) == (True, False), output
+    run_bundlegen(site, "enroll", "cluster.yaml", str(host.path("/media/prod-enroll")))
+    [install] = carry(host, site, "build", "--sign-key", str(keys.good))
+    run(host, install, expect=10)
+    run(host, f"ip address add 10.0.0.6/24 dev lo && {install}")
 
 
 @pytest.mark.long("the test of a new machine's report covers the signer")

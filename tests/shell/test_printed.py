@@ -27,9 +27,12 @@ def link_var_run(host):
     host.path("/var/run").symlink_to("/run")
 
 
-def build_onto_usb_drive(host, directory, *options, **fields):
-    """Build a single-host cluster and copy its change directory to the host's USB drive."""
+def build_onto_usb_drive(host, directory, *options, keys=None, **fields):
+    """Build a single-host cluster and copy its change directory to the host's USB drive. ``keys`` sign it."""
     directory.mkdir()
+    if keys is not None:
+        fields["trust"] = {"signer": SIGNER, "signers": keys.allowed.decode().splitlines()}
+        options += ("--sign-key", str(keys.good))
     sandbox_fields = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
     write_spec(directory, make_spec_data(1, name="prod-etcd", **sandbox_fields, **fields))
     shutil.rmtree(host.path(USB_DIR), ignore_errors=True)
@@ -47,8 +50,8 @@ def read_host_blocks(page):
     return [block.text for block in read_code_blocks(page) if block.kind == "sh host"]
 
 
-def test_commands_for_a_new_member_succeed(host, tmp_path):
-    build_onto_usb_drive(host, tmp_path / "here")
+def test_commands_for_a_new_member_succeed(host, keys, tmp_path):
+    build_onto_usb_drive(host, tmp_path / "here", keys=keys)
     host.set_stub("snapshot", snapshot_response())
     for page in NEW_MEMBER_PAGES:
         for command in read_host_blocks(page):
@@ -56,8 +59,8 @@ def test_commands_for_a_new_member_succeed(host, tmp_path):
 
 
 @pytest.mark.long("the tests of each verb cover the same commands")
-def test_inline_commands_succeed(host, tmp_path):
-    build_onto_usb_drive(host, tmp_path / "here", backup={})
+def test_inline_commands_succeed(host, keys, tmp_path):
+    build_onto_usb_drive(host, tmp_path / "here", keys=keys, backup={})
     # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
     assert host.execute("/usr/bin/mount", "-o", "remount,size=3g", "/var").returncode == 0
     host.set_stub("snapshot", snapshot_response())
@@ -84,21 +87,20 @@ def test_inline_commands_succeed(host, tmp_path):
 @pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
 def test_command_for_signed_bundles_succeeds(host, keys, tmp_path):
     apply, _ = read_host_blocks("protect-bundles.md")
-    (tmp_path / "allowed_signers").write_bytes(keys.allowed)
-    trust = {"signer": SIGNER, "allowedSigners": "../allowed_signers"}
-    build_onto_usb_drive(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)
+    build_onto_usb_drive(host, tmp_path / "signed", keys=keys)
     for command in ("sh infra0.run", apply):
         run_command(host, command)
 
 
 @pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
-def test_command_for_sealed_bundles_succeeds(host, tmp_path):
+def test_command_for_sealed_bundles_succeeds(host, keys, tmp_path):
     _, unseal = read_host_blocks("protect-bundles.md")
-    build_onto_usb_drive(host, tmp_path / "sealed", "--seal")
+    build_onto_usb_drive(host, tmp_path / "sealed", "--seal", keys=keys)
     run_cli_in_process(
         tmp_path / "sealed", "unlock-codes", "prod-etcd", "--file", str(host.path(USB_DIR) / "codes.txt")
     )
-    run_command(host, unseal)
+    for command in ("sh infra0.run -- --unlock-file codes.txt", unseal):
+        run_command(host, command)
 
 
 @pytest.mark.long("test_bake.py runs the same command")

@@ -40,7 +40,7 @@ COMMANDS_BY_CONTEXT = {
     "workstation": {"bundlegen"},  # tests/integration/test_manual.py
     # tests/shell/test_printed.py
     "host": {
-        *("bash", "bundlegen-health", "bundlegen-snapshot", "containerd"),
+        *("bash", "bundlegen-apply", "bundlegen-health", "bundlegen-snapshot", "containerd"),
         *("findmnt", "journalctl", "sh", "systemctl"),
     },
     "checkout": {".venv/bin/pytest", "PYTHON=python3.12", "make"},  # tests/packaging/test_checkout.py

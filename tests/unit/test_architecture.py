@@ -91,6 +91,7 @@ PURE_EXCEPTIONS = (
     "store.history",
     "store.lineage",
     "store.payload",
+    "store.short_command",
     "store.ways_out",
 )
 

@@ -13,12 +13,13 @@ from bundlegen.record.visit import WRITE_BACK_VERBS, format_visit
 from bundlegen.recovery.inputs.site import BundleFacts
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.system.prose import Remark
-from tests.support.recovery.broken_sites import break_site, edit_report
+from tests.support.recovery.broken_sites import break_site, edit_report, edit_reports
 from tests.support.recovery.faults import FAULTS
 from tests.support.recovery.observations import describe_site
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE
 
 DRIVE = "/mnt/usb/prod-create"
+APPLY = layout.APPLY_COMMAND
 
 
 @pytest.mark.parametrize(
@@ -27,6 +28,8 @@ DRIVE = "/mnt/usb/prod-create"
         ("sh a.run", f"sudo sh {DRIVE}/a.run -- --write-back"),
         ("sh a.run -- --snapshot b.db", f"sudo sh {DRIVE}/a.run -- --snapshot {DRIVE}/b.db --write-back"),
         ("sh a.run -- stop --output /root/b.db", f"sudo sh {DRIVE}/a.run -- stop --output /root/b.db --write-back"),
+        (f"{APPLY} .", f"sudo {APPLY} {DRIVE}"),
+        (f"{APPLY} . stop --snapshot b.db", f"sudo {APPLY} {DRIVE} stop --snapshot {DRIVE}/b.db"),
         ("sh /root/run-signed a.run", f"sudo sh -c 'cd {DRIVE} && sh /root/run-signed a.run -- --write-back'"),
     ],
 )
@@ -36,7 +39,7 @@ def test_visit_finds_its_files_on_the_drive(command, line):
 
 def test_verbs_that_are_printed_with_write_back_are_those_that_the_installers_accept():
     scripts = install_script.build_install_script() + install_script.build_control_plane_script()
-    rows = re.findall(r"'--write-back\|[^|]*\|([^']*)'", scripts.decode())
+    rows = re.findall(r"'--write-back\|WRITES_BACK=yes\|([^']*)'", scripts.decode())
     assert len(rows) == 2
     assert set(" ".join(rows).split()) == WRITE_BACK_VERBS
 
@@ -74,12 +77,14 @@ def test_every_recovery_travels_on_the_drive_and_ends_with_the_receipts_and_the_
     for fault in FAULTS:
         lines = list_lines(break_site(f"{fault} db2", choices=choices).diagnose())
         require_files_on_drive(lines)
-        assert all(line.startswith("sudo ") for host, line in lines if host), fault
-        runs = [line for host, line in lines if f"{host}.run" in line]
+        assert all(line.startswith(("sudo ", "sha256sum ~/")) for host, line in lines if host), fault
+        runs = [line for host, line in lines if re.search(rf"{host}\.run|-apply /mnt/usb/prod-(?!report)", line)]
         if runs:
             with_bundles += 1
             (_, receipts), (_, backup) = lines[-2:]
-            assert ("--write-back" in runs[-1], "-backup.tar.gz" in backup) == (True, True), fault
+            assert (".run" not in runs[-1] or "--write-back" in runs[-1], "-backup.tar.gz" in backup) == (True, True), (
+                fault
+            )
             assert re.search(r"/mnt/usb/[\w-]+", runs[-1])[0] in receipts.removeprefix("bundlegen reconcile "), fault
     assert with_bundles > 10
 
@@ -91,8 +96,22 @@ def test_machine_that_has_learned_the_signer_from_its_report_types_neither_a_key
     for name, verifier in {"known": compute_verifier_checksum(trust), "none": "", "other": "0" * 64}.items():
         edit_report(rehearsal, "db2", verifier=verifier)
         lines = (line for host, line in list_lines(rehearsal.diagnose()) if host == "db2")
-        starts[name] = [line.split()[1] for line in lines if re.search(r"\.run|allowed_signers", line)]
+        starts[name] = [line.split()[1] for line in lines if re.search(r"\.run|allowed_signers|-apply /", line)]
     assert starts == {"known": [layout.APPLY_COMMAND], "none": ["cat", layout.APPLY_COMMAND], "other": ["sh", "sh"]}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_recovery_uses_the_short_command_on_exactly_those_machines_whose_report_shows_it(fault):
+    rehearsal = break_site(f"{fault} db2", choices=FULL_SITE)
+    installed = {report.host for report in rehearsal.reports if report.installed and not report.interrupted_change}
+    for is_short in (True, False):
+        edit_reports(rehearsal, has_short_command=is_short)
+        runs = [
+            (host, line) for host, line in list_lines(rehearsal.diagnose()) if re.search("-apply |install.sh", line)
+        ]
+        first_runs = dict(reversed(runs))
+        for host in installed & first_runs.keys():
+            assert (re.search(r"\.run|install\.sh", first_runs[host]) is None) == is_short, first_runs[host]
 
 
 def test_receipts_of_a_bundle_without_write_back_are_carried_as_a_file():

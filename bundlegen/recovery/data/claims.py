@@ -7,7 +7,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from bundlegen import layout
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.data import rivals, sources
@@ -353,7 +352,7 @@ def _describe_stop(survey: Survey) -> str:
     kubelet starts etcd as soon as a WAL appears. If that WAL ends before the entries in the database, etcd skips new
     writes up to the database's index, although it acknowledges them.
     """
-    command = f"sudo bash {layout.installed_script_path(survey.site.cluster.name)} stop --local"
+    command = f"sudo {survey.site.format_verb_command('stop', '--local')}"
     return f"first stop the member ({command}), because etcd can lose writes if it starts on outdated files."
 
 

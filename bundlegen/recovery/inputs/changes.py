@@ -15,6 +15,7 @@ from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
+from bundlegen.store.short_command import is_built_for_short_command
 
 _RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
 _RELEASES_WITHOUT_WRITE_BACK: Final = (*_RELEASES_WITHOUT_RECOVERY, "0.5.", "0.6.")
@@ -31,6 +32,7 @@ def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iter
         facts = BundleFacts(
             can_recover=not entry.bundlegen.startswith(_RELEASES_WITHOUT_RECOVERY),
             can_write_back=not entry.bundlegen.startswith(_RELEASES_WITHOUT_WRITE_BACK),
+            has_short_command=is_built_for_short_command(entry),
         )
         change = Change(
             number=entry.number,

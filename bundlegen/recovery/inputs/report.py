@@ -329,6 +329,7 @@ class Report(JsonModel):
         was_restart_tried: Whether a recent step stopped an etcd that did not serve, and none was seen serving since.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         verifier: If nothing is installed, the checksum of the signer and the keys that its bundlegen-apply trusts.
+        has_short_command: Whether it has a bundlegen-apply that accepts a directory or a verb alone, as of 0.10.
         has_payload: Whether the machine has the binaries and the images that it needs.
         data_mount: The mount point of the file system that holds the data directory now, if that exists.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
@@ -356,6 +357,7 @@ class Report(JsonModel):
     was_restart_tried: bool = False
     key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
     verifier: _Hex = ""
+    has_short_command: bool = False
     has_payload: bool = False
     is_kubelet_active: bool = False
     masked_units: tuple[Literal["containerd.service", "crio.service", "kubelet.service"], ...] = ()

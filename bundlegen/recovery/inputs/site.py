@@ -13,9 +13,11 @@ from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.kubernetes import parse_etcd_version
+from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust
 from bundlegen.store.history import History
+from bundlegen.store.short_command import have_all_short_command
 
 
 class BundleFacts(NamedTuple):
@@ -27,6 +29,7 @@ class BundleFacts(NamedTuple):
         exists: Whether the file is in the output directory.
         can_recover: Whether its installer can start a member that is down, as of bundlegen 0.5.
         can_write_back: Whether its installer can leave the receipts next to the bundle, as of bundlegen 0.7.
+        has_short_command: Whether the bundlegen-apply that it may install accepts a directory, as of bundlegen 0.10.
     """
 
     expiry: datetime | None = None
@@ -34,6 +37,7 @@ class BundleFacts(NamedTuple):
     exists: bool = True
     can_recover: bool = True
     can_write_back: bool = True
+    has_short_command: bool = True
 
 
 class CaState(Enum):
@@ -192,7 +196,11 @@ class Site:
     @property
     def snapshot_command(self) -> str:
         """The command that saves a member's data. Only a site with scheduled backups has the short one."""
-        return f"bash {layout.installed_script_path(self.cluster.name)} snapshot"
+        return self.format_verb_command("snapshot")
+
+    def format_verb_command(self, *words: str) -> str:
+        """Return the command that runs a verb of the installer's copy on any member."""
+        return format_installed_command(self.cluster.name, *words, is_short=have_all_short_command(self.history))
 
     @cached_property
     def cluster_generations(self) -> Mapping[str, int]:

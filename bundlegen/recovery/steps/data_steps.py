@@ -39,6 +39,7 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     runbook.give_up_data(machine)
     machine.change_number, machine.open_change, machine.is_blank = 0, "", True
     machine.has_payload = machine.has_verifier = machine.has_rescue_commands = machine.has_edited_files = False
+    machine.has_short_command = False
 
 
 def rejoin_members(runbook: Runbook, machines: Sequence[Machine], *, has_newer_data: bool = False) -> None:

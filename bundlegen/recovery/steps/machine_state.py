@@ -11,6 +11,7 @@ from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.inputs.report import Report, has_release
 from bundlegen.recovery.result import Purpose, Target
+from bundlegen.store.short_command import has_installed_short_command
 
 
 @dataclass
@@ -63,6 +64,7 @@ class Machine:
         is_blank: Whether it is known to have no bundle installed, so that report.run can tell it whom to trust.
         has_verifier: Whether a bundle has installed bundlegen-apply on it.
         enrolled_verifier: The checksum of what its bundlegen-apply trusts, if that has preceded its first bundle.
+        has_short_command: Whether it is known to have an intact bundlegen-apply of 0.10 or later.
         signers_step: The command and the purpose of the last step that has named the trusted keys on it.
         has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
         has_new_install: Whether a step has run a bundle on it.
@@ -83,6 +85,7 @@ class Machine:
     is_blank: bool = False
     has_verifier: bool = False
     enrolled_verifier: str = ""
+    has_short_command: bool = False
     signers_step: tuple[str, Purpose] | None = None
     has_payload: bool = False
     has_rescue_commands: bool = False
@@ -114,6 +117,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
             number,
             has_foreign_history=is_adopted,
             has_verifier=survey.site.history.has_installed_verifier(target.name),
+            has_short_command=has_installed_short_command(survey.site.history, target.name),
             has_payload=True,
             api_server=_describe_api_server(survey, target, None),
         )
@@ -132,6 +136,8 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
         is_blank=installed is None and not report.interrupted_change and not report.unmounted,
         enrolled_verifier=report.verifier,
+        # The rollback of an interrupted run may put back an earlier command.
+        has_short_command=report.has_short_command and not (report.interrupted_change or _has_damaged_verifier(report)),
         has_edited_files=_has_edited_files(report),
         lacks_settings=any(run.code == "configuration" for run in report.list_failed_runs("install")),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),

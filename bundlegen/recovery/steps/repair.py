@@ -8,6 +8,7 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.record import procedure
+from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Condition, Member
@@ -223,12 +224,12 @@ def require_no_withdrawn_change(survey: Survey, member: Member) -> None:
     report = member.report
     if report is None or report.installed is None or report.interrupted_change:
         return
-    change, script = report.installed.change, layout.installed_script_path(survey.site.cluster.name)
+    change = report.installed.change
     is_withdrawn = change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure"))
     if is_withdrawn and member.condition is Condition.WAITING:
+        command = format_installed_command(survey.site.cluster.name, "rollback", is_short=report.has_short_command)
         raise NoPlanError(
-            f"{member.name} has the withdrawn {change}. To undo it, run there: "
-            + mark_command(f"sudo bash {script} rollback")
+            f"{member.name} has the withdrawn {change}. To undo it, run there: " + mark_command(f"sudo {command}")
         )
 
 

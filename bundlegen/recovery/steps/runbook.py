@@ -173,6 +173,7 @@ class Runbook:
                 files=tuple(copy),
                 run=run,
                 purpose=purpose,
+                has_short_command=machine.has_short_command,
             )
         )
 
@@ -369,6 +370,9 @@ class Runbook:
         self._add_run(machine, run, description, expected, copy=copy, fetch=fetch, purpose=purpose)
         if machine.is_blank and not machine.enrolled_verifier and self._script_trust is not None:
             machine.enrolled_verifier = compute_verifier_checksum(self._script_trust)
+            # The script leaves the command of a golden image in place, which may be as old as any change.
+            bundles = (bundle for change in self.site.changes for bundle in change.bundles.values())
+            machine.has_short_command = bool(self.site.changes) and all(facts.has_short_command for facts in bundles)
         return [item.destination for item in fetch]
 
     def install(
@@ -392,6 +396,9 @@ class Runbook:
         machine.has_new_install, machine.is_blank, machine.enrolled_verifier = True, False, ""
         self.mark_changed(machine)
         machine.has_payload, machine.has_verifier = True, self.site.cluster.trust is not None
+        predates_trust = change.built_at is not None and change.signed_for is None
+        is_short = change.bundles[machine.target.name].has_short_command
+        machine.has_short_command = machine.has_verifier and is_short and not predates_trust
 
     def roll_back_other_run(self, machine: Machine, change: Change) -> None:
         """Roll back an interrupted run on the machine, unless running its bundle of ``change`` resumes that."""
@@ -448,6 +455,8 @@ class Runbook:
             machine, file, arguments, signed_for=change.signed_for, is_accepted=is_accepted, writes_back=writes_back
         )
         self._add_run(machine, run._replace(leaves_receipt=True), description, expected, copy=copy, fetch=fetch)
+        if verb in ("rollback", "uninstall"):
+            machine.has_short_command = False
 
     def _establish_signer(self, machine: Machine, change: Change) -> None:
         """Let report.run give a new machine bundlegen-apply, so that nobody has to type a public key there."""

@@ -13,6 +13,25 @@ demands_signature() {
   [[ -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
 }
 
+# Tests whether this host has a bundlegen-apply for this cluster that accepts a directory, or a verb alone. That of
+# release 0.9 or earlier accepts only a file.
+has_short_command() {
+  local script
+  [[ -x ${APPLY_COMMAND_PATH} ]] || return 1
+  read_text "${APPLY_COMMAND_PATH}" script
+  [[ ${script} == *" CLUSTER='${CONF[CLUSTER]}'"*$'\nreadonly INSTALLED_VERBS='* ]]
+}
+
+# Chooses the command with which hints run the installer's copy. Call it again after a rollback, which may have removed
+# bundlegen-apply or put back an earlier one.
+# Globals: sets INSTALLED_COMMAND.
+choose_installed_command() {
+  INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
+  if is_live_system && has_short_command; then
+    INSTALLED_COMMAND=${APPLY_COMMAND_PATH}
+  fi
+}
+
 # Prints the SHA-256 of the signer's name and the allowed signers, if this host can verify its first bundle with them.
 print_verifier_checksum() {
   local script checksum declaration="readonly SIGNER='([^']+)' CLUSTER='${CONF[CLUSTER]}'"
@@ -66,6 +85,11 @@ is_report_script() {
   [[ ${BUNDLEGEN_SCRIPT-} == report ]]
 }
 
+# Tests whether enroll.run has started this script on a machine that will get the address of its host later.
+is_enrolling_by_name() {
+  [[ ${VERB} == enroll && ${BUNDLEGEN_HOST_CHOICE-} == future ]]
+}
+
 # Prints the command that runs a verb from the same file as this run.
 # Arguments: the verb and its options.
 print_verb_command() {
@@ -92,6 +116,11 @@ print_diagnose_hint() {
 # Arguments: the name of the change.
 print_amend_command() {
   local change=$1 command=build
+  if [[ ${CONF[CLUSTER]} == *-restore-test ]]; then
+    # A restore test is in no history, and the real cluster may have a change of the same name.
+    printf 'bundlegen restore cluster.yaml --snapshot snapshot.db --test-on ADDRESS'
+    return 0
+  fi
   if [[ ${change} == *-@(adopt|restore) ]]; then
     command=${change#*-}
   fi

@@ -29,7 +29,7 @@ load_bundle() {
   HOST_STATE_DIR=${ROOT}${CONF[STATE_DIR]}
   POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]}
   CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
-  INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
+  choose_installed_command
   locate_hinted_bundles
   load_members "${CONF[MEMBERS]}"
 }

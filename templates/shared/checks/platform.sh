@@ -126,7 +126,7 @@ require_target_host() {
   local_machine_id=$(machine_id)
   if [[ -n ${CONF[MACHINE_ID]} && ${local_machine_id} != "${CONF[MACHINE_ID]}" ]]; then
     reason="the machine-id of this host is ${local_machine_id:-missing}, but the bundle is for ${CONF[MACHINE_ID]}"
-  elif is_live_system && ! has_address "${CONF[ADDRESS]}"; then
+  elif is_live_system && ! is_enrolling_by_name && ! has_address "${CONF[ADDRESS]}"; then
     reason="no network interface has the address ${CONF[ADDRESS]} (the hostname is $(host_name))"
     hint+=$'\n'"If this is the right host, $(print_address_change_hint)"
   else

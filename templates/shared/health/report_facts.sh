@@ -31,6 +31,7 @@ print_machine_facts() {
   json_printf '"interruptedChange": %s,\n' "${interrupted}"
   printf '"installed": %s,\n' "$(print_installation_facts || printf null)"
   json_printf '"verifier": %s,\n' "$(print_verifier_checksum)"
+  printf '"hasShortCommand": %s,\n' "$(print_json_boolean has_short_command)"
   printf '"isKubeletActive": %s,\n' "$(print_json_boolean systemctl is-active --quiet kubelet.service)"
   printf '"maskedUnits": [%s],\n' "$(list_masked_unit_facts | join_json_items)"
   printf '"hasPayload": %s,\n' "$(print_json_boolean has_installed_payload)"

@@ -91,6 +91,7 @@ run_rollback() {
     write_receipt "${EXIT_FAILED}" "${VERB/#install/uninstall}-incomplete"
     fail "the rollback is incomplete" "Fix the errors above, then run this command again."
   fi
+  choose_installed_command
   wait_for_etcd_after_rollback
   if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
     exit_code=${EXIT_UNHEALTHY}

@@ -53,9 +53,7 @@ prepare_key_offer() {
 # Globals: sets NEXT_KEYS_JSON.
 offer_next_keys() {
   uses_host_keys || return 0
-  if save_installed_keys && prepare_key_offer "${PAYLOAD_DIGEST}" && sign_next_keys; then
-    log_info "Next key fingerprint: ${KEY_FINGERPRINT} (signed in the receipt, so you need not write it down)"
-  else
+  if ! { save_installed_keys && prepare_key_offer "${PAYLOAD_DIGEST}" && sign_next_keys; }; then
     warn "the receipt offers no next keys: ${KEY_ERROR}" \
       "The next renewal will keep the current keys. To offer new ones, run: ${RUN} ${CONF[HOST]}.run -- enroll"
   fi

@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# The option --write-back, which leaves the results of a run next to the bundle, on the drive that brought it.
+# The results that a run leaves next to the bundle, on the drive that brought it. This happens if bundlegen-apply was
+# given the directory, or with --write-back.
 
 WRITES_BACK=no       # --write-back
 RECEIPTS_AT_START='' # The paths of this host's receipts when the run began.
@@ -13,9 +14,13 @@ print_result_dir() {
   fi
 }
 
-# Arranges for the receipts to be copied when the run ends, if the command line has --write-back.
-# Globals: sets RECEIPTS_AT_START.
+# Arranges for the receipts to be copied when the run ends, if the command line asks for that.
+# Globals: sets WRITES_BACK and RECEIPTS_AT_START.
 arrange_write_back() {
+  # enroll.run and report.run choose the directory for their own file, because they have --output.
+  if [[ -n ${BUNDLEGEN_DIRECTORY-} && ${VERB} != "${BUNDLEGEN_SCRIPT-}" ]] && accepts_write_back; then
+    WRITES_BACK=yes
+  fi
   [[ ${WRITES_BACK} == yes ]] || return 0
   if [[ -z ${BUNDLE_FILE} ]]; then
     die_usage "--write-back writes next to the bundle file, but this installer was not started from one"
@@ -24,6 +29,17 @@ arrange_write_back() {
     RECEIPTS_AT_START=$(list_receipts)
     at_exit write_back_receipts
   fi
+}
+
+# Tests whether OPTION_TABLE lists the verb of this run for --write-back.
+accepts_write_back() {
+  local row
+  for row in "${OPTION_TABLE[@]}"; do
+    if [[ ${row} == '--write-back|'* && " ${row##*|} " == *" ${VERB} "* ]]; then
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Copies the receipts to the drive, and prints where they are. A failure does not affect the exit status of the run.
@@ -41,7 +57,7 @@ write_back_receipts() {
     warn "cannot write the receipts to ${dir}; the drive may be read-only, full, disconnected or hanging" "${hint}"
   fi
   # Many hints only say to run the bundle again.
-  if ((RUN_EXIT_STATUS != 0)) && ! is_report_script; then
+  if ((RUN_EXIT_STATUS != 0)) && [[ -z ${BUNDLEGEN_DIRECTORY-} ]] && ! is_report_script; then
     log_info "$(printf 'To run this bundle again, add the verb and options to: sudo %s %q -- --write-back' \
       "${RUN}" "${BUNDLE_FILE}")"
   fi

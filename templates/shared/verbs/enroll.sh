@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # The `enroll` verb, which generates this host's private keys and writes their public halves to HOST.enroll.json.
 
+readonly CHECKS_NEEDING_ADDRESS='boot source' # They wait for the bundle if a machine enrolls by name.
+
 # Implements `enroll`. Failed checks do not stop it, because they can be fixed after the file has left the site.
 do_enroll() {
   local file has_keys=yes has_earlier_keys=no
@@ -44,6 +46,9 @@ do_enroll() {
   else
     log_info "Write it down. You need it only if a step of the recovery names this host's fingerprint."
   fi
+  if is_enrolling_by_name; then
+    log_info "Before this machine runs its bundle, give it the address ${CONF[ADDRESS]}. No other may have it then."
+  fi
   if [[ ${has_earlier_keys} == yes ]]; then
     log_info "It replaces the fingerprint of any earlier run, which does not match this file."
   fi
@@ -73,6 +78,9 @@ report_enrollment_checks() {
   clear_verdicts
   if has_managed_binaries; then
     skipped_checks+=" ${CHECKS_NEEDING_BINARIES}"
+  fi
+  if is_enrolling_by_name; then
+    skipped_checks+=" ${CHECKS_NEEDING_ADDRESS}"
   fi
   if [[ -e ${PAYLOAD_DIR}/unknown-items ]]; then
     skipped_checks+=' images sandbox-image'
@@ -108,5 +116,6 @@ print_enrollment_json() {
     "${CONF[CLUSTER]}" "${CONF[HOST]}" "${CONF[ADDRESS]}" "$(machine_id)"
   json_printf '  "createdAt": %s,\n  "algorithm": %s,\n' "$(iso_time "${RUN_STARTED_AT}")" "${CONF[HOST_KEYS]}"
   json_printf '  "verifier": %s,\n' "$(print_verifier_checksum)"
+  printf '  "hasShortCommand": %s,\n' "$(print_json_boolean has_short_command)"
   printf '  "keys": %s\n}\n' "${KEY_OFFER_JSON}"
 }

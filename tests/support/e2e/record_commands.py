@@ -55,6 +55,7 @@ def remove_sudo_and_drive(line: str) -> str:
     """Return a printed command for root in the bundle's directory, and without --write-back."""
     line = re.sub(r"^sh -c '(sudo .*) /proc/\$\$/fd/1 (.*?)' \|", r"\1 - \2 |", line)
     command = shlex.split(line)[3] if line.startswith("sudo sh -c ") else line.removeprefix("sudo ")
+    command = re.sub(r"(?<=bundlegen-apply )/mnt/usb/[\w-]+(?= |$)", ".", command)
     return re.sub(r"^cd /mnt/usb/\S+ && |/mnt/usb/\S+/|( --)? --write-back", "", command)
 
 

@@ -20,7 +20,7 @@ TRACE = "/run/trace"
 
 ALLOWED_TOOLS = {
     *("bash", "cat", "cut", "dd", "gzip", "head", "mkdir", "mktemp", "rm", "sha256sum", "ssh-keygen", "stat", "tar"),
-    *("tee", "wc"),
+    *("ip", "tee", "wc"),
 }
 """The tools that bundlegen-apply may run before the signature is verified."""
 
@@ -62,16 +62,14 @@ class SignatureRequiringHost:
     def apply(self, *arguments):
         return self.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, f"{USB_DIR}/infra0.run", *arguments)
 
-    def assert_refused(self, code, case=""):
+    def assert_refused(self, code, case="", path=f"{USB_DIR}/infra0.run"):
         """Assert that bundlegen-apply exits with ``code`` and runs no bundle code, with and without --identify."""
         before = self.host.tree(times=True, receipts=True)
-        result = self.apply()
+        result = self.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, path)
         assert result.returncode == code, case + result.stdout + result.stderr
         assert "PRIVATE KEY" not in result.stdout + result.stderr
         trace = ("/usr/bin/strace", "-f", "-qq", "-e", "trace=execve,execveat", "-o", TRACE)
-        result = self.host.execute(
-            *trace, "/bin/bash", "-p", layout.APPLY_COMMAND, "--identify", f"{USB_DIR}/infra0.run"
-        )
+        result = self.host.execute(*trace, "/bin/bash", "-p", layout.APPLY_COMMAND, "--identify", path)
         assert result.returncode == code, case
         assert executed_programs(self.host.path(TRACE).read_text()) <= ALLOWED_TOOLS
         self.host.path(TRACE).unlink()
