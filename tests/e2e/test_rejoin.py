@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Callable
 
 import pytest
@@ -72,6 +73,29 @@ def test_damaged_member_rejoins_with_report_run_despite_power_cuts(running: Runn
     assert list_member_ids(running)[name] != old_id
     assert_healthy(running)
     assert sum(file.read_bytes() == damaged for file in host.path(DATA).glob("member.bundlegen-*/snap/db")) == 1
+
+
+def start_kubelet_and_assert_no_etcd(host: Host) -> None:
+    """Start kubelet as a watchdog would, and give it the time in which it usually starts etcd."""
+    host.exec(["systemctl", "start", "--no-block", "kubelet"])
+    time.sleep(10)
+    assert host.exec(["systemctl", "is-active", "kubelet"]).stdout.strip() == "active"
+    assert host.exec(["pgrep", "-f", "^etcd .*--listen-client-urls=https"], check=False).returncode == 1
+
+
+def test_kubelet_that_is_started_during_a_rejoin_does_not_start_etcd(running: RunningCluster) -> None:
+    """The old WAL is still in place at that step, so the guard lets kubelet start."""
+    cluster, name = running.cluster, running.hosts_leader_last()[0]
+    host = running.hosts[name]
+    run_bundlegen(["report", "cluster.yaml"], cluster.directory)
+    argv = ["sh", copy_bundle_to_host(host, cluster.change_dir.parent / "report/report.run"), "--", "rejoin"]
+    with running.background_writer() as writer:
+        result = fault_injection.run_with_fault(
+            host, argv, f"mv -T -- {DATA}/member ", start_kubelet_and_assert_no_etcd
+        )
+    assert (result.returncode, result.fault_injected) == (0, True), result.output
+    assert writer.report.lost == [], writer.report
+    assert_healthy(running)
 
 
 def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(running: RunningCluster) -> None:

@@ -13,10 +13,16 @@ def assert_effects(call: str, setup: str, table: dict[str, str]) -> None:
 
 
 def test_data_is_never_moved_onto_other_data_or_system_directories():
-    setup = "files data/ taken/; command -p ln -s missing link; source=/data target=/aside"
+    setup = "files data/ taken/; command -p ln -s missing link; source=/data target=/aside; given list_etcd_pids"
     refusals = ("target=/taken", "target=/link", "target=/etc/data", "source=/var/lib", "source=/data/../etc")
     table = {"": "mv yes", "mv() { false; }": "no", "without flush_paths": "mv no"} | dict.fromkeys(refusals, "no")
     assert_effects("ask move_data ${source} ${target}", setup, table)
+
+
+def test_data_is_not_moved_while_etcd_runs_or_kubelet_could_start_it():
+    setup = "files data/ etcd.yaml; given is_live_system list_etcd_pids; POD_MANIFEST=missing"
+    table = {"": "mv yes", "POD_MANIFEST=etcd.yaml": "no", "prints list_etcd_pids 100": "no"}
+    assert_effects("ask move_data /data /aside", setup, table)
 
 
 def test_data_is_moved_aside_to_a_new_name_after_the_move_is_journaled():

@@ -249,6 +249,7 @@ def test_pod_manifest_is_installed_only_if_it_cannot_start_another_cluster():
     table = {
         "": "install_with_manifest_record",
         "without has_bootstrapped_wal": "create_wal install_with_manifest_record",
+        "returns has_bootstrapped_wal 1 0": "install_with_manifest_record",
         "given manifest_is_current": "ok",
         "CONF[INITIAL_CLUSTER]=other": "failed",
         "without generate_pod_manifest": "failed",

@@ -163,19 +163,14 @@ def test_rejoin_judges_an_unreadable_wal_by_the_recorded_position():
     assert_decisions("require_peers_up_to_date", setup, table)
 
 
-def test_rejoin_moves_the_data_only_while_etcd_cannot_run_or_bootstrap():
-    setup = r"""
-    files data/member/ wal/ etcd.yaml; spy stop_member_processes; real_programs grep sort
-    argv=(--initial-cluster-state=existing --initial-cluster=m1=a); stub manifest_flags 'printf "%s\n" "${argv[@]}"'
-    """
-    withheld = "withhold_manifest stop_member_processes move_data"
+def test_rejoin_moves_the_data_only_while_etcd_cannot_start():
+    setup = "files data/member/ wal/ etcd.yaml; spy stop_etcd"
     table = {
-        "": "stop_member_processes move_data",
-        "CONF[WAL_DIR]=wal": "stop_member_processes move_data move_data",
-        "argv[0]=--initial-cluster-state=new": withheld,
-        "argv[1]+=,m2=b": withheld,
-        "argv+=(--force-new-cluster)": withheld,
-        "without move_data": "stop_member_processes failed",
+        "": "withhold_manifest stop_etcd move_data",
+        "CONF[WAL_DIR]=wal": "withhold_manifest stop_etcd move_data move_data",
+        "POD_MANIFEST=missing": "stop_etcd move_data",
+        "without stop_etcd": "withhold_manifest failed",
+        "without move_data": "withhold_manifest stop_etcd failed",
     }
     assert_decisions("retire_member_data -retired", setup, table)
 

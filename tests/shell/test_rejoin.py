@@ -190,13 +190,10 @@ def test_member_that_etcd_does_not_admit_keeps_its_data_and_joins_later(with_fif
 
 
 def reboot_and_assert_no_impostor(host):
-    """Start kubelet without the guard, and assert that etcd creates no WAL of its own accord."""
+    """Assert that kubelet has no manifest from which etcd could create a WAL of its own accord."""
     halt(host)
     host.execute("/usr/local/sbin/in_container", "end")
-    if not host.path(WAL_FILE).exists() and host.path(POD_MANIFEST).exists():
-        assert host.execute(GUARD).returncode == 1
-        flags = re.findall(r"--initial-cluster(?:-state)?=(.*)", host.path(POD_MANIFEST).read_text())
-        assert sorted(flags) == ["existing", "infra0=https://10.0.0.6:2380"]
+    assert host.path(WAL_FILE).exists() or not host.path(POD_MANIFEST).exists()
 
 
 @pytest.mark.parametrize("step", [16, pytest.param(1, marks=LONG)])
@@ -228,6 +225,7 @@ def test_adopted_manifest_cannot_bootstrap_while_the_data_is_away(by_hand):
     assert by_hand.run_with_fault(COPY_DIR, "rejoin", at=" run --rm ", strike=fault_injection.kill_run).fault_injected
     assert not by_hand.path(WAL_FILE).exists()
     reboot_and_assert_no_impostor(by_hand)
+    assert "a rejoin is in progress or was interrupted" in by_hand.execute(HEALTH, "--wait", "0").stdout
     rejoin(by_hand)
     assert_rejoined(by_hand)
     assert by_hand.path(POD_MANIFEST).read_text() == manifest

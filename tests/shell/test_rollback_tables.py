@@ -181,7 +181,8 @@ def test_backups_are_discarded_only_after_a_complete_rollback():
 
 def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_stopped():
     setup = """
-    isolate roll_back_journals can_roll_back_with_quorum needs_rollback_quorum_check remove_etcd_pod
+    isolate roll_back_journals can_roll_back_with_quorum needs_rollback_quorum_check remove_etcd_pod \
+        is_data_moved_by_rollback
     spy stop_etcd undo_entry move_removed_member_data_aside; stub restore_original_file 'show manifest'
     files previous; ORIGINAL_FILES[${POD_MANIFEST}]=previous UNDO_LINES=('absent /file') EXPECTED_RESTART=pod
     """
@@ -197,6 +198,8 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
         "without try_restored_kubelet": "undo_entry no",
         "given is_runtime_removed_by_rollback; without shut_down_runtime": "no",
         "UNDO_LINES=('aside /a /b')": "manifest stop_etcd undo_entry manifest yes",
+        "UNDO_LINES=('data /a')": "manifest stop_etcd undo_entry manifest yes",
+        "UNDO_LINES=('emptydata /a')": "manifest stop_etcd undo_entry manifest yes",
         "UNDO_LINES=('aside /a /b'); without stop_etcd": "manifest no",
         "UNDO_LINES=('aside /a /b'); without restore_original_file": "no",
         "MEMBER_HAS_LEFT=yes": "manifest stop_etcd undo_entry manifest move_removed_member_data_aside yes",

@@ -14,6 +14,10 @@ if [[ ${group} == "${run}" && "${name} $*" != 'systemctl show '* ]]; then
     : > "${held}/here"
     until [[ -e ${held}/go ]]; do /usr/bin/sleep 0.01; done
   fi
+  if [[ -e ${held}/observer ]]; then
+    # shellcheck source=/dev/null
+    source "${held}/observer"
+  fi
 fi
 real=${0%/*}/${name}.held
 [[ -x ${real} ]] || real=/usr/bin/${name}

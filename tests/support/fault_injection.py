@@ -57,7 +57,7 @@ def resume_run(host):
         host.path(f"{CONTROL_DIR}/go").touch()
 
 
-def run_with_fault(host, argv, at=0, strike=kill_run, more=()):
+def run_with_fault(host, argv, at=0, strike=kill_run, more=(), observer=""):
     """Run a command on a host and inject a fault before one of its calls.
 
     Args:
@@ -66,9 +66,12 @@ def run_with_fault(host, argv, at=0, strike=kill_run, more=()):
         at: The call's number, starting at 1, or a substring of its command line. 0 injects no fault.
         strike: The function that injects the fault. It receives the host.
         more: Additional commands to count.
+        observer: Bash code that runs directly before each call, which it finds in ``${name} $*``.
     """
     commands = (*COMMANDS, *more)
     _install_wrappers(host, commands, at)
+    if observer:
+        host.path(f"{CONTROL_DIR}/observer").write_text(observer)
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         process = host.start(
             [*PROCESS_GROUP_PREFIX, *argv], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Changes to etcd's data directory. Data is never deleted; it is only moved aside and moved back.
 #
+# Data is moved or created only while etcd is kept off it (see steps/data.sh).
+#
 # Path arguments do not include the --root prefix.
 
 MOVED_ASIDE=() # The new paths of the data that this run has moved aside. The receipt lists them.
@@ -12,6 +14,10 @@ create_data_dir() {
   if ! is_allowed_data_path "${path}"; then
     log_refused_effect "use ${path} as the etcd data directory"
     return 1
+  fi
+  # A rollback must take this manifest away before it moves the new data, and needs a backup to put it back.
+  if [[ -e ${ROOT}${POD_MANIFEST} ]] && ! has_wal; then
+    back_up_files "${POD_MANIFEST}"
   fi
   if [[ ! -d ${ROOT}${path} ]]; then
     create_directory "${path%/*}"
@@ -30,10 +36,19 @@ create_data_dir() {
   fi
 }
 
+# Returns 1, after printing an error, if etcd runs on the member's data or kubelet could start it.
+confirm_etcd_is_kept_off_data() {
+  if ! is_etcd_kept_off_data; then
+    log_error "the data in ${CONF[DATA_DIR]} cannot be changed, because etcd is running or ${POD_MANIFEST} exists" \
+      "If a timer or configuration management starts etcd or restores that file, stop it. Then run this command again."
+    return 1
+  fi
+}
+
 # Renames a directory that contains etcd data. An existing target is never overwritten.
 # Arguments: the source path; the target path.
 # Globals: MOVED_ASIDE
-# Returns: 1 if a path is not allowed, the target exists, or the rename or its flush fails.
+# Returns: 1 if a path is not allowed, the target exists, etcd could use the data, or the rename or its flush fails.
 move_data() {
   local source=$1 target=$2
   if ! is_allowed_data_path "${source}" || ! is_allowed_data_path "${target}"; then
@@ -43,6 +58,7 @@ move_data() {
   if [[ -e ${ROOT}${target} || -L ${ROOT}${target} ]]; then
     return 1
   fi
+  confirm_etcd_is_kept_off_data || return 1
   mv -T -- "${ROOT}${source}" "${ROOT}${target}" || return 1
   flush_paths "${ROOT}${source%/*}/" "${ROOT}${target%/*}/" || return 1
   if [[ ${target} == *.bundlegen-[0-9]* ]]; then
@@ -69,7 +85,8 @@ move_directory_aside() {
 # Deletes the record of the member that ran here, so that a new member may start after the old data was moved aside.
 # An unfinished rejoin of that member ends with it.
 remove_member_record() {
-  rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.* "${HOST_STATE_DIR}/${REJOIN_FILE}"
+  rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.* "${HOST_STATE_DIR}/${REJOIN_FILE}" \
+    "${ROOT}$(print_withheld_manifest_path)"
 }
 
 # Gives a newly created member directory to the owner of the data directory, and flushes it to disk.

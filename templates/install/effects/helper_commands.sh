@@ -3,6 +3,9 @@
 
 readonly HELPER_CONTAINER=bundlegen-etcd
 
+# Only the temporary etcd that creates a member's WAL has this flag.
+readonly TEMPORARY_ETCD_FLAG=--listen-client-urls=http://127.0.0.1:0
+
 # Runs a command in a temporary helper container.
 # Arguments: the image; the network, none or host; a space-separated list of directories to bind-mount, each as DIR:rw
 #   or DIR:ro; the command and its arguments.
@@ -34,4 +37,19 @@ run_in_image() {
 remove_helper_container() {
   is_live_system || return 0
   remove_container "${HELPER_CONTAINER}"
+  kill_temporary_etcd
+}
+
+# Kills the temporary etcd on the member's data, if there is one. It never exits by itself, and it outlives both a
+# killed run and a container runtime that is stopped, and therefore cannot delete it.
+kill_temporary_etcd() {
+  local pid
+  local -a argv
+  is_live_system || return 0
+  for pid in $(list_etcd_pids); do
+    mapfile -d '' -t argv 2> /dev/null < "/proc/${pid}/cmdline" || continue
+    if [[ " ${argv[*]} " == *" ${TEMPORARY_ETCD_FLAG} "* ]]; then
+      kill -KILL "${pid}" 2> /dev/null || true
+    fi
+  done
 }

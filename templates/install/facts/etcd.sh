@@ -42,3 +42,10 @@ list_etcd_pids() {
     printf '%s\n' "${ETCD_PIDS[@]}"
   fi
 }
+
+# Tests whether no etcd runs on the member's data, and kubelet has no Pod manifest from which to start one.
+# A stopped kubelet proves nothing, because a watchdog or configuration management may start it at any time.
+is_etcd_kept_off_data() {
+  is_live_system || return 0
+  [[ ! -e ${POD_MANIFEST} && -z $(list_etcd_pids) ]]
+}

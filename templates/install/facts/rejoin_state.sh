@@ -28,7 +28,7 @@ read_rejoin_state() {
   )
 }
 
-# Prints the path at which a rejoin keeps a Pod manifest that must not run meanwhile. kubelet ignores hidden files.
+# Prints the path at which a rejoin keeps the Pod manifest while it changes the data. kubelet ignores hidden files.
 print_withheld_manifest_path() {
   printf '%s/.%s.rejoin' "${POD_MANIFEST%/*}" "${POD_MANIFEST##*/}"
 }
@@ -44,12 +44,4 @@ find_member_manifest() {
     fi
   done
   return 1
-}
-
-# Tests whether the installed Pod manifest cannot start etcd without a WAL (see render_restart_manifest). Those of
-# release 0.1 and of adopted members can.
-has_restart_manifest() {
-  local flags
-  flags=$(manifest_flags "${POD_MANIFEST}" | grep -E -e '^--(initial-cluster(-state)?|force-new-cluster)(=|$)' | sort)
-  [[ ${flags} == "--initial-cluster-state=existing"$'\n'"--initial-cluster=${CONF[HOST]}="+([!,$'\n']) ]]
 }

@@ -36,6 +36,9 @@ report_etcd_process() {
   elif is_stopped_for_restore; then
     record_verdict container failed "etcd was stopped on this host for a restore" \
       "When all members are stopped, run: ${run_command}"$'\n'"To cancel the restore, run: ${run_command} -- rollback"
+  elif read_rejoin_state && [[ ! -e ${POD_MANIFEST} ]]; then
+    record_verdict container failed "etcd is not running, because a rejoin is in progress or was interrupted" \
+      "Starting kubelet does not help. Unless the rejoin is still running, finish it: $(print_verb_command rejoin)"
   else
     record_verdict container failed "no etcd is running with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
       "Check the Pod logs in ${POD_LOGS} and the kubelet log: journalctl -u kubelet -n 50"

@@ -2,7 +2,7 @@
 # The steps that re-create the installed member from its peers.
 #
 # A rejoin is never rolled back, and a second run simply starts over unless the new member's WAL is complete. In
-# between, the host is an ordinary member that has lost its data: neither the guard nor the Pod manifest starts etcd.
+# between, the Pod manifest is withheld, so that nothing starts etcd. The old member has left the cluster by then.
 
 readonly ADMISSION_SECONDS=10 # etcd counts a peer as connected only after 5 seconds, so an earlier refusal may pass.
 
@@ -78,17 +78,15 @@ choose_retired_suffix() {
   printf '%s' "${stamp}${RETIRED_SUFFIX}"
 }
 
-# Moves the old data aside. The member record stays, so that the guard blocks kubelet until there is a new member.
+# Withholds the Pod manifest until there is a new member, and moves the old data aside.
 # Arguments: the suffix for its directories.
 retire_member_data() {
   local suffix=$1 dir
-  if [[ -e ${POD_MANIFEST} ]] && ! has_restart_manifest; then
+  if [[ -e ${POD_MANIFEST} ]]; then
     withhold_manifest
   fi
-  # The container runtime may have been starting etcd just when kubelet stopped.
-  if [[ -n $(list_etcd_pids) ]]; then
-    stop_member_processes
-  fi
+  # Something may have started kubelet again since this run stopped it.
+  stop_etcd || fail "etcd did not stop" "Stop it manually, then run this command again."
   for dir in $(list_member_data_dirs); do
     if ! move_data "${dir}" "${dir}${suffix}"; then
       fail "cannot move ${dir} aside" "Check its attributes (lsattr -d) and its disk, then run this command again."
@@ -168,8 +166,8 @@ start_rejoined_member() {
   if ! write_member_record 0 0; then
     fail "cannot write ${HOST_STATE_DIR}/member" "Free up disk space, then run this command again."
   fi
-  release_manifest
   record_running_etcd
+  release_manifest
   enable_kubelet
   restart_kubelet
   at_exit forget_crashing_member

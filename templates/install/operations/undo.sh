@@ -33,7 +33,7 @@ roll_back_journals() {
     save_restart_decision "${oldest_journal}" || true
   fi
   # If the Pod did not exist before or had other data, stop it first, while kubelet is still configured to manage it.
-  if [[ ${original_manifest} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
+  if [[ ${original_manifest} == absent ]] || is_data_moved_by_rollback; then
     remove_etcd_pod "${original_manifest}" || return 1
     remove_unused_start_record
   fi
@@ -69,6 +69,11 @@ roll_back_journals() {
   fi
   start_bundlegen_units "$(installed_conf_value BACKUP_SCHEDULE || true)"
   ((ROLLBACK_ERROR_COUNT == 0))
+}
+
+# Tests whether undo_entry moves data for any of the loaded journal entries.
+is_data_moved_by_rollback() {
+  [[ " ${UNDO_LINES[*]%% *} " =~ \ (aside|data|emptydata|emptylog|member)\  ]]
 }
 
 # Saves how etcd must restart in the given journal directory, for a run that resumes this rollback.

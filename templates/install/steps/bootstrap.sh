@@ -23,6 +23,11 @@ bootstrap_wal() {
   if has_bootstrapped_wal; then
     return 0
   fi
+  keep_etcd_off_data
+  # With the manifest from an install with --root, etcd may have created the WAL by itself meanwhile, and have voted.
+  if has_bootstrapped_wal; then
+    return 0
+  fi
   start_idle_kubelet
   create_wal "${manifest}"
   # A separate WAL directory has only now been created.
@@ -39,6 +44,7 @@ create_wal() {
   local wal_flags='^--(name|data-dir|wal-dir|initial-[a-z-]+|advertise-client-urls|peer-(cert|key|trusted-ca)-file)='
   local -a flags=()
   shift
+  confirm_etcd_is_kept_off_data || exit "${EXIT_FAILED}"
   create_private_dir
   # These directories can only be leftovers of an etcd that refused to start or never became a member.
   for dir in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
@@ -98,5 +104,5 @@ wait_for_bootstrapped_wal() {
 run_unreachable_etcd() {
   local image=$1 network=$2
   run_in_image "${image}" "${network}" "${CONF[DATA_DIR]}:rw ${CONF[PKI_DIR]}:ro" \
-    etcd "${@:3}" --listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://127.0.0.1:0 2>&1
+    etcd "${@:3}" --listen-peer-urls=http://127.0.0.1:0 "${TEMPORARY_ETCD_FLAG}" 2>&1
 }

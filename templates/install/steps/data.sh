@@ -1,5 +1,17 @@
 # shellcheck shell=bash
 # The steps that move a member's data aside and back.
+#
+# Whatever moves or creates the data first takes the Pod manifest away and stops etcd. The manifest returns only when
+# that work has ended. Unlike a stopped kubelet or a lock in bundlegen-guard, this also holds for a kubelet that is
+# running already, after a killed run, and on a host that has an older guard or none.
+
+# Removes the Pod manifest as part of the open transaction, and stops etcd. Exits with EXIT_FAILED if it keeps running.
+keep_etcd_off_data() {
+  if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
+    remove_files "${POD_MANIFEST}"
+  fi
+  stop_etcd_or_fail
+}
 
 # Writes the origin marker into the data directory, provided that the data belongs to the recorded member.
 # Arguments: the journal directory of the change that created the member.
@@ -16,11 +28,7 @@ record_data_origin() {
 # for a different member's data.
 move_data_aside() {
   local directory
-  # Without the manifest, kubelet cannot start etcd while the data is being moved.
-  if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
-    remove_files "${POD_MANIFEST}"
-  fi
-  stop_etcd_or_fail
+  keep_etcd_off_data
   for directory in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
     move_directory_aside "${directory}" noted
   done
@@ -34,6 +42,7 @@ move_data_aside() {
 move_data_back() {
   local source_dir=${SET_ASIDE_DIRS[0]-} target_dir=${CONF[DATA_DIR]}/member
   [[ ${STARTING_DATA} == move-back ]] || return 0
+  keep_etcd_off_data
   # An etcd that refused to start leaves a `member` directory without a WAL.
   move_directory_aside "${target_dir}"
   journal_append aside "${source_dir}" "${target_dir}"

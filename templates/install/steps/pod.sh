@@ -21,6 +21,7 @@ install_pod_manifest() {
     install_desired_files
     return 0
   fi
+  kill_temporary_etcd
   if has_wal && ! has_missing_files && manifest_is_current; then
     return 0
   fi
