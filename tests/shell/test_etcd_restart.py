@@ -70,16 +70,16 @@ def test_only_the_outdated_etcd_is_ended():
 
 def test_kubelet_is_stopped_unless_it_has_removed_the_pod():
     setup = f"""{TWO_PODS}
-    given list_etcd_pids is_etcd_still_starting is_kubelet_active wait_for_cgroup_exit; spy stop_kubelet_and_etcd
+    given list_etcd_pids wait_for_etcd_process is_kubelet_active wait_for_cgroup_exit; spy stop_kubelet_and_etcd
     """
     table = {
         "": "7 8",
         "without wait_for_cgroup_exit": "7 8 stop_kubelet_and_etcd",
         "prints list_etcd_pids 9": "7 8 stop_kubelet_and_etcd",
         "without end_etcd_processes": "stop_kubelet_and_etcd",
-        "without is_kubelet_active": "stop_kubelet_and_etcd",
+        "without is_kubelet_active; prints list_etcd_pids 9": "stop_kubelet_and_etcd",
     }
-    assert_decisions("stop_etcd", setup, table)
+    assert_decisions("stop_etcd yes", setup, table)
 
 
 def test_etcd_that_starts_while_kubelet_stops_is_ended_too():

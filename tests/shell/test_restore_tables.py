@@ -99,11 +99,15 @@ def test_data_counts_as_restored_only_with_a_database_and_the_new_cluster_id():
 
 def test_etcd_that_kubelet_is_about_to_start_does_not_count_as_stopped():
     setup = """
-    given list_etcd_pids is_kubelet_active; spy wait_for_etcd_process end_etcd_processes
-    stub get_epoch_seconds 'printf -v $1 100'
+    files etcd.yaml; given list_etcd_pids find_etcd_processes is_kubelet_active
+    spy wait_for_etcd_process stop_kubelet_and_etcd
     """
-    table = {"written=41": "wait_for_etcd_process end_etcd_processes", "written=40": "ok"}
-    assert_decisions("stop_etcd ${written}", setup, table)
+    table = {
+        "": "remove_files wait_for_etcd_process stop_kubelet_and_etcd",
+        "without is_kubelet_active": "remove_files",
+        "POD_MANIFEST=missing": "ok",
+    }
+    assert_decisions("keep_etcd_off_data", setup, table)
 
 
 def test_restore_tool_verifies_the_snapshot_and_cannot_modify_it():

@@ -86,7 +86,7 @@ retire_member_data() {
     withhold_manifest
   fi
   # Something may have started kubelet again since this run stopped it.
-  stop_etcd || fail "etcd did not stop" "Stop it manually, then run this command again."
+  stop_etcd yes || fail "etcd did not stop" "Stop it manually, then run this command again."
   for dir in $(list_member_data_dirs); do
     if ! move_data "${dir}" "${dir}${suffix}"; then
       fail "cannot move ${dir} aside" "Check its attributes (lsattr -d) and its disk, then run this command again."

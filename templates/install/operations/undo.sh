@@ -100,15 +100,17 @@ load_restart_decision() {
 # Globals: ORIGINAL_FILES
 # Returns: 1, after printing an error, on failure.
 remove_etcd_pod() {
-  local original_manifest=$1 manifest_to_save=${ORIGINAL_FILES[${POD_MANIFEST}]-${ROOT}${POD_MANIFEST}} manifest_mtime
+  local original_manifest=$1 manifest_to_save=${ORIGINAL_FILES[${POD_MANIFEST}]-${ROOT}${POD_MANIFEST}} had_manifest=no
   # When an adopted member is uninstalled or removed, its original manifest is not restored, so keep a copy of it.
   if [[ ${original_manifest} == absent && -f ${manifest_to_save} && (${VERB} == uninstall || ${TASK} == leave) ]]; then
     save_edited_copy "${manifest_to_save}" "${POD_MANIFEST}" || return 1
   fi
-  manifest_mtime=$(stat -c %Y -- "${ROOT}${POD_MANIFEST}" 2> /dev/null || true)
+  if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
+    had_manifest=yes
+  fi
   ORIGINAL_FILES[${POD_MANIFEST}]=absent
   restore_original_file "${POD_MANIFEST}" || return 1
-  if ! stop_etcd "${manifest_mtime}"; then
+  if ! stop_etcd "${had_manifest}"; then
     report_rollback_error "etcd did not stop" "Stop the etcd process manually."
     return 1
   fi

@@ -7,10 +7,12 @@
 
 # Removes the Pod manifest as part of the open transaction, and stops etcd. Exits with EXIT_FAILED if it keeps running.
 keep_etcd_off_data() {
+  local had_manifest=no
   if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
+    had_manifest=yes
     remove_files "${POD_MANIFEST}"
   fi
-  stop_etcd_or_fail
+  stop_etcd "${had_manifest}" || fail "etcd did not stop" "Stop it manually, then run this bundle again."
 }
 
 # Writes the origin marker into the data directory, provided that the data belongs to the recorded member.

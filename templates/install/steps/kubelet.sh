@@ -244,44 +244,36 @@ restore_kubelet_state() {
   control_unit kubelet.service start --no-block || log_error "cannot start kubelet" "Run: systemctl start kubelet"
 }
 
-# Waits up to about 10 seconds until this member's etcd process is running.
+# Waits up to about 5 seconds until this member's etcd process is running.
 # Returns: 1 on timeout.
 wait_for_etcd_process() {
-  local polls_left=50
+  local polls_left=25
   while [[ -z $(list_etcd_pids) ]]; do
     ((polls_left-- > 0)) || return 1
     sleep 0.2
   done
 }
 
-readonly POD_START_WINDOW_SECONDS=60 # kubelet starts a new Pod within this time, or not at all.
-
-# Tests whether kubelet still starts etcd from a recently written manifest that was just removed. Waits up to 10 s.
-# Arguments: the manifest's modification time in seconds since 1970, or an empty string if there was no manifest.
-is_etcd_still_starting() {
-  local manifest_mtime=$1 now written_at
-  get_epoch_seconds now
-  parse_number written_at "${manifest_mtime}" || return 1
-  ((now - written_at < POD_START_WINDOW_SECONDS)) || return 1
-  is_kubelet_active && wait_for_etcd_process
-}
-
-# Stops etcd after its manifest was removed. If kubelet does not remove the Pod, stops kubelet too.
-# Arguments: optionally the modification time of the removed manifest, in seconds since 1970.
+# Stops etcd after its manifest was removed. Unless kubelet is seen to remove the Pod, stops kubelet too.
+# Arguments: optionally `yes` if the manifest was removed only just now, so that kubelet may still start etcd from it.
 # Globals: UNITS_TOUCHED
 # Returns: 1 if etcd is still running. The caller must not move its data in that case.
 stop_etcd() {
-  local manifest_mtime=${1-} container
+  local had_manifest=${1:-no} container
   is_live_system || return 0
-  if [[ -z $(list_etcd_pids) ]] && ! is_etcd_still_starting "${manifest_mtime}"; then
-    return 0
+  if [[ -z $(list_etcd_pids) ]]; then
+    if [[ ${had_manifest} == no ]] || ! is_kubelet_active; then
+      return 0
+    fi
+    # kubelet needs this time to finish the start or to remove the Pod's sandbox, which would otherwise stay behind.
+    wait_for_etcd_process || true
   fi
   log_info "  waiting for etcd to stop"
   find_etcd_processes
   container=${ETCD_CONTAINERS[0]-}
   # Only the end of the Pod shows that kubelet has noticed the removal, and will not start etcd again.
-  if is_kubelet_active && end_etcd_processes "${ETCD_PIDS[@]}" && wait_for_cgroup_exit "${container%/*}" \
-    && [[ -z $(list_etcd_pids) ]]; then
+  if [[ -n ${container} ]] && is_kubelet_active && end_etcd_processes "${ETCD_PIDS[@]}" \
+    && wait_for_cgroup_exit "${container%/*}" && [[ -z $(list_etcd_pids) ]]; then
     return 0
   fi
   # Record that kubelet is being stopped, so that a rollback starts it again.
