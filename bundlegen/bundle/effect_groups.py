@@ -29,7 +29,7 @@ EFFECT_GROUPS: Final[Mapping[str, EffectGroup]] = {
     "leftovers": EffectGroup(
         "delete bundlegen's temporary files and containers",
         """remove_stale_unpack_dirs remove_state_leftovers remove_stale_restore_work_dir remove_restore_work_dir
-        remove_helper_container""",
+        remove_helper_container kill_temporary_etcd""",
         is_bookkeeping=True,
     ),
     "unpack": EffectGroup(
