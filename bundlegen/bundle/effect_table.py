@@ -44,7 +44,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "etcdctl": EffectRow("The verb, which runs any command that the operator gives it", "etcdctl"),
     "shutdown": EffectRow("The shutdown of the host", "leadership stop-etcd pause-etcd snapshots"),
     "install": EffectRow("Every install, until its task begins", "lock leftovers unpack records alarms"),
-    "resume": EffectRow("Finishing an interrupted run", "records journal keys leadership"),
+    "resume": EffectRow("Finishing an interrupted run", "records journal keys timers services leadership"),
     "repair": EffectRow(
         "Repairing lost images, or a damaged store of the bundled containerd",
         "records journal timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
@@ -66,7 +66,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "restore": EffectRow("Restoring a snapshot", f"{_NEW_MEMBER} restore alarms"),
     "leave": EffectRow(
         "Removing this host's member, which a rollback then uninstalls",
-        "unpack records journal leadership stop-etcd pause-etcd new-data members snapshots etcdctl",
+        "unpack records journal timers services leadership stop-etcd pause-etcd new-data members snapshots etcdctl",
     ),
     "prepare": EffectRow(
         "The verb", "leftovers unpack records journal files timers configuration profile images services leadership"
@@ -78,8 +78,8 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     ),
     "rejoin": EffectRow(
         "The verb",
-        """leftovers records journal profile services leadership stop-etcd pause-etcd new-data move-data rejoin members
-        alarms snapshots temporary-etcd""",
+        """leftovers records journal timers profile services leadership stop-etcd pause-etcd new-data move-data rejoin
+        members alarms snapshots temporary-etcd""",
     ),
     "bake": EffectRow("The verb", "leftovers unpack records journal files timers configuration golden-image"),
     "hygiene": EffectRow("The verb", ""),

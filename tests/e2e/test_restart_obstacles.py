@@ -1,9 +1,8 @@
-"""Each condition that forbids a reboot, followed by a change that restarts kubelet and etcd.
+"""Each condition that forbids a reboot, followed by a change, a rollback, `stop --local` and a rejoin.
 
-The change may succeed, refuse or roll back, but the member must be serving afterward, while the condition still holds.
+Each of them may succeed or refuse, but the member must be serving afterward, while the condition still holds.
 """
 
-import itertools
 import json
 import re
 from typing import NamedTuple
@@ -14,7 +13,7 @@ from bundlegen import layout
 from bundlegen.system.resources import read_template
 from tests.support.e2e.running_cluster import HEALTH, wait_until
 
-pytestmark = pytest.mark.long("shell/test_hardened_hosts.py covers the decisions")
+pytestmark = pytest.mark.long("shell/test_gate.py covers the decisions")
 
 NAME, INDEX = "infra2", 2
 REFUSED, FAILED = 11, 13
@@ -167,25 +166,53 @@ CHECKS_WITHOUT_CONDITION = {
 }
 
 
-class Restarts:
-    """Changes that restart kubelet and etcd. One that a host has refused is used again."""
+class Member:
+    """The callers of the gate on one host, which has installed the first of two changes that restart etcd."""
 
     def __init__(self, running):
         self._running = running
-        self._numbers = itertools.count(1)
-        self._build()
+        self.host = running.hosts[NAME]
+        # Only the second change has new files for kubelet, which its rollback can try only after it has restored them.
+        self._changes = [
+            running.build_with_etcd_flags(**{"max-wals": "11"}),
+            running.cluster.edit_and_build(
+                etcd={"extraArgs": {"max-wals": "12"}}, kubelet={"extraConfig": {"maxPods": 50}}
+            ),
+        ]
+        self._installed = 0
+        self.reset()
 
-    def _build(self):
-        number = next(self._numbers)
-        self._change = self._running.cluster.edit_and_build(
-            etcd={"extraArgs": {"max-wals": str(10 + number)}}, kubelet={"extraConfig": {"maxPods": 50 + number}}
-        )
+    def reset(self):
+        while self._installed != 1:
+            result = self.install() if self._installed < 1 else self.roll_back()
+            assert result.returncode == 0, result.stderr
 
-    def run(self):
-        result = self._running.run(self._change, NAME, "--wait", "40", expect=None)
-        if result.returncode == 0:
-            self._build()
+    def install(self):
+        result = self._running.run(self._changes[self._installed], NAME, "--wait", "40", expect=None)
+        self._installed += result.returncode == 0
         return result
+
+    def roll_back(self):
+        result = self._run_verb("rollback")
+        self._installed -= result.returncode == 0
+        return result
+
+    def stop_and_start(self):
+        result = self._run_verb("stop", "--local")
+        if result.returncode == 0:
+            self.host.exec(["systemctl", "start", "kubelet"])
+            wait_until(self.is_serving, timeout=60)
+        return result
+
+    def rejoin(self):
+        return self._run_verb("rejoin")
+
+    def is_serving(self):
+        return self._running.accepts_client(INDEX, self._running.credentials)
+
+    def _run_verb(self, *words):
+        installer = f"/var/lib/bundlegen/{self._running.cluster.name}/bundle/install.sh"
+        return self.host.exec(["bash", installer, *words], check=False, timeout=300)
 
 
 @pytest.fixture(scope="module")
@@ -194,18 +221,13 @@ def running(run_three):
 
 
 @pytest.fixture(scope="module")
-def restarts(running):
-    return Restarts(running)
+def member(running):
+    return Member(running)
 
 
 def list_reboot_failures(host):
     report = json.loads(host.exec([HEALTH, "--before-reboot", "--no-hash", "--json"], check=False).stdout)
     return [check["name"] for check in report["checks"] if check["verdict"] == "failed"]
-
-
-def roll_back(running):
-    installer = f"/var/lib/bundlegen/{running.cluster.name}/bundle/install.sh"
-    return running.hosts[NAME].exec(["bash", installer, "rollback"], check=False, timeout=300)
 
 
 def test_every_check_of_the_next_start_has_a_condition():
@@ -215,48 +237,52 @@ def test_every_check_of_the_next_start_has_a_condition():
 
 
 @pytest.mark.parametrize("condition", CONDITIONS.values(), ids=CONDITIONS)
-def test_member_keeps_serving(running, restarts, condition):
-    host = running.hosts[NAME]
+def test_member_keeps_serving(member, condition):
+    host, repair = member.host, condition.repair
     host.exec(["bash", "-ec", condition.cause])
     try:
         assert condition.check in list_reboot_failures(host)
-        result = restarts.run()
-        print(f"exit {result.returncode}\n{result.stderr}")
-        assert result.returncode in (0, REFUSED, FAILED), result.stdout + result.stderr
-        assert "NOT SERVING" not in result.stderr
-        assert running.accepts_client(INDEX, running.credentials)
+        for caller in (member.stop_and_start, member.install, member.roll_back, member.rejoin):
+            result = caller()
+            print(f"{caller.__name__}: exit {result.returncode}\n{result.stderr}")
+            assert result.returncode in (0, REFUSED, FAILED), result.stdout + result.stderr
+            assert "NOT SERVING" not in result.stderr
+            assert member.is_serving()
+        if condition.check == "data":
+            assert result.returncode == 0, "a rejoin must repair the data"
+            repair = "true"
     finally:
-        host.exec(["bash", "-ec", f"{condition.repair}; systemctl daemon-reload"])
+        host.exec(["bash", "-ec", f"{repair}; systemctl daemon-reload; systemctl start kubelet"])
+        member.reset()
         wait_until(lambda: list_reboot_failures(host) == [], timeout=60)
 
 
-def test_change_restarts_kubelet_and_etcd_without_any_condition(running, restarts):
-    before = running.pids()[NAME].split()
-    assert restarts.run().returncode == 0
-    assert set(running.pids()[NAME].split()).isdisjoint(before)
+def test_each_caller_stops_etcd_without_any_condition(running, member):
+    for caller in (member.stop_and_start, member.install, member.roll_back, member.rejoin):
+        before = running.pids()[NAME].split()
+        assert caller().returncode == 0
+        assert set(running.pids()[NAME].split()).isdisjoint(before)
 
 
 @pytest.mark.parametrize("name", ["unloaded drop-in of kubelet", "crashing kubelet", "damaged kubelet state"])
-def test_rollback_leaves_the_member_serving_until_kubelet_is_repaired(running, restarts, name):
-    host, condition = running.hosts[NAME], CONDITIONS[name]
+def test_rollback_leaves_the_member_serving_until_kubelet_is_repaired(running, member, name):
+    host, condition = member.host, CONDITIONS[name]
     flags = running.etcd_flags(NAME)
-    assert restarts.run().returncode == 0
+    assert member.install().returncode == 0
     host.exec(["bash", "-ec", condition.cause])
     try:
-        result = roll_back(running)
-        assert running.accepts_client(INDEX, running.credentials)
+        result = member.roll_back()
+        assert member.is_serving()
         assert (result.returncode, "kubelet does not keep running" in result.stderr) == (FAILED, True), result.stderr
     finally:
         host.exec(["bash", "-ec", condition.repair])
-        result = roll_back(running)
-    assert result.returncode == 0, result.stderr
+        member.reset()
     assert running.etcd_flags(NAME) == flags
 
 
-def test_rollback_leaves_the_member_serving_if_kubelet_was_stopped_before_the_change(running, restarts):
+def test_rollback_leaves_the_member_serving_if_kubelet_was_stopped_before_the_change(running, member):
     flags = running.etcd_flags(NAME)
-    running.hosts[NAME].exec(["systemctl", "stop", "kubelet"])
-    assert restarts.run().returncode == 0
-    result = roll_back(running)
-    assert result.returncode == 0, result.stderr
+    member.host.exec(["systemctl", "stop", "kubelet"])
+    assert member.install().returncode == 0
+    member.reset()
     assert running.etcd_flags(NAME) == flags

@@ -87,21 +87,24 @@ def test_failed_check_stops_the_run_also_after_the_keys_are_unsealed():
 def test_each_task_runs_its_guards_before_the_steps_that_they_protect():
     setup = """
     given ${TASK_STEPS[*]} begin_phase
-    stub require_safe_restart 'show quorum'; stub require_old_cluster_stopped 'show stopped'
+    stub require_quorum_for_restart 'show quorum'; stub require_safe_restart 'show gate'
+    stub require_old_cluster_stopped 'show stopped'
     stub take_pre_change_snapshot 'show snapshot'; stub record_previous_etcd_version 'show version'
     stub place_files 'show files'; stub install_pod_manifest 'show manifest'
     spy move_data_back restore_data retire_replaced_member_data remove_lost_member join_cluster promote_to_voter
     """
     joining = "join_cluster manifest promote_to_voter"
     table = {
-        "TASK=create": "files move_data_back quorum manifest",
-        "TASK=configure": "files quorum manifest",
-        "TASK=upgrade": "snapshot files quorum version manifest",
-        "TASK=trust": "snapshot quorum files quorum manifest",
+        "TASK=create": "files move_data_back gate manifest",
+        "TASK=configure": "files gate manifest",
+        "TASK=upgrade": "snapshot files gate version manifest",
+        "TASK=trust": "snapshot quorum files gate manifest",
+        "TASK=trust_now": "files gate manifest",
+        "TASK=move": "files gate manifest",
         "TASK=join": f"files {joining}",
         "TASK=replace": f"files retire_replaced_member_data remove_lost_member {joining}",
         "TASK=replace; without is_live_system": "files retire_replaced_member_data manifest",
-        "TASK=restore": "stopped files restore_data quorum manifest",
+        "TASK=restore": "stopped files restore_data gate manifest",
         "TASK=renew": "files",
     }
     assert_decisions("run_task_steps", setup, table)
@@ -224,14 +227,16 @@ def test_rerun_does_not_report_success_for_an_unhealthy_member():
 
 
 def test_container_runtime_is_replaced_or_repaired_only_with_a_quorum():
-    setup = "given has_managed_binaries journal_runtime_dirs; refusing require_safe_restart; OUTDATED_BINARIES=(runc)"
+    setup = "given has_managed_binaries journal_runtime_dirs; OUTDATED_BINARIES=(runc)"
+    setup += "; refusing require_quorum_for_restart"
     table = {f"TASK={task}": "refused" for task in ("create", "configure", "upgrade")}
     assert_decisions("prepare_for_binaries", setup, table | {"TASK=upgrade OUTDATED_BINARIES=()": "journal_append"})
     setup = "isolate replace_image_store stop_pods_for_repair; spy stop_kubelet_and_etcd reset_image_store"
+    setup += "; given can_stop_member"
     table = {
         "": "stop_kubelet_and_etcd reset_image_store",
-        "without lock_and_check_quorum": "refused",
-        "without lock_and_check_quorum; given list_etcd_pids": "stop_kubelet_and_etcd reset_image_store",
+        "without can_stop_member": "refused",
+        "without can_stop_member; given list_etcd_pids": "stop_kubelet_and_etcd reset_image_store",
         "refusing require_images_for_new_store": "refused",
         "without mark_store_reset": "refused",
         "without stop_kubelet_and_etcd": "failed",

@@ -51,6 +51,7 @@ def test_removed_host_is_uninstalled_only_after_a_snapshot_and_after_it_has_left
     """
     table = {
         "": "take_pre_change_snapshot leave_cluster run_rollback",
+        "stub pass_gate_for_removal 'show gate'": "take_pre_change_snapshot gate leave_cluster run_rollback",
         "refusing require_preflight_pass": "refused",
         "refusing require_preflight_pass; given list_etcd_pids": "refused",
         "refusing require_preflight_pass; given list_undoable_journals": "refused",
@@ -264,7 +265,7 @@ def test_failed_rejoin_gives_up_the_new_member_only_if_it_crashes():
 
 def test_clients_are_sent_away_before_the_removal_if_the_others_can_commit_it_alone():
     setup = """
-    given hand_over_leadership remove_origin_marker; spy end_etcd_processes remove_member; TASK=leave
+    given hand_over_leadership remove_origin_marker; spy end_etcd_processes remove_member; MAY_SEND_CLIENTS_AWAY=yes
     stub find_etcd_processes 'ETCD_PIDS=(100)'
     """
     table = {
@@ -272,7 +273,8 @@ def test_clients_are_sent_away_before_the_removal_if_the_others_can_commit_it_al
         "members m1 m2": "remove_member yes",
         "members m1 m2 m3 m4; down m4": "remove_member yes",
         "down m3": "no",
-        "TASK=join": "remove_member yes",
+        "MAY_SEND_CLIENTS_AWAY=no": "remove_member yes",
+        "RESTART_LEASE_ID=1": "end_etcd_processes remove_member release_restart_lock_at yes",
     }
     assert_decisions("ask leave_cluster error", setup, table)
 

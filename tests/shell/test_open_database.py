@@ -18,7 +18,7 @@ STOPPING_FUNCTIONS = {
     "recreate_member": ("remove_own_member", ""),
     "run_rollback": ("roll_back_and_discard_journals", ""),
     "uninstall_locally": ("clear_remaining_data", ""),
-    "stop_pods_for_repair": ("stop_kubelet_and_etcd", ""),
+    "stop_pods_for_repair": ("stop_kubelet_and_etcd", "given can_stop_member"),
 }
 
 

@@ -3,6 +3,8 @@
 from tests.support.shell.decision_tables import assert_decisions
 
 RESTARTING = "given is_etcd_restart_needed probe_installed_member describe_connection_failure"
+# test_gate.py covers the other questions of the gate.
+QUORUM_ONLY = f"{RESTARTING}; without probe_local_member; given load_rollback_state detect_expected_restart"
 NO_LIST = "stub fetch_member_list 'parse_member_list {}'"
 REPLACING = """
 TASK=replace CONF[OPERATION]=replace
@@ -95,7 +97,7 @@ def test_restart_needs_every_other_member_unless_this_one_is_down():
 
 def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
     setup = f"""
-    {RESTARTING}; spy hand_over_leadership
+    {QUORUM_ONLY}; spy hand_over_leadership
     reject_new_keys() {{ members m1 m2 m3; [[ ${{KEY_SOURCE}} == earlier ]] || down m2 m3; }}
     outage() {{ down m1 m2 m3; without probe_installed_member; run_checks quorum; members m1 m2 m3; }}
     """
@@ -116,6 +118,7 @@ def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
         "given list_etcd_pids; outage; down m2": "take_restart_lock",
     }
     assert_decisions("require_safe_restart", setup, table)
+    assert_decisions("require_quorum_for_restart", setup, table)
 
 
 def test_member_joins_only_a_stable_cluster_and_never_twice():
@@ -270,7 +273,7 @@ def test_member_is_bootstrapped_only_if_no_peer_has_seen_it_start():
 
 def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
     setup = f"""
-    {RESTARTING}; given is_same_host_installed is_local_member_serving describe_serving_member hand_over_leadership
+    {QUORUM_ONLY}; given is_same_host_installed is_local_member_serving describe_serving_member hand_over_leadership
     given take_restart_lock release_restart_lock_at; spy stop_member_processes
     """
     table = {
@@ -335,7 +338,6 @@ def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_st
     """
     table = {
         "": "remove_member",
-        "stub hand_over_leadership 'down m2'": "refused",
         "without survey_peers": "restart_kubelet failed",
         "stub survey_peers OWN_MEMBER_ID=11": "restart_kubelet failed",
         "OWN_MEMBER_ID=''": "ok",
@@ -351,8 +353,8 @@ def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_st
 
 def test_rollback_that_restarts_etcd_keeps_the_quorum():
     setup = f"""
-    {RESTARTING}; given load_rollback_state prepare_rollback_wait take_restart_lock hand_over_leadership
-    given has_runtime_image import_command probe_local_member; without print_restart_obstacle; VERB=rollback
+    {QUORUM_ONLY}; given prepare_rollback_wait take_restart_lock hand_over_leadership
+    given has_runtime_image import_command check_tools; without is_expected_etcd_running; VERB=rollback
     without find_relocated_data_dir explain_rollback_version_conflict explain_rollback_trust_failure
     without is_kubelet_upgrade_pending
     prints manifest_image etcd:1
@@ -368,8 +370,7 @@ def test_rollback_that_restarts_etcd_keeps_the_quorum():
         "down m2; EXPECTED_RESTART=no UNITS_TOUCHED=yes; given is_kubelet_upgrade_pending": "refused",
         "down m2; CONF[CA_ROUND]=now": "ok",
         "down m2; JOURNALED_CHANGES=(2-restore)": "ok",
-        "prints print_restart_obstacle full": "refused",
-        "prints print_restart_obstacle full; IGNORED_CHECKS=(restart)": "warning",
+        "stub check_tools 'fail_check missing'": "refused",
         "given explain_rollback_version_conflict": "refused",
         "given explain_rollback_trust_failure": "refused",
         "without has_runtime_image": "refused",

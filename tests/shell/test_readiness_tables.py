@@ -106,7 +106,8 @@ def test_image_store_is_replaced_only_if_every_image_can_be_imported_again():
 
 def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
     setup = """
-    isolate do_health run_health_checks report_reboot_readiness report_quorum_during_reboot; NEXT_START_VERDICT=failed
+    isolate do_health run_health_checks report_reboot_readiness report_stop_for_reboot judge_stop \
+      report_quorum_without_member is_downtime_accepted; NEXT_START_VERDICT=failed
     stub has_passed_health_checks '((FAILED_CHECK_COUNT == 0))'; stub assess_quorum 'QUORUM_STATE=${state}'; state=kept
     """
     table = {

@@ -102,6 +102,7 @@ def test_user_is_asked_before_a_serving_member_ends_or_restored_data_is_given_up
 def test_install_does_not_finish_an_uninstall_that_would_end_the_quorum():
     setup = """
     given load_rollback_state probe_installed_member; without find_join_journal; ORIGINAL_FILES[${POD_MANIFEST}]=absent
+    given prepare_rollback_wait; spy require_safe_stop_for_rollback
     """
     table = {
         "": "ok",
@@ -110,7 +111,7 @@ def test_install_does_not_finish_an_uninstall_that_would_end_the_quorum():
         "members m1": "ok",
         "down m2; given list_etcd_pids": "ok",
         "down m2; given find_join_journal": "ok",
-        "down m2; ORIGINAL_FILES=()": "ok",
+        "down m2; ORIGINAL_FILES=()": "require_safe_stop_for_rollback",
     }
     assert_decisions("require_quorum_after_pending_rollback", setup, table)
 
@@ -184,16 +185,17 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
     isolate roll_back_journals can_roll_back_with_quorum needs_rollback_quorum_check remove_etcd_pod \
         is_data_moved_by_rollback
     spy stop_etcd undo_entry move_removed_member_data_aside; stub restore_original_file 'show manifest'
+    given can_stop_member
     files previous; ORIGINAL_FILES[${POD_MANIFEST}]=previous UNDO_LINES=('absent /file') EXPECTED_RESTART=pod
     """
     table = {
         "": "undo_entry manifest yes",
         "DAMAGED_JOURNAL=journal": "no",
         "without leave_cluster_before_rollback": "no",
-        "without lock_and_check_quorum": "no",
-        "without lock_and_check_quorum; EXPECTED_RESTART=no": "undo_entry manifest yes",
-        "without lock_and_check_quorum; given is_expected_etcd_running": "undo_entry manifest yes",
-        "without lock_and_check_quorum; JOURNALED_CHANGES=(2-restore)": "undo_entry manifest yes",
+        "without can_stop_member": "no",
+        "without can_stop_member; EXPECTED_RESTART=no": "undo_entry manifest yes",
+        "without can_stop_member; given is_expected_etcd_running": "undo_entry manifest yes",
+        "without can_stop_member; JOURNALED_CHANGES=(2-restore)": "undo_entry manifest yes",
         "stub undo_entry ROLLBACK_ERROR_COUNT=1": "no",
         "without try_restored_kubelet": "undo_entry no",
         "given is_runtime_removed_by_rollback; without shut_down_runtime": "no",
@@ -214,13 +216,14 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
 def test_rollback_tries_kubelet_before_it_stops_a_healthy_member():
     setup = """
     VERB=rollback EXPECTED_RESTART=pod KUBELET_STATE_BEFORE='enabled inactive'
-    given probe_local_member is_kubelet_active reload_systemd sleep kubelet_log report_rollback_error; spy control_unit
+    given can_try_kubelet reload_systemd report_rollback_error; spy try_kubelet
     """
     table = {
-        "": "control_unit yes enabled active",
-        "without is_kubelet_active": "control_unit no enabled inactive",
-        "without control_unit": "no enabled inactive",
-        "without probe_local_member": "yes enabled inactive",
+        "": "try_kubelet yes enabled active",
+        "without try_kubelet": "no enabled inactive",
+        "HAS_RESTARTED_KUBELET=yes": "yes enabled active",
+        "IGNORED_CHECKS=(restart)": "yes enabled active",
+        "without can_try_kubelet": "yes enabled inactive",
         "EXPECTED_RESTART=no": "yes enabled inactive",
         "RUNTIME_CHANGES=yes": "yes enabled inactive",
         "VERB=install": "yes enabled inactive",

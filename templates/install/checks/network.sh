@@ -179,4 +179,5 @@ report_new_peer_connections() {
     fail_check "a new connection to port ${CONF[PEER_PORT]} does not reach these healthy members:${unreachable}" \
       "Check the firewalls on both sides. $(print_firewall_hint)"
   fi
+  pass_check_by_default peers "new connections reach the peer ports of the other healthy members"
 }

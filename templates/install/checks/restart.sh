@@ -1,61 +1,12 @@
 # shellcheck shell=bash
-# What would keep a running etcd from starting again, beyond what a first install checks. bundlegen-health reports it,
-# and a run that would stop a healthy member refuses.
+# The checks of the disks, the data and the manifests with which etcd would start again. bundlegen-health reports their
+# verdicts, and the gate refuses a stop for them.
 
 readonly WAL_SEGMENT_KIB=65536   # etcd exits if it cannot allocate its next WAL file.
 readonly DISK_RESERVE_KIB=262144 # The free space to keep on a data disk, beyond a second copy of the database.
 readonly SYSTEM_RESERVE_KIB=16384
 readonly RUN_RESERVE_KIB=64
 readonly INODE_RESERVE=100
-
-IS_KUBELET_UNPROVEN=no # Whether etcd is healthy, but kubelet is inactive or its unit files have changed.
-
-# Checks that a healthy member would start again if this run stops it: the disks have space, a trial container runs,
-# etcd's files are intact, and new connections reach the peers. It never holds back the repair of a member that is not
-# healthy.
-# Globals: sets IS_KUBELET_UNPROVEN.
-check_restart() {
-  local obstacle
-  if [[ ${VERB} != @(stop|rollback|uninstall) ]] && ! is_etcd_restart_needed; then
-    record_not_applicable restart "this run does not restart etcd"
-  elif ! probe_local_member; then
-    record_not_applicable restart "this member is not healthy now"
-  elif obstacle=$(print_restart_obstacle); then
-    fail_check "etcd might not start again: ${obstacle%%$'\n'*}" "${obstacle#*$'\n'}"
-  elif ! is_kubelet_active || has_unloaded_unit_files kubelet.service \
-    || has_untried_unit_files kubelet.service; then
-    IS_KUBELET_UNPROVEN=yes
-  fi
-  pass_check_by_default restart "found nothing that would keep etcd from starting again"
-}
-
-# Prints the first problem that --before-reboot would refuse for: the message in one line, and then the hint. It
-# replaces the recorded verdicts, so call it in a subshell.
-# Returns: 1 if there is none.
-print_restart_obstacle() {
-  local index NEXT_START_VERDICT=failed FAILURE_VERDICT=failed
-  clear_verdicts
-  CURRENT_CHECK=disk report_disk_space
-  # The bundle puts back its own binaries of the runtime before it stops etcd.
-  if ! has_managed_binaries || has_installed_runtime_binaries; then
-    report_containers
-  fi
-  # A restore, and its rollback, replace the data and stop all members.
-  if [[ ${CONF[OPERATION]} != restore ]]; then
-    health_data
-    CURRENT_CHECK=peers report_new_peer_connections
-  fi
-  if [[ ${VERB} == @(install|preflight) ]]; then
-    CURRENT_CHECK=source check_source
-  fi
-  for index in "${!CHECK_NAME[@]}"; do
-    if [[ ${CHECK_VERDICT[index]} == failed ]]; then
-      printf '%s\n%s' "${CHECK_TEXT[index]//$'\n'/ }" "${CHECK_HINT[index]}"
-      return 0
-    fi
-  done
-  return 1
-}
 
 # Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes. It
 # fails if less than 64 MiB is free for etcd's data or WAL, or if /run is full. It warns if the free space is less than
@@ -137,7 +88,7 @@ health_data() {
     PROBLEM_CODE=replaced-data PROBLEM_PATHS=${path} report_unusable_data_on_disk \
       "${path} was deleted or replaced while etcd is running"
   elif [[ ${NEXT_START_VERDICT} == failed ]] && has_wal && [[ $(print_wal_summary "${LOCAL_WAL_DIR}") == *true ]]; then
-    # Reading the WAL takes seconds, so only --before-reboot does it.
+    # Reading the WAL takes seconds, so only the gate and --before-reboot do it.
     report_unusable_data_on_disk "the WAL in ${LOCAL_WAL_DIR} is damaged"
   elif has_wal; then
     record_verdict data ok "etcd's WAL is present"
@@ -169,4 +120,76 @@ report_unusable_data_on_disk() {
 # Prints the first step for a member whose complete data exists only as long as its etcd is running.
 print_rescue_hint() {
   printf 'Do not restart etcd or this host. First, save a snapshot: %s' "$(print_verb_command snapshot)"
+}
+
+# Records the "leftovers" verdict: whether another file in the manifest directory also defines the etcd Pod.
+# kubelet reads every file there whose name does not start with a dot, so it may run a backup copy instead.
+report_duplicate_manifests() {
+  local path content duplicates='' pattern=$'\n'"  name: [\"']?etcd[\"']?"$'\n'
+  for path in "${POD_MANIFEST%/*}"/*; do
+    [[ -f ${path} && ${path} != "${POD_MANIFEST}" ]] || continue
+    read_text "${path}" content
+    if [[ ${content} =~ ${pattern} ]]; then
+      printf -v duplicates '%s %q' "${duplicates}" "${path}"
+    fi
+  done
+  if [[ -n ${duplicates} ]]; then
+    fail_check "kubelet may start etcd from these files instead of ${POD_MANIFEST}:${duplicates}" \
+      "Move them out of the manifest directory, on one host at a time: mv --backup=numbered${duplicates} /root/"
+  fi
+  pass_check_by_default leftovers "no other manifest defines the etcd Pod"
+}
+
+# Prints the remedy for a data disk that is read-only or reports I/O errors.
+print_failed_disk_hint() {
+  printf 'Check the mount options (findmnt -T %s) and the attributes of all files (lsattr -aR %s).\n' \
+    "${CONF[DATA_DIR]}" "${CONF[DATA_DIR]}"
+  printf 'An I/O error can make a file system read-only. To look for one: journalctl -k -p err -n 50\n'
+  printf 'After such an error, stop kubelet, and repair the file system. If the disk has failed, copy'
+  printf ' %s to a new disk with cp -a, as far as it can be read, and mount that disk in its place.' "${CONF[DATA_DIR]}"
+}
+
+# Prints a part of the member's data that is a symbolic link to a place outside the data directory.
+# Returns: 1 if there is none.
+find_link_out_of_data_dir() {
+  local path
+  for path in "${CONF[DATA_DIR]}"/member{,/wal,/snap,/snap/db}; do
+    if [[ -L ${path} && ${path} != "${CONF[WAL_DIR]}" ]] \
+      && [[ $(readlink -m -- "${path}") != "$(readlink -m -- "${CONF[DATA_DIR]}")"/* ]]; then
+      printf '%s' "${path}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk, and
+# has no symbolic link that leads out of it.
+report_data_dir() {
+  local directory link
+  for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do
+    if has_missing_mount "${directory}"; then
+      warn_about_next_start "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
+        "If that disk holds this member's data, mount it: mount ${MISSING_MOUNT}
+Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a reboot."
+      return 0
+    elif [[ -d ${directory} && ! -w ${directory} ]]; then
+      PROBLEM_CODE=unusable-data-dir fail_check "${directory} is read-only, so etcd cannot write its data" \
+        "$(print_failed_disk_hint)"
+      return 0
+    fi
+  done
+  if link=$(find_link_out_of_data_dir); then
+    PROBLEM_CODE=unusable-data-dir fail_check \
+      "${link} is a symbolic link that etcd cannot follow, because its container has only ${CONF[DATA_DIR]}" \
+      "Stop kubelet, and replace the link with the files that it points to: $(readlink -m -- "${link}")"
+    return 0
+  fi
+  if directory=$(find_mount_in_data ''); then
+    warn_check "${directory} is a mount point, so a restore or a rejoin cannot move the data aside" \
+      "$(print_unmount_hint "${directory}")"
+  else
+    warn_about_unsafe_data_dir || true
+  fi
+  pass_check_by_default data-dir "no problems found with ${CONF[DATA_DIR]}"
 }

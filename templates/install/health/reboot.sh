@@ -71,11 +71,7 @@ report_reboot_readiness() {
       "Try it while etcd keeps running, and then check again: systemctl restart kubelet"
   fi
   pass_check_by_default units "the binaries of kubelet and the container runtime run"
-  CURRENT_CHECK=peers
-  report_new_peer_connections
-  pass_check_by_default peers "new connections reach the peer ports of the other healthy members"
-  CURRENT_CHECK=quorum
-  report_quorum_during_reboot
+  report_stop_for_reboot
 }
 
 # Fails the running check unless systemd has loaded a unit's current files, and the binary that it starts runs.
@@ -96,20 +92,19 @@ report_unit_problems() {
   fi
 }
 
-# Fails the running check unless the other members keep serving while this host is down.
-report_quorum_during_reboot() {
+# Asks the gate, and whether a bundle or maintenance is in progress.
+report_stop_for_reboot() {
   # assess_quorum probes etcd's list of voters, which must not replace the results for the members of the bundle.
-  local HEALTH_REASON ETCD_REPORTED_FAULT HEALTHY_MEMBER_COUNT id
+  local HEALTH_REASON ETCD_REPORTED_FAULT FAILED_PROBE HEALTHY_MEMBER_COUNT id CURRENT_CHECK=quorum downtime=none
   local -A MEMBER_STATE=()
   local -a VOTERS=()
-  assess_quorum
-  if [[ ${QUORUM_STATE} == small && ${DOWNTIME} != yes ]]; then
-    fail_check "a ${#VOTERS[@]}-member cluster is unavailable while this host reboots" \
-      "To accept that, run: ${CONF[HEALTH_COMMAND]} --before-reboot --accept-downtime"
-  elif [[ ${QUORUM_STATE} == none ]]; then
+  if [[ ${DOWNTIME} == yes ]]; then
+    downtime=small
+  fi
+  judge_stop "${downtime}"
+  record_not_applicable peers "this member is not healthy now"
+  if [[ ${QUORUM_STATE} == none ]] && ! has_check_problem quorum; then
     fail_check "the cluster has no quorum:${UNHEALTHY_VOTERS}"
-  elif [[ ${QUORUM_STATE} == @(lost|unknown) ]]; then
-    fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   elif is_run_in_progress; then
     fail_check "a bundle or maintenance is running on this host" "Wait for it to finish."
   fi

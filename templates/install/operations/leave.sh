@@ -2,6 +2,7 @@
 # Removing members from the cluster, either in the remove operation or when the change that added one is rolled back.
 
 MEMBER_HAS_LEFT=no       # Whether the local member has left the cluster, in which case a rollback must not start etcd.
+MAY_SEND_CLIENTS_AWAY=no # Whether the gate has allowed to end etcd before its removal.
 HAS_SENT_CLIENTS_AWAY=no # Whether etcd was ended in preparation for its removal.
 
 # Removes this host's member from the cluster, unless the remaining members would have no quorum.
@@ -9,7 +10,7 @@ HAS_SENT_CLIENTS_AWAY=no # Whether etcd was ended in preparation for its removal
 # Arguments: the variable that receives an error message; optionally, a journal directory to record the removal in.
 # Returns: 1 if the member could not be removed or the journal could not be written.
 leave_cluster() {
-  local error_var=$1 journal_dir=${2-} healthy_address member_id healthy_voters quorum problem=''
+  local error_var=$1 journal_dir=${2-} healthy_address='' member_id healthy_voters quorum problem=''
   if ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
     problem="cannot remove ${CONF[HOST]} from the cluster, because no other member is healthy"
   elif find_own_member_id member_id; then
@@ -33,6 +34,9 @@ leave_cluster() {
     problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, withdraw this change"
     problem+=" ($(print_withdraw_command)), then $(print_remove_by_hint)"
   fi
+  if [[ -n ${RESTART_LEASE_ID} && -n ${healthy_address} ]]; then
+    release_restart_lock_at "${healthy_address}"
+  fi
   if [[ -n ${problem} ]]; then
     printf -v "${error_var}" '%s' "${problem}"
     return 1
@@ -46,12 +50,24 @@ leave_cluster() {
   fi
 }
 
+# Passes the gate before the `leave` task. A refusal does not prevent the removal, whose reason may be that very
+# obstacle. The member then keeps running until it has been removed, and leave_cluster protects the quorum.
+# Globals: MAY_SEND_CLIENTS_AWAY
+pass_gate_for_removal() {
+  is_live_system && is_local_member_serving || return 0
+  if can_stop_member none; then
+    MAY_SEND_CLIENTS_AWAY=yes
+  elif [[ ${QUORUM_STATE} != small || ${STOP_CHECK} != quorum ]]; then
+    warn "etcd keeps running until its member is removed, so some requests may fail: ${STOP_ERROR}" "${STOP_HINT}"
+  fi
+}
+
 # Ends etcd just before the `leave` task removes its member, if the other members can commit that without it. A removed
 # etcd runs on for a second, in which it holds its clients' requests and then fails them. kubelet keeps running, so the
 # member returns if the removal does not happen.
 # Globals: HAS_SENT_CLIENTS_AWAY
 send_clients_away() {
-  if [[ ${TASK} == leave ]] && (($(count_serving_voters "${CONF[HOST]}") > VOTER_COUNT / 2)); then
+  if [[ ${MAY_SEND_CLIENTS_AWAY} == yes ]] && (($(count_serving_voters "${CONF[HOST]}") > VOTER_COUNT / 2)); then
     find_etcd_processes
     if ((${#ETCD_PIDS[@]} > 0)); then
       HAS_SENT_CLIENTS_AWAY=yes
@@ -92,6 +108,7 @@ remove_this_member() {
     KEY_SOURCE=bundle
   fi
   remove_other_leaving_members
+  pass_gate_for_removal
   # The removal is recorded in the oldest journal, because the rollback discards that journal last.
   if ! leave_cluster leave_error "${journal_dirs[@]: -1}"; then
     if [[ ${HAS_SENT_CLIENTS_AWAY} == yes ]]; then

@@ -32,10 +32,6 @@ begin_rejoin() {
 # Arguments: `yes` if the member is serving.
 remove_own_member() {
   local is_serving=$1 member_id=${OWN_MEMBER_ID} hint
-  if [[ ${is_serving} == yes ]] && ! hand_over_and_check_quorum; then
-    remove_rejoin_state
-    refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
-  fi
   remove_helper_container
   stop_member_processes
   # The removal may only be sent to a quorum that has outlived this member.

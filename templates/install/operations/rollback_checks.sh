@@ -6,7 +6,7 @@
 NO_ETCD=no # --no-etcd: do not bring back an etcd that ran here before bundlegen.
 
 # Exits if rolling back would leave this member unable to run or cost the cluster its quorum.
-# Takes the restart lock if etcd has to restart.
+# If etcd has to restart, it passes the gate.
 # Arguments: the directories of the journals to roll back, newest first.
 require_safe_rollback() {
   local problem peer_certificate=${CONF[PKI_DIR]}/etcd/peer.crt previous_certificate
@@ -28,13 +28,9 @@ require_safe_rollback() {
   prepare_rollback_wait "$@"
   if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
     require_previous_etcd_image
-    require_possible_restart
-    if needs_rollback_quorum_check; then
-      lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
-    fi
-  elif [[ ${UNITS_TOUCHED} == yes && -n $(list_etcd_pids) ]] && is_kubelet_upgrade_pending; then
-    lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
+  require_rollback_tools
+  require_safe_stop_for_rollback "$@"
   previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
   if [[ -f ${previous_certificate} ]] \
     && ! openssl x509 -noout -checkend 0 -in "${previous_certificate}" > /dev/null 2>&1; then
@@ -55,13 +51,49 @@ require_previous_etcd_image() {
   fi
 }
 
-# Exits if the member is healthy, and might not start again.
-require_possible_restart() {
+# Exits if a tool is missing, without which the rollback would fail halfway.
+require_rollback_tools() {
+  local -a IMAGE_ARCHIVES=()
   clear_verdicts
-  run_checks restart
-  print_check_problems
+  run_checks tools
   if ((FAILED_CHECK_COUNT > 0)); then
-    refuse "etcd was not stopped" "Fix that error, or run the same command with --ignore restart."
+    print_check_problems
+    refuse "the ${VERB} cannot run"
+  fi
+}
+
+# Exits if the rollback stops etcd, and the gate refuses. Call prepare_rollback_wait first.
+# Arguments: the directories of the journals to roll back, newest first.
+require_safe_stop_for_rollback() {
+  local downtime=small
+  local -a waived=()
+  load_restart_decision "${!#}"
+  would_rollback_stop_etcd || return 0
+  if ! needs_rollback_quorum_check; then
+    downtime=outage
+  fi
+  if [[ " ${JOURNALED_CHANGES[*]} " == *'-restore '* ]]; then
+    waived+=(data peers)
+  fi
+  # The present files may be the reason for the rollback. try_restored_kubelet tries the previous ones.
+  if [[ ${RUNTIME_CHANGES} == yes ]] || has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
+    waived+=(kubelet)
+  fi
+  # A bundle that finishes the rollback of another one has other files than this host.
+  if [[ ${VERB} != @(rollback|uninstall) ]]; then
+    waived+=(host)
+  fi
+  require_safe_stop "${downtime}" "${waived[@]}"
+}
+
+# Tests whether the rollback stops a running etcd, or starts a kubelet of another version, which may do that.
+would_rollback_stop_etcd() {
+  if [[ -z $(list_etcd_pids) ]]; then
+    return 1
+  elif [[ ${EXPECTED_RESTART} == no ]]; then
+    [[ ${UNITS_TOUCHED} == yes ]] && is_kubelet_upgrade_pending
+  else
+    ! is_expected_etcd_running
   fi
 }
 
@@ -94,13 +126,17 @@ warn_if_quorum_will_be_lost() {
 }
 
 # Exits if the interrupted rollback would remove the Pod of a member that the quorum needs. Only an explicit rollback or
-# uninstall may do that, because the cluster may have changed since the interruption. Call find_pending_rollback first.
+# uninstall may do that, because the cluster may have changed since the interruption. For the same reason, a restart has
+# to pass the gate again. Call find_pending_rollback first.
 require_quorum_after_pending_rollback() {
   load_rollback_state "${PENDING_JOURNALS[@]}"
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]] && would_end_quorum "${PENDING_JOURNALS[@]}"; then
     refuse "an earlier ${PENDING_VERB} is unfinished, and finishing it would stop a member that the quorum needs" \
       "Start or repair any other member that is down, and then run this command again." \
       "To accept the downtime instead, first run: ${RUN} ${CONF[HOST]}.run -- ${PENDING_VERB}"
+  elif [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]]; then
+    prepare_rollback_wait "${PENDING_JOURNALS[@]}"
+    require_safe_stop_for_rollback "${PENDING_JOURNALS[@]}"
   fi
 }
 

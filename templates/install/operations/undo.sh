@@ -26,7 +26,7 @@ roll_back_journals() {
     MUST_STOP_ETCD=no
   fi
   if ! can_roll_back_with_quorum; then
-    report_rollback_error "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+    report_rollback_error "${STOP_ERROR}" "${STOP_HINT}"
     return 1
   fi
   if has_journal_entry "${newest_journal}" undo; then
@@ -119,12 +119,13 @@ remove_etcd_pod() {
 
 # Tests whether the cluster keeps its quorum during the rollback, and takes the restart lock if etcd has to restart.
 # Call prepare_rollback_wait first.
-# Globals: QUORUM_MESSAGE, QUORUM_HINT
+# Globals: those of can_stop_member
 can_roll_back_with_quorum() {
   if [[ ${EXPECTED_RESTART} == no ]] || ! needs_rollback_quorum_check || is_expected_etcd_running; then
     return 0
   fi
-  lock_and_check_quorum
+  # The rest of the gate has been passed, by this rollback or by the install that it undoes.
+  can_stop_member small restart
 }
 
 # Rolls back the open transaction after an error or a signal, writes a receipt, and reports the result.

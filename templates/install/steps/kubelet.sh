@@ -3,6 +3,7 @@
 
 KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run last started it.
 HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
+HAS_UPGRADED_KUBELET=no    # Whether that has started another binary than the one that was running.
 HAS_RELOADED_UNITS=no      # Whether start_containerd has made systemd load the units that this run installed.
 
 # Reloads systemd unless start_containerd has done so, checks that kubelet will use the bundle's configuration, and
@@ -76,42 +77,12 @@ start_kubelet() {
   if [[ ${HAS_RESTARTED_KUBELET} == no ]] && { has_journaled_kubelet_file || is_etcd_in_back_off; }; then
     needs_restart=yes
   fi
-  if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no ]] && is_kubelet_upgrade_pending; then
+  if [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
     restart_kubelet
+  fi
+  if [[ ${HAS_UPGRADED_KUBELET} == yes && ${EXPECTED_RESTART} == no ]]; then
     wait_for_upgraded_kubelet
-  elif [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
-    restart_kubelet
   fi
-}
-
-# Restarts kubelet before etcd is stopped, if kubelet is inactive or its unit files have changed. A kubelet that fails
-# to start could not start etcd again. Exits on failure.
-# Globals: those of restart_kubelet
-try_unproven_kubelet() {
-  [[ ${IS_KUBELET_UNPROVEN} == yes ]] || return 0
-  restart_kubelet
-  sleep 3
-  if ! is_kubelet_active; then
-    fail "kubelet does not keep running, so etcd was not restarted" "Last lines of the kubelet log:" "$(kubelet_log 5)"
-  fi
-}
-
-# Verifies that kubelet starts with its restored files, before `rollback` stops a healthy etcd.
-# Only kubelet can start etcd again, and a rollback does not run the preflight checks for kubelet.
-# Globals: sets KUBELET_STATE_BEFORE.
-# Returns: 1, after printing an error, if kubelet does not keep running.
-try_restored_kubelet() {
-  if [[ ${VERB} != rollback || ${EXPECTED_RESTART} == no || ${RUNTIME_CHANGES} == yes ]] || ! probe_local_member; then
-    return 0
-  fi
-  if reload_systemd && control_unit kubelet.service restart && sleep 3 && is_kubelet_active; then
-    # Keep kubelet running, even if it was stopped before the change, because it must restart etcd.
-    KUBELET_STATE_BEFORE="${KUBELET_STATE_BEFORE% *} active"
-    return 0
-  fi
-  report_rollback_error "kubelet does not keep running, so etcd was not restarted" \
-    "Last lines of the kubelet log:" "$(kubelet_log 5)"
-  return 1
 }
 
 # Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if the host
@@ -158,16 +129,24 @@ enable_kubelet() {
 }
 
 # Restarts kubelet. Exits on failure.
-# Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE
+# Globals: those of request_kubelet_restart
 restart_kubelet() {
+  request_kubelet_restart || fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
+}
+
+# Restarts kubelet.
+# Globals: HAS_RESTARTED_KUBELET, HAS_UPGRADED_KUBELET, KUBELET_RESTART_BASELINE
+# Returns: 1 if systemd reports a failure.
+request_kubelet_restart() {
   local -a options=()
   # In an image of 0.7 or earlier, kubelet is ordered after the first-boot unit, so the two would wait for each other.
   if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
     options+=(--job-mode=ignore-dependencies)
   fi
-  if ! control_unit kubelet.service "${options[@]}" restart; then
-    fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
+  if is_kubelet_upgrade_pending; then
+    HAS_UPGRADED_KUBELET=yes
   fi
+  control_unit kubelet.service "${options[@]}" restart || return 1
   get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
   HAS_RESTARTED_KUBELET=yes
 }

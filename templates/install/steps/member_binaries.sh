@@ -6,7 +6,7 @@
 prepare_for_binaries() {
   has_managed_binaries || return 0
   if has_task_property swaps-runtime && ((${#OUTDATED_BINARIES[@]} > 0)); then
-    require_safe_restart
+    require_quorum_for_restart
   fi
   journal_append units
   journal_runtime_dirs

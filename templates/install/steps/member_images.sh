@@ -62,12 +62,12 @@ repair_idle_image_store() {
   fi
 }
 
-# Stops kubelet and etcd for repair_image_store. Exits if that would endanger the quorum.
+# Stops kubelet and etcd for repair_image_store. Exits if the gate refuses.
 # Arguments: the state of kubelet, for mark_store_reset.
 stop_pods_for_repair() {
   local kubelet_activity=$1
-  if [[ -n $(list_etcd_pids) ]] && ! lock_and_check_quorum; then
-    refuse "the repair restarts etcd, but ${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  if [[ -n $(list_etcd_pids) ]] && ! can_stop_member small host containers kubelet; then
+    refuse "the repair restarts etcd, but ${STOP_ERROR}" "${STOP_HINT}"
   fi
   keep_open_database
   mark_store_reset "${kubelet_activity}" || refuse "cannot write to ${CONF[CONTAINERD_ROOT]}"

@@ -1,30 +1,14 @@
 # shellcheck shell=bash
 # The steps that keep the cluster available while the local member restarts, pauses or leaves.
 
-# If this run restarts etcd, takes the restart lock and exits with EXIT_FAILED if the restart would endanger the quorum.
-require_safe_restart() {
+# Takes the restart lock before this run installs files that any restart of etcd or the runtime would load.
+# Exits with EXIT_FAILED if a restart would endanger the quorum.
+require_quorum_for_restart() {
   # New certificates take effect at once, so they can form a quorum just before the restart that completes the repair.
   # Refusing that restart would roll them back and prolong the outage.
-  if is_etcd_restart_needed && ! lock_and_check_quorum && [[ ${IS_ENDING_OUTAGE} == no ]]; then
-    die "${EXIT_FAILED}" "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  if is_etcd_restart_needed && ! can_stop_member small restart && [[ ${IS_ENDING_OUTAGE} == no ]]; then
+    fail "${STOP_ERROR}" "${STOP_HINT}"
   fi
-}
-
-# Takes the cluster-wide restart lock, assesses the quorum, and hands over leadership if the others can serve alone.
-# Call it immediately before etcd restarts.
-# Globals: sets the same variables as assess_quorum.
-# Returns: 1 if the restart would break the quorum, or if the members cannot be probed.
-lock_and_check_quorum() {
-  take_restart_lock
-  assess_quorum
-  if [[ ${QUORUM_STATE} == unknown ]]; then
-    # An interrupted rollback may have left a certificate and a key that do not match, so try the backed-up key pair.
-    KEY_SOURCE=earlier assess_quorum
-  fi
-  if [[ ${QUORUM_STATE} == kept ]]; then
-    hand_over_and_check_quorum || true
-  fi
-  [[ ${QUORUM_STATE} != @(lost|unknown) ]]
 }
 
 # Hands over leadership if the local member has it, and then assesses the quorum again. A member's health shows only

@@ -33,6 +33,11 @@ recreate_member() {
   require_peers_up_to_date
   require_rejoin_space
   keep_open_database
+  if [[ ${is_serving} == yes ]]; then
+    require_safe_stop none data
+    # The gate has loaded the member list in its own way, and may have changed the leader.
+    survey_peers || refuse "${REJOIN_ERROR}" "${REJOIN_HINT}"
+  fi
 
   log_info "Re-creating ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) from the other members ..."
   if [[ ${is_serving} == yes ]]; then

@@ -10,7 +10,7 @@ do_stop() {
   fi
 }
 
-# Stops kubelet and etcd without changing any file. Exits if the other members cannot spare a serving member.
+# Stops kubelet and etcd without changing any file. Exits if the gate refuses to stop a serving member.
 stop_locally() {
   local member is_stuck=no
   # kubelet may run other Pods on a machine that is not a member.
@@ -22,11 +22,7 @@ stop_locally() {
     return 0
   fi
   if is_local_member_serving; then
-    assess_quorum
-    require_spare_member
-    confirm_end_of_service
-    lock_and_check_quorum || true
-    require_spare_member
+    require_safe_local_stop
   elif [[ -n $(list_etcd_pids) ]]; then
     is_stuck=yes
   fi
@@ -46,14 +42,30 @@ stop_locally() {
   log_info "kubelet and etcd are stopped until the next boot. To start them again, run: systemctl start kubelet"
 }
 
-# Exits unless the last assess_quorum found a quorum without the local member, or --accept-downtime was given.
-require_spare_member() {
-  local problem="this host finds no quorum without it among the voters (${VOTERS[*]})"
-  problem+=${UNHEALTHY_VOTERS:+:}${UNHEALTHY_VOTERS}
-  if [[ ${QUORUM_STATE} != kept && ${DOWNTIME} == no ]]; then
-    refuse "$(describe_serving_member), and ${problem}" \
-      "To make the cluster unavailable anyway, run the same command with --accept-downtime."
+# Asks for confirmation, and exits unless the serving member passes the gate.
+require_safe_local_stop() {
+  local downtime=none
+  local -a waived=()
+  if [[ ${DOWNTIME} == yes ]]; then
+    downtime=any
   fi
+  # A step of a recovery gives this member up, or repairs it next.
+  if [[ -n ${EXPECTED_DATA} ]]; then
+    waived=(restart)
+  fi
+  # The quorum is asked about first, so that a refusal waits neither for the user nor for the lock.
+  if ! find_stop_obstacle "${downtime}" restart; then
+    confirm_end_of_service
+    if can_stop_member "${downtime}" "${waived[@]}"; then
+      return 0
+    fi
+  fi
+  if [[ ${STOP_CHECK} == quorum ]]; then
+    STOP_ERROR="$(describe_serving_member), and this host finds no quorum without it among the voters (${VOTERS[*]})"
+    STOP_ERROR+=${UNHEALTHY_VOTERS:+:}${UNHEALTHY_VOTERS}
+    STOP_HINT='To make the cluster unavailable anyway, run the same command with --accept-downtime.'
+  fi
+  refuse_stop
 }
 
 # Removes the Pod manifest and stops etcd in preparation for a restore.
@@ -88,6 +100,7 @@ stop_for_restore() {
       fi
     fi
     keep_open_database
+    require_safe_stop outage host data peers
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     save_discarded_edits
