@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from bundlegen.record.address_change import describe_address_change
 from bundlegen.record.formatting import join_with_and
+from bundlegen.record.narrative import Narrative
 from bundlegen.record.procedure import PLACE_NAMES
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
@@ -43,17 +45,18 @@ def _sets_up_kubernetes(change: ChangeRecord) -> bool:
     return any(step.kind in ("init-control-plane", "join-control-plane") for step in change.procedure.implementation)
 
 
-def extend_downtime(change: ChangeRecord, etcd_downtime: str) -> str:
-    """Return the downtime that Kubernetes sees: that of etcd, and the restart of an API server that has no peer."""
-    if len(change.control_planes) > 1 or not etcd_downtime.startswith("None"):
-        return etcd_downtime
-    if _name_restarting_hosts(change, "always"):
-        outage = "is unavailable while the API server restarts"
-    elif any(_name_restarting_hosts(change, restart) for restart in _RESTART_SENTENCES):
-        outage = "is unavailable if the API server restarts"
-    else:
-        return etcd_downtime
-    for_etcd = etcd_downtime.replace("None", "None for etcd", 1)
+def summarize_downtime(change: ChangeRecord, narrative: Narrative) -> str:
+    """Return the downtime that Kubernetes sees: that of etcd, and of an API server that moves or has no peer."""
+    for_etcd = f"None for etcd. {narrative.availability}".strip()
+    if address_change := describe_address_change(change):
+        _, api_downtime = address_change
+        return f"{api_downtime} {f'For etcd: {narrative.downtime}' if narrative.downtime else for_etcd}"
+    if narrative.downtime:
+        return narrative.downtime
+    may_restart = any(_name_restarting_hosts(change, restart) for restart in _RESTART_SENTENCES)
+    if len(change.control_planes) > 1 or not may_restart:
+        return f"None. {narrative.availability}".strip()
+    outage = f"is unavailable {'while' if _name_restarting_hosts(change, 'always') else 'if'} the API server restarts"
     if not change.control_planes:
         return f"{for_etcd} If there is only one control plane, the Kubernetes API {outage}."
     return f"The Kubernetes API {outage}, because there is only one control plane. Allow a minute. {for_etcd}"
@@ -64,7 +67,7 @@ def summarize_ownership(change: ChangeRecord) -> str:
     kinds = [STEP_KINDS[step.kind] for step in change.procedure.implementation]
     if any(kind.restart == "settings" for kind in kinds):
         return "kubeadm writes the manifests and its ConfigMap again. The step stops if a site's setting would be lost."
-    if not change.moves_in and not any(kind.edits_link for kind in kinds):
+    if change.restore_test_of or (not change.moves_in and not any(kind.edits_link for kind in kinds)):
         return ""
     if _sets_up_kubernetes(change) or any(kind.restart == "runtime" for kind in kinds):
         return "On the existing control planes, the API server's settings change only in the link to etcd."

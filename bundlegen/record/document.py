@@ -18,23 +18,19 @@ from bundlegen.record import (
     diagrams,
     diff_section,
     private_keys,
-    root_code,
     runbook,
     snapshot_section,
     tables,
     versions,
 )
-from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
-from bundlegen.record.formatting import make_verbatim
+from bundlegen.record.blocks import Block, Document, DocumentSection, Paragraph, Table, render_blocks
 from bundlegen.record.narrative import Narrative
-from bundlegen.record.protections import summarize_lapsed_protections
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.record.summary import build_summary
 from bundlegen.system import text
 
 REMINDER_DAYS: Final = (60, 14)
 """How many days before the earliest certificate expiry the calendar shows a reminder."""
-BLANK_FIELD: Final = "." * 40
-"""A line to fill in by hand."""
 
 
 def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
@@ -42,7 +38,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
     if change.restore_test_of:
         return _build_restore_test_document(change, narrative)
     sections = [
-        DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
+        DocumentSection("summary", "Approval summary", build_summary(change, narrative)),
         *_build_diff_section(change),
         *_build_snapshot_section(change),
         *runbook.build_sections(change, narrative),
@@ -60,7 +56,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
 def _build_restore_test_document(change: ChangeRecord, narrative: Narrative) -> Document:
     """Assemble the record of a restore test. It omits what matters only for a cluster that stays."""
     sections = (
-        DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
+        DocumentSection("summary", "Approval summary", build_summary(change, narrative)),
         *_build_snapshot_section(change),
         *runbook.build_sections(change, narrative),
         DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
@@ -71,78 +67,6 @@ def _build_restore_test_document(change: ChangeRecord, narrative: Narrative) -> 
 
 def _name_cluster(name: str) -> str:
     return "the etcd cluster" if name == "etcd" else f"etcd cluster {name}"
-
-
-def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
-    """Build the approval summary, which fits on the first printed page and is also written as ``change.txt``."""
-    ticket = change.ticket
-    per_host = f" ({narrative.minutes_per_host} minutes per host)" if len(change.hosts) > 1 else ""
-    duration = f"Allow {narrative.minutes_per_host * len(change.hosts)} minutes{per_host}, excluding file transfer."
-    verification = (
-        "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
-        f"At the end, `{layout.HEALTH_COMMAND} --cluster` can confirm that the cluster is healthy."
-    )
-    has_plain_rollback = any(step.bundle_verb for step in change.procedure.rollback) and not change.moves_in
-    bundle_rollback = "Use each bundle's `rollback` command." if has_plain_rollback else ""
-    rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
-    etcd_tag = change.etcd_image.partition("@")[0].rpartition(":")[2]
-    keys = f"{private_keys.summarize_private_keys(change)} {private_keys.summarize_key_copies(change)}"
-    ownership = control_planes.summarize_ownership(change)
-    rows = (
-        ("Risk", root_code.extend_risk(change, narrative.risk)),
-        ("Downtime", control_planes.extend_downtime(change, narrative.downtime)),
-        ("Restarts", f"{narrative.restarts} {control_planes.summarize_restarts(change)}".strip()),
-        ("LESS PROTECTED", summarize_lapsed_protections(change.lapsed_protections)),
-        *snapshot_section.list_summary_rows(change),
-        *root_code.list_summary_rows(change),
-        ("Runs as root after snapshots", make_verbatim(change.after_snapshot)),
-        ("Reason", make_verbatim(ticket.reason) or BLANK_FIELD),
-        ("Ticket", make_verbatim(ticket.id) or BLANK_FIELD),
-        ("Requested by", make_verbatim(ticket.requester) or BLANK_FIELD),
-        ("Approver and date", BLANK_FIELD),
-        ("Approved checksum", f"{BLANK_FIELD} (`sha256sum {layout.CHECKSUMS_FILE}`)"),
-        ("Change window", make_verbatim(ticket.window) or BLANK_FIELD),
-        ("Duration", duration),
-        ("Hosts", ", ".join(host.name for host in change.hosts)),
-        ("Versions", f"etcd {etcd_tag}, for Kubernetes {change.kubernetes_version}"),
-        ("Untested versions", versions.summarize_untested_versions(change)),
-        ("Version warnings", versions.summarize_version_warnings(change)),
-        ("Certificates", f"Valid until {tables.format_date(change.first_expiring_host.first_expiry)}."),
-        ("Signature", _summarize_signature(change)),
-        ("Control planes", f"{narrative.control_plane_requirements} {ownership}".strip()),
-        ("Private keys", keys.strip()),
-        ("Key reuse", private_keys.summarize_key_reuse(change)),
-        ("CA key", private_keys.summarize_ca_key(change)),
-        *_list_fingerprint_rows(change),
-        ("Verification", verification),
-        ("Rollback plan", rollback_plan),
-        ("If a host fails", narrative.failure_handling),
-    )
-    spec_edits = diff_section.summarize_spec_edits(change)
-    return (
-        Paragraph(narrative.summary),
-        *([BulletList(spec_edits)] if spec_edits else []),
-        *snapshot_section.warn_about_snapshot(change),
-        *private_keys.warn_about_plain_keys(change),
-        Table("Change details", ("Item", "Details"), tuple((label, value) for label, value in rows if value)),
-    )
-
-
-def _summarize_signature(change: ChangeRecord) -> str:
-    signer = bundle_commands.get_signer(change)
-    if not signer:
-        return "Signed, but the hosts require no signer. See “Checksums and signature”." if change.signed else "None."
-    if change.signed:
-        return make_verbatim(f"Signed by {signer}, as the hosts require.")
-    return make_verbatim(f"None, although the hosts require a signature from {signer}.")
-
-
-def _list_fingerprint_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
-    """Yield the summary rows that identify the CAs of a CA rotation."""
-    if change.ca_round:
-        yield "New CA SHA-256", f"`{change.ca.sha256_fingerprint}`"
-        if len(change.cas) > 1:
-            yield "Old CA SHA-256", f"`{change.cas[-1].sha256_fingerprint}`"
 
 
 def _build_diff_section(change: ChangeRecord) -> Iterator[DocumentSection]:

@@ -15,13 +15,14 @@ class Narrative(NamedTuple):
     Attributes:
         summary: What the change does, and how.
         risk: "Low", "Medium" or "High", followed by the reason.
-        downtime: When the cluster is unavailable, if at all.
-        restarts: Which services restart on which hosts.
+        downtime: When etcd is unavailable. Empty if it stays available.
+        restarts: Which services restart on which members. Empty if none does.
         quorum_impact: How the change affects quorum, and how the bundles protect it.
         failure_handling: What a failed bundle does, and what the operator does next.
         describe_host_action: Returns a short phrase that says what happens on the given host.
         rollback_plan: How to roll back after the change has succeeded.
         irreversible_effects: What a rollback does not undo.
+        availability: If there is no downtime, what that depends on, and what clients notice.
         control_plane_requirements: What the control planes need for this change, for the approval summary.
         preparation_notes: What to know before the first step.
         depends_on_earlier_changes: Whether the bundles check which earlier changes have run on their hosts.
@@ -40,6 +41,7 @@ class Narrative(NamedTuple):
     describe_host_action: Callable[[RecordHost], str]
     rollback_plan: str
     irreversible_effects: tuple[str, ...]
+    availability: str = ""
     control_plane_requirements: str = ""
     preparation_notes: tuple[Block, ...] = ()
     depends_on_earlier_changes: bool = True

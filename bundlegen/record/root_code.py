@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from bundlegen import layout
 from bundlegen.bundle import conf, file_table
 from bundlegen.bundle.render import Renderer
-from bundlegen.record.formatting import join_with_and
+from bundlegen.record.formatting import join_with_and, make_verbatim
 from bundlegen.record.schema import ChangeRecord, RecordUnit, UnitState
 from bundlegen.system.text import truncate_list
 
@@ -90,8 +90,15 @@ def extend_risk(change: ChangeRecord, risk: str) -> str:
 def list_summary_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
     """Yield the rows of the approval summary. A row that does not apply is empty."""
     yield "New installer", _summarize_installer(change)
-    if len(change.leaving_hosts) < len(change.hosts):
+    if len(change.leaving_hosts) < len(change.hosts) and _may_change_units(change):
         yield "Runs as root afterward", _summarize_units(change)
+        yield "Runs as root after snapshots", make_verbatim(change.after_snapshot)
+
+
+def _may_change_units(change: ChangeRecord) -> bool:
+    """Return whether a host may run other services, timers or programs after the change than before it."""
+    has_new_code = change.sets_up_hosts or change.base is not None or bool(_find_replaced_installers(change))
+    return has_new_code or change.edits_any("backup", "health", "maintenance", "binaries")
 
 
 def _find_replaced_installers(change: ChangeRecord) -> dict[str, list[str]]:

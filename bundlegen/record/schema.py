@@ -374,6 +374,15 @@ class ChangeRecord(RecordModel):
         return self.key_origin == "host"
 
     @property
+    def sets_up_hosts(self) -> bool:
+        """Whether a bundle may run on a machine that has had none before."""
+        return self.operation in ("replace", "restore") or any(host.after is None for host in self.hosts)
+
+    def edits_any(self, *sections: str) -> bool:
+        """Return whether the change edits one of these top-level fields of the specification, or a part of one."""
+        return any(edit.field.partition(".")[0] in sections for edit in self.differences)
+
+    @property
     def member_endpoints(self) -> tuple[RecordEndpoint, ...]:
         """All members of the cluster after the change."""
         return self.members or self.hosts

@@ -14,6 +14,16 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.advisories import COMPONENT_FIELDS, VersionWarning, check_versions, format_component
 
 
+def list_summary_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
+    """Yield the rows of the approval summary, if the change chooses a version. A row that does not apply is empty."""
+    if change.etcd_image == change.etcd_image_before and not change.edits_any("kubernetesVersion", "binaries"):
+        return
+    etcd_tag = change.etcd_image.partition("@")[0].rpartition(":")[2]
+    yield "Versions", f"etcd {etcd_tag}, for Kubernetes {change.kubernetes_version}"
+    yield "Untested versions", summarize_untested_versions(change)
+    yield "Version warnings", summarize_version_warnings(change)
+
+
 def summarize_version_warnings(change: ChangeRecord) -> str:
     """Return the warnings in a few words each for the approval summary, or an empty string if there are none."""
     summaries = [warning.summary for warning in _list_warnings(change)]

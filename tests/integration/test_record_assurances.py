@@ -60,7 +60,7 @@ RULES = {
     ),
     "harmless preparation": Rule("do not interrupt the cluster", has_step("stop --local", "preparation")),
     "no stop": Rule(r"No member stops\.", has_step("stop --local|-- stop")),
-    "no restart": Rule(r"^\| Restarts \| None|^\| Risk \| Low: nothing restarts", restarts_api_server),
+    "no restart": Rule(r"^\| Downtime \|.*\n(?!\| Restarts )|^\| Risk \| Low: nothing restarts", restarts_api_server),
     "no restart of API servers": Rule("API servers (do not need to be restarted|keep working)", restarts_api_server),
     "no start": Rule(
         r"without starting any service|^\| Restarts \|(?!.*Kubernetes starts)", has_step("kubeadm init|bundlegen-join")

@@ -69,7 +69,14 @@ def test_steps_and_record_concern_only_the_spare_machine(cluster: Path) -> None:
     assert [step["bundleVerb"] for step in procedure["completion"]] == ["uninstall", ""]
     documents = [(cluster / DIRECTORY / name).read_text() for name in ("CHANGE.md", "change.txt")]
     for text in (result.stdout + result.stderr, *documents):
-        for words in ("API server", "bundlegen reconcile", "bundlegen withdraw", "bundlegen renew", "old etcd"):
+        for words in (
+            "API server",
+            "bundlegen reconcile",
+            "bundlegen withdraw",
+            "bundlegen renew",
+            "old etcd",
+            "Control planes",
+        ):
             assert words not in text
     assert not (cluster / DIRECTORY / layout.RECORD_CALENDAR).exists()
 

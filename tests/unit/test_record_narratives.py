@@ -66,7 +66,7 @@ def test_rollback_targets_the_previous_change(record: dict[str, Any]) -> None:
 def test_restart_effect_determines_risk_and_downtime(count: int, effect: Any, risk: str, has_downtime: bool) -> None:
     narrative = make_narrative(records.make_configure_record(count, effect=effect))
     assert narrative.risk.split(":")[0] == risk
-    assert narrative.downtime.startswith("None") != has_downtime
+    assert bool(narrative.downtime) == has_downtime
     assert ("etcd restarts" in narrative.restarts) == (effect in ("pod", "etcd"))
     assert ("kubelet may restart too" in narrative.restarts) == (effect == "pod")
 
@@ -83,8 +83,8 @@ def test_record_mentions_missing_receipts() -> None:
 def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -> None:
     record = records.make_renew_record(5, until="2026-11-21T20:00:00Z" if expired else "2026-12-24T20:00:00Z")
     narrative = make_narrative(record)
-    assert narrative.restarts.startswith("None")
-    assert narrative.downtime.startswith("None") != expired
+    assert not narrative.restarts
+    assert bool(narrative.downtime) == expired
     text = render_record_documents(record)["CHANGE.md"].decode()
     assert "apiserver-etcd-client.key apiserver-etcd-client.crt' | ssh " in text
 
@@ -150,7 +150,7 @@ def test_summary_names_the_bundles_with_private_keys(sealed: bool) -> None:
 @pytest.mark.parametrize(("ca_key_host", "expected"), [("infra1", "Only infra1.run "), ("none", "No bundle ")])
 def test_summary_names_the_bundle_with_the_ca_key(ca_key_host: str, expected: str) -> None:
     record = records.make_record_data(records.make_record_cluster(pki={"caKeyHost": ca_key_host}))
-    assert read_summary(record)["CA key"].startswith(expected)
+    assert expected in read_summary(record)["Private keys"]
 
 
 @pytest.mark.parametrize("ca_round", ["1", "2", "now"])
@@ -178,7 +178,7 @@ def test_installer_contains_the_lines_that_every_record_quotes(line: str) -> Non
 def test_summary_states_the_new_expiry_and_the_signer() -> None:
     record = RECORDS["renew"] | {"signer": "ops@example.net", "signed": True}
     summary = read_summary(record)
-    assert min(host["firstExpiry"] for host in record["hosts"])[:10] in summary["Certificates"]
+    assert min(host["firstExpiry"] for host in record["hosts"])[:10] in make_narrative(record).summary
     assert summary["Signature"].startswith("Signed by ops@example.net")
     assert read_summary(record | {"signed": False})["Signature"].startswith("None")
 

@@ -66,3 +66,39 @@ def test_tested_kubernetes_versions_are_those_that_the_suite_runs():
     assert set(upstream.list_tested_versions("kubernetes")) == set(
         map(upstream.format_minor_version, (kubernetes.NEWEST, *older))
     )
+
+
+def read_summary(record):
+    return records.render_record_documents(record)["change.txt"].decode()
+
+
+def keep_etcd_image(record):
+    return record | {"etcdImageBefore": record["etcdImage"], "afterSnapshot": "/usr/local/sbin/ship"}
+
+
+def list_labels(record):
+    return {line.partition(": ")[0] for line in read_summary(record).splitlines()}
+
+
+def test_renewal_has_at_most_14_rows_and_says_once_that_nothing_restarts():
+    record = keep_etcd_image(records.make_renew_record(3)) | {"keyOrigin": "host"}
+    text = read_summary(record)
+    assert len(text.splitlines()[2:]) <= 14
+    assert text.count("restart") == 1
+    assert not list_labels(record) & {"Restarts", "Versions", "Runs as root afterward", "Runs as root after snapshots"}
+
+
+@pytest.mark.parametrize(
+    ("field", "labels"),
+    [
+        ("etcd.extraArgs.heartbeat-interval", set()),
+        ("backup.afterSnapshot", {"Runs as root afterward", "Runs as root after snapshots"}),
+        ("maintenance.timer", {"Runs as root afterward", "Runs as root after snapshots"}),
+        ("kubernetesVersion", {"Versions"}),
+    ],
+)
+def test_rows_appear_when_the_change_edits_their_subject(field, labels):
+    record = keep_etcd_image(records.make_configure_record(3))
+    record["differences"] = [{"field": field, "old": "v1.30.1", "new": "v1.31.4"}]
+    optional = {"Runs as root afterward", "Runs as root after snapshots", "Versions", "Certificates"}
+    assert list_labels(record) & optional == labels

@@ -46,8 +46,8 @@ def render_operation_narrative(change: ChangeRecord) -> Narrative:
     narrative = _combine_roles(change)
     if not (effects := describe_address_change(change)):
         return narrative
-    risk, downtime = effects
-    return narrative._replace(risk=risk, downtime=f"{downtime} For etcd: {narrative.downtime}")
+    risk, _ = effects
+    return narrative._replace(risk=risk)
 
 
 def _combine_roles(change: ChangeRecord) -> Narrative:
