@@ -43,13 +43,12 @@ A terminal shows only the number of passed checks, followed by the other results
 ## Preflight checks
 
 A bundle runs the checks that apply to its change before it modifies an etcd host. If one fails, the bundle prints the
-remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`, as in
-`-- install --ignore swap`. The receipt records it.
+remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`. The receipt records it.
 
 To run the checks without installing anything:
 
 ```sh host
-sudo sh /mnt/usb/prod-etcd-create/infra0.run -- preflight
+sudo /usr/local/sbin/bundlegen-apply /mnt/usb/prod-etcd-create preflight
 ```
 
 {preflight}

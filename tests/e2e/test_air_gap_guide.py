@@ -153,7 +153,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
         for kind, text in manual.read_code_blocks(page):
             if kind == "sh host":
                 host = hosts["infra1" in text]
-                commands = manual.adapt_host_block(text, ".").replace("prod-etcd", cluster.name)
+                commands = adapt_for_unsigned_cluster(text, cluster, host)
                 host.exec(["bash", "-euc", f"cd {shlex.quote(str(Path(bundle_path).parent))}\n{commands}"], timeout=400)
     leader_host, follower_id = find_leader_and_follower(hosts)
     # The manual says that a downgrade needs etcd 3.6, which the tests have only if you give them its image.
@@ -162,6 +162,15 @@ def test_air_gap_guide_produces_a_healthy_cluster(
         if minor >= 6 or " downgrade " not in command:
             adapted = command.replace(" ID", f" {follower_id:x}").replace("enable 3.6", f"enable 3.{minor - 1}")
             leader_host.exec(["bash", "-euc", adapted])
+
+
+def adapt_for_unsigned_cluster(text: str, cluster: BuiltCluster, host: Host) -> str:
+    """Return a block in the forms that docs/installer.md gives for hosts without bundlegen-apply."""
+    commands = manual.adapt_host_block(text, ".").replace("prod-etcd", cluster.name)
+    commands = commands.replace("/usr/local/sbin/bundlegen-apply .", f"sh {host.name}.run --")
+    return commands.replace(
+        "/usr/local/sbin/bundlegen-apply", f"bash /var/lib/bundlegen/{cluster.name}/bundle/install.sh"
+    )
 
 
 def find_leader_and_follower(hosts: list[Host]) -> tuple[Host, int]:

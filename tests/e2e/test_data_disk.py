@@ -11,6 +11,7 @@ import pytest
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.image_baking import attach_disk, create_loop_device
+from tests.support.e2e.packer_builds import generate_ssh_key
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 from tests.support.manual import read_code_blocks
 
@@ -48,9 +49,11 @@ def read_member_id(host: Host) -> str:
 
 
 def test_leader_moves_to_a_new_disk_although_kubelet_is_restarted_and_the_disk_fills_up(
-    run_three: Callable[..., RunningCluster], device: str
+    run_three: Callable[..., RunningCluster], device: str, tmp_path: Path
 ) -> None:
-    running = run_three("prod-etcd", profile="cis")
+    key = generate_ssh_key(tmp_path / "signing-key")
+    trust = {"signer": "ops", "signers": [f"ops {key.with_suffix('.pub').read_text().strip()}"]}
+    running = run_three("prod-etcd", profile="cis", trust=trust, build_options=["--sign-key", str(key)])
     host = running.hosts[running.leader()]
     attach_disk(host, device, "etcd")
     identity = ["stat", "--format", "%U:%G %a", DATA]

@@ -161,7 +161,7 @@ class Site:
     def run_from_drive(self, name: str, change_dir: Path) -> None:
         for file in (*change_dir.glob("SHA256SUMS*"), change_dir / f"{name}.run"):
             bundle = self.hosts[name].put(file, f"{USB_DIR}/")
-        self.run_on_host(name, f"bundlegen-apply {bundle}" if self.has_host_keys else f"sh {bundle}")
+        self.run_on_host(name, f"bundlegen-apply {USB_DIR}" if self.has_host_keys else f"sh {bundle}")
 
     def assert_first_boot_ends(self, name: str) -> None:
         """Start the service as the next boot would. On a member, it only disables itself."""
@@ -195,7 +195,10 @@ class Site:
 
     def move_members(self, image_name: str, *, keeps_disk: bool) -> None:
         image, old_ids = self.bake_image(image_name), self.list_member_ids()
-        stop, check_health, renew, replace = map(self.find_step, MOVE_COMMANDS)
+        stop, *others = MOVE_COMMANDS
+        # Hosts without trust have no bundlegen-apply, so they get another form of that command.
+        stop = self.find_step(stop if self.has_host_keys else "stop --local")
+        check_health, renew, replace = map(self.find_step, others)
         for name, old_host in list(self.hosts.items()):
             self.run_on_host(name, stop)
             old_host.power_off()

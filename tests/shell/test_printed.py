@@ -80,7 +80,7 @@ def test_inline_commands_succeed(host, keys, tmp_path):
         run_command(host, command.replace("--before-reboot", "--before-reboot --accept-downtime"))
         if re.search("rollback|uninstall", command):
             run_command(host, "sh infra0.run")
-        elif re.search("pkill|stop --local", command):
+        elif re.search("pkill|stop --local|systemctl stop", command):  # The stub stops kubelet for any unit.
             run_command(host, "systemctl start kubelet")
 
 
