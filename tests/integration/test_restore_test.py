@@ -10,8 +10,10 @@ import pytest
 import yaml
 
 from bundlegen import layout
+from bundlegen.record.schema import ChangeRecord
 from tests.support.builds import read_host_bundle, read_tree
 from tests.support.builds import run_cli_in_process as run
+from tests.support.enrollment import write_receipt
 from tests.support.etcd_database import make_snapshot, read_real_snapshot
 from tests.support.site_choices import FULL_SITE
 from tests.support.sites import OUTPUT, PKI, Site
@@ -124,3 +126,21 @@ def test_change_of_a_real_cluster_with_the_name_of_the_test_is_kept(cluster: Pat
     before = read_tree(cluster / DIRECTORY)
     assert "is not a restore test" in run(cluster, *TEST, SPARE).stderr
     assert read_tree(cluster / DIRECTORY) == before
+
+
+def test_reconcile_skips_the_receipts_that_a_test_left_on_the_drive(cluster: Path) -> None:
+    assert run(cluster, *TEST, SPARE).returncode == 0
+    change = cluster / "out/prod/3-configure"
+    for host in json.loads((change / "change.json").read_text())["hosts"]:
+        write_receipt(cluster / f"drive/prod-3-configure/receipts/{host['name']}.json", change, host["name"])
+    copy = shutil.copytree(cluster / DIRECTORY, cluster / "drive/prod-restore-test-1-restore")
+    write_receipt(copy / "receipts/spare.json", copy, "spare")
+    result = run(cluster, "reconcile", "cluster.yaml", "drive")
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert not any(b"spare" in content for content in read_tree(cluster / "pki").values())
+
+
+def test_record_of_a_real_change_cannot_pass_as_a_test(cluster: Path) -> None:
+    record = json.loads((cluster / "out/prod/create/change.json").read_text())
+    with pytest.raises(ValueError, match="is not a restore test"):
+        ChangeRecord.model_validate_json(json.dumps(record | {"restoreTestOf": "prod"}))

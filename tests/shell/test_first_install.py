@@ -77,3 +77,11 @@ def test_bare_host_is_told_once_that_bundles_can_carry_the_binaries(host):
     payload = Payload()
     payload.conf.update(KUBELET_BINARY="/opt/kubelet", RUNTIME_ENDPOINT="unix:///run/missing.sock")
     assert host.expect_exit(11, payload, "preflight").count("then: bundlegen build cluster.yaml --amend create") == 1
+
+
+def test_restore_test_never_advises_amending_a_change_of_the_real_cluster(host):
+    payload = Payload()
+    payload.conf.update(CLUSTER="prod-restore-test", KUBELET_BINARY="/opt/kubelet")
+    payload.conf.update(RUNTIME_ENDPOINT="unix:///run/missing.sock")
+    output = host.expect_exit(11, payload, "preflight")
+    assert ("--test-on" in output, "--amend" in output) == (True, False)
