@@ -1,6 +1,6 @@
 # The three hosts from the Kubernetes guide "Set up a High Availability etcd Cluster with kubeadm".
 # All other fields have their default values. To list them, run: bundlegen help fields
-name: prod-etcd
+name: demo-etcd
 kubernetesVersion: v1.36.7
 hosts:
   - name: infra0

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from bundlegen.change import ca_keys, preparation
+from bundlegen.change import ca_keys, exposed_ca, preparation
 from bundlegen.change.amendment import Amendment, find_correctable_changes, format_amend_hint, has_edits, plan_amendment
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError, UsageError
@@ -51,6 +51,7 @@ def plan_with_amendment(
     except NothingDueError as reason:
         reason.warnings = tuple(list_clock_warnings(history, now))
         raise
+    exposed_ca.require_unexposed_ca(plan, history, settings.pki / cluster.name)
     if amendment.changes and plan.outcome.name == "new":
         plan = replace(plan, outcome=Outcome("new", f"it takes the place of {amendment.changes[0].name}"))
     elif amendment.changes and plan.outcome.name == "replace":
@@ -71,7 +72,8 @@ def _suggest_amendment(
         changes = find_correctable_changes(history, spec, request, now)
         if not changes or changes[0].name == settings.amend:
             raise
-        hint, withdraw_hint = format_amend_hint(changes, request), format_withdraw_hint(history.latest.name)
+        hint = _format_correction_hint(changes, history, spec, request, settings.pki / spec.name)
+        withdraw_hint = format_withdraw_hint(history.latest.name)
         if any(withdraw_hint in problem.hint for problem in error.problems):
             error.problems = tuple(
                 item._replace(hint=item.hint.replace(withdraw_hint, hint)) for item in error.problems
@@ -79,6 +81,16 @@ def _suggest_amendment(
         elif has_edits(history.latest, spec):
             _append_hint(error, hint)
         raise
+
+
+def _format_correction_hint(
+    changes: Sequence[HistoryEntry], history: History, spec: Cluster, request: Request, store: Path
+) -> str:
+    """Return the instructions for correcting ``changes``, which need another CA if the amendment would be refused."""
+    starts_cluster = changes[0] == history.changes[0] and changes[0].operation != "adopt"
+    if starts_cluster and exposed_ca.describe_exposure(history, spec):
+        return exposed_ca.format_fresh_start_hint(history, spec, store)
+    return format_amend_hint(changes, request)
 
 
 @contextmanager
@@ -116,7 +128,8 @@ def list_correction_notes(plan: Plan, amendment: Amendment, spec: Cluster, store
     if plan.outcome.name == "new" and plan.differences and not amendment.changes:
         changes = find_correctable_changes(amendment.history, spec, plan.request, now, limit=1)
         if changes:
-            yield f"if the edits correct a mistake, and {format_amend_hint(changes, plan.request)}"
+            hint = _format_correction_hint(changes, amendment.history, plan.cluster, plan.request, store)
+            yield f"if the edits correct a mistake, and {hint}"
 
 
 def _has_other_ca_settings(change: HistoryEntry, spec: Cluster) -> bool:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.change.amendment import Amendment
+from bundlegen.change.exposed_ca import get_bundled_ca_key_host
 from bundlegen.plan.model import Plan
 from bundlegen.store.entries import HistoryEntry
 
@@ -27,7 +28,7 @@ def describe_valid_keys(withdrawn: HistoryEntry, cas: Collection[str]) -> str:
     """Return which private keys in the bundles of a withdrawn change are valid under ``cas``, or an empty string."""
     if withdrawn.public_keys or withdrawn.cas[0] not in cas:
         return ""
-    key_host = withdrawn.spec.get("pki", {}).get("caKeyHost")
-    ca_key = f", including the CA key in {layout.bundle_name(key_host)}" if key_host in withdrawn.hosts else ""
+    key_host = get_bundled_ca_key_host(withdrawn)
+    ca_key = f", including the CA key in {layout.bundle_name(key_host)}" if key_host else ""
     kind = "sealed" if withdrawn.request.seal else "unencrypted"
     return f"the withdrawn bundles of {withdrawn.name} contain {kind} private keys that remain valid{ca_key}"

@@ -74,12 +74,16 @@ def format_new_store_hint(change: str, request: Request, store: Path, *extra_opt
     request = restrict_to_operation(request, request.operation)
     options = format_options(request.model_copy(update={"signed": False, "signer": ""}), is_typed=True)
     build = Command(request.operation or "build", SPEC, *shlex.split(options), *extra_options)
-    template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
-    move = f'mv {quote_path(store)} "$(mktemp -d {template})"'
     return (
         f"if no host has run {change}, set the store aside and start again with another CA: "
-        f"{make_withdraw_command(change)} && {move} && {build}"
+        f"{make_withdraw_command(change)} && {format_set_aside_command(store)} && {build}"
     )
+
+
+def format_set_aside_command(store: Path) -> str:
+    """Return the command that moves a store into a new directory next to that of the stores."""
+    template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
+    return f'mv {quote_path(store)} "$(mktemp -d {template})"'
 
 
 def format_first_change_hint() -> str:
