@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -169,7 +171,11 @@ def build_change(
             before_prompt=before_prompt,
             on_issued=on_issued,
         )
-        result = _keep_directory(build) if plan.outcome.name == "keep" else _write_directory(build)
+        if plan.outcome.name == "keep":
+            result = _keep_directory(build)
+        else:
+            with _open_signer(build) as sign:
+                result = _write_directory(build, sign)
         removal_warnings = tuple(_remove_amended_directories(build))
         # A restore does not depend on any earlier change.
         cancellations = [] if plan.operation.restores_cluster else list_cancellation_warnings(store.load_history())
@@ -211,7 +217,19 @@ def _keep_directory(build: _Build) -> BuildResult:
     return BuildResult(build.directory, files.load_change_record(build.directory), (), warnings, False, build.plan)
 
 
-def _write_directory(build: _Build) -> BuildResult:
+def _open_signer(build: _Build) -> AbstractContextManager[Callable[[bytes], bytes] | None]:
+    """Return a context with the function that signs the checksums, or with None if the change is not signed."""
+    key = build.settings.sign_key
+    if key is None:
+        return nullcontext()
+    if not build.plan.outcome.may_issue and (build.directory / layout.SIGNATURE_FILE).exists():
+        # The existing signature is probably still valid, and then nobody should have to type a passphrase.
+        return nullcontext(partial(signature.sign_content, key=key))
+    build.before_prompt()
+    return signature.unlock_key(key)
+
+
+def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> BuildResult:
     """Obtain the certificates, stage and verify the change, and then record and publish it as its outcome says."""
     plan, store, settings, existing = build.plan, build.store, build.settings, build.plan.existing_entry
     sealing.require_original_codes(plan, build.history, store.path)
@@ -231,9 +249,9 @@ def _write_directory(build: _Build) -> BuildResult:
         record, checksums, payload = contents.write_change_files(
             staging, plan, issued, store, build.payload, build.stub, settings.previous, earlier_builds, build.progress
         )
-        if settings.sign_key is not None:
+        if sign is not None:
             build.before_prompt()
-            staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, build.directory)])
+            staging.write(layout.SIGNATURE_FILE, [_read_reusable_signature(checksums, build) or sign(checksums)])
             require_accepted_signature(plan, build.history, staging.path)
         entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)
         entry = entry.model_copy(
@@ -312,10 +330,9 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
     return replace(issued, leaves={**issued.leaves, **leaves}, issued_at={**issued.issued_at, **issued_at})
 
 
-def _sign_checksums(checksums: bytes, key: Path, directory: Path) -> bytes:
-    """Sign ``checksums``, reusing the signature in ``directory`` if it is valid. ECDSA signatures vary per run."""
-    if file_sha256(directory / layout.CHECKSUMS_FILE) == sha256(checksums):
-        existing = signature.read_valid_signature(checksums, directory / layout.SIGNATURE_FILE, key)
-        if existing:
-            return existing
-    return signature.sign_content(checksums, key)
+def _read_reusable_signature(checksums: bytes, build: _Build) -> bytes:
+    """Return the signature in the change directory if it is valid, or empty bytes. ECDSA signatures vary per run."""
+    key = build.settings.sign_key
+    if key is None or file_sha256(build.directory / layout.CHECKSUMS_FILE) != sha256(checksums):
+        return b""
+    return signature.read_valid_signature(checksums, build.directory / layout.SIGNATURE_FILE, key)

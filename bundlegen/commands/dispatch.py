@@ -13,7 +13,7 @@ from typing import Final
 
 from bundlegen import __version__
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.hints import capture_invocation
 from bundlegen.errors import (
     EXIT_BUG,
@@ -78,7 +78,12 @@ def run_command(arguments: Arguments, console: Console) -> int:
         module_name = "bundlegen.commands.multi_spec"
     elif arguments.test_on:
         module_name = "bundlegen.commands.restore_test"
-    with use_invocation(capture_invocation(arguments)), console.show_activity():
+    default_key = _find_default_signing_key(arguments)
+    invocation = capture_invocation(arguments, default_key)
+    # With PATH, enroll imports files and signs nothing.
+    if default_key is not None and not arguments.paths:
+        arguments = arguments._replace(sign_key=default_key)
+    with use_invocation(invocation), console.show_activity():
         module = import_module(module_name)
         try:
             exit_code: int = module.run(arguments, console)
@@ -91,6 +96,16 @@ def run_command(arguments: Arguments, console: Console) -> int:
             error_class = VerificationError if arguments.command in _VERIFYING_COMMANDS else ToolError
             raise error_class("out of memory", hint="use a machine with more memory") from error
     return exit_code
+
+
+def _find_default_signing_key(arguments: Arguments) -> Path | None:
+    """Return the key that ``init`` created, if the command takes a key and the user has named none."""
+    takes_key = "--sign-key" in list_options(COMMAND_DEFINITIONS[arguments.command])
+    if not takes_key or arguments.sign_key is not None or len(arguments.specs) != 1:
+        return None
+    from bundlegen.change.signing_key import find_signing_key  # Imported here to keep the other commands fast.
+
+    return find_signing_key(arguments.spec, arguments.pki, rebuilt=arguments.change, amended=arguments.amend)
 
 
 def _require_linux(command: str) -> None:

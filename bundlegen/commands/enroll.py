@@ -35,7 +35,7 @@ from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.files import get_path_variable
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, get_invocation
 from bundlegen.system.text import format_table, pluralize, truncate_list
 from bundlegen.verify.signature import list_refusal_warnings
 
@@ -263,7 +263,7 @@ def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], histo
         enrolled = [name for name in enrolled if name not in existing]
     if enrolled:
         lines += ["", "Then build the bundles:", f"  {Command('build', SPEC)}"]
-    has_key = get_path_variable(OPTIONS["--sign-key"].variable)
+    has_key = get_path_variable(OPTIONS["--sign-key"].variable) or "--sign-key" in get_invocation().options
     if cluster.trust is not None and not has_key and any(host["state"] == "enrolled" for host in hosts):
         lines.append("The hosts require signatures, so add --sign-key KEY, or set BUNDLEGEN_SIGN_KEY.")
     if enrolled and history.latest is None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 from typing import Final
 
+from bundlegen.change.signing_key import KEY_PATH, create_signing_key
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.init_from import render_imported_spec
 from bundlegen.commands.operands import DEFAULT_SPEC
@@ -15,6 +17,7 @@ from bundlegen.system.console import Console, UrgentWarning
 from bundlegen.system.files import write_new_file
 from bundlegen.system.invocation import Command, quote_path
 from bundlegen.system.prose import mark_command
+from bundlegen.verify.signature import is_encrypted_key
 
 _SIGNING_KEY: Final = "signing-key"
 
@@ -22,6 +25,8 @@ _SIGNING_KEY: Final = "signing-key"
 def run(arguments: Arguments, console: Console) -> int:
     """Print a commented specification for the given hosts, or write it to the new file given with ``--file``."""
     text, warnings = _render_spec(arguments)
+    if arguments.create_signing_key:
+        warnings += _create_signing_key(arguments)
     if arguments.file is None:
         console.print_result(text.rstrip("\n"))
     else:
@@ -31,8 +36,6 @@ def run(arguments: Arguments, console: Console) -> int:
     _print_next_steps(arguments, console)
     for warning in warnings:
         console.warn(UrgentWarning(warning))
-    if arguments.production and arguments.file is not None:
-        console.print_closing(f"The specification is in {arguments.file}.")
     return EXIT_OK
 
 
@@ -50,12 +53,30 @@ def _render_spec(arguments: Arguments) -> tuple[str, list[str]]:
     return text, []
 
 
+def _create_signing_key(arguments: Arguments) -> list[str]:
+    """Create the signing key and the allowed signers next to the specification, and return the warnings."""
+    if not arguments.production or arguments.file is None:
+        raise UsageError(
+            "--create-signing-key requires --production and --file", hint=f"add --production --file {DEFAULT_SPEC}"
+        )
+    if os.path.lexists(arguments.file):
+        return []  # The command is about to fail for that reason, so nobody should type a passphrase for it.
+    key = create_signing_key(arguments.file)
+    if is_encrypted_key(key):
+        return []
+    return [f"the signing key has no passphrase; to set one, run: ssh-keygen -p -f {quote_path(key)}"]
+
+
 def _print_next_steps(arguments: Arguments, console: Console) -> None:
     if arguments.production and arguments.file is None:
-        steps = _list_production_steps(Path(DEFAULT_SPEC))
+        steps = _list_production_steps(Path(DEFAULT_SPEC), has_key=False)
         console.info("\n".join([f"save this as {DEFAULT_SPEC}, then follow these steps:", *steps]))
     elif arguments.production and arguments.file is not None:
-        console.print_summary("\n".join([f"Wrote {arguments.file}.", *_list_production_steps(arguments.file)]))
+        lines = [f"Wrote {arguments.file}."]
+        if arguments.create_signing_key:
+            key = arguments.file.parent / KEY_PATH
+            lines.append(f"Later commands sign with {key}, which {SIGNERS_FILE} lists and Git ignores.")
+        console.print_summary([*lines, *_list_production_steps(arguments.file, has_key=arguments.create_signing_key)])
     elif arguments.file is not None and arguments.from_file is not None:
         console.info(
             f"wrote {arguments.file}; review it, and then choose (see bundlegen help move-in):\n"
@@ -72,32 +93,34 @@ def _print_next_steps(arguments: Arguments, console: Console) -> None:
         console.info(f"nothing was saved; repeat the command with --file {DEFAULT_SPEC}")
 
 
-def _list_production_steps(spec: Path) -> list[str]:
+def _list_production_steps(spec: Path, *, has_key: bool) -> list[str]:
     """Return the steps from a production specification to its first change. Every indented line is a command."""
     key, signers = quote_path(spec.parent / _SIGNING_KEY), quote_path(spec.parent / SIGNERS_FILE)
-    download = "sh download.sh" if spec.parent == Path() else f"(cd {quote_path(spec.parent)} && sh download.sh)"
-    return [
-        "",
-        "1. Create the key that signs the changes, or use an SSH key that you already have:",
-        f"  ssh-keygen -t ed25519 -f {key}",
-        f'  echo "{SIGNER} $(cat {key}.pub)" >> {signers}',
-        f"  export BUNDLEGEN_SIGN_KEY={quote_path(spec.parent.absolute() / _SIGNING_KEY)}",
-        "",
-        "2. Download kubelet, containerd and the images, which the bundles install. This needs curl and skopeo:",
-        f"  {Command('downloads', spec)} > {quote_path(spec.parent / 'download.sh')}",
-        f"  {download} >> {quote_path(spec)}",
-        "",
+    shell = "sh" if spec.parent == Path() else f"(cd {quote_path(spec.parent)} && sh)"
+    key_step = (
+        "Create the key that signs the changes, or use an SSH key that you already have:\n"
+        f"  ssh-keygen -t ed25519 -f {key}\n"
+        f'  echo "{SIGNER} $(cat {key}.pub)" >> {signers}\n'
+        f"  export BUNDLEGEN_SIGN_KEY={quote_path(spec.parent.absolute() / _SIGNING_KEY)}"
+    )
+    steps = [
+        *([] if has_key else [key_step]),
         (
-            f"3. In {spec.name}, set backup.afterSnapshot to a program that copies snapshots off the hosts, and "
+            f"In {spec.name}, set backup.afterSnapshot to a program that copies snapshots off the hosts, and "
             "list any control planes. Later, either takes another visit. See: bundlegen help production"
         ),
-        "",
         (
-            "4. Prepare the hosts: Linux with systemd, their addresses, a correct clock, ssh-keygen (openssh-client), "
-            "and open TCP ports for etcd. Without step 2, they need packages and images. "
+            "Download kubelet, containerd and the images, which the bundles install. This needs curl and skopeo:\n"
+            f"  {Command('downloads', spec)} | {shell} >> {quote_path(spec)}"
+        ),
+        (
+            "Prepare the hosts: Linux with systemd, their addresses, a correct clock, ssh-keygen (openssh-client), "
+            "and open TCP ports for etcd. Without the downloads, they need packages and images. "
             "See: bundlegen help requirements"
         ),
-        "",
-        "5. Have the hosts generate their keys. This command prints how, and each one after it prints the next:",
-        f"  {Command('enroll', spec)}",
+        (
+            "Have the hosts generate their keys. This command prints how, and each one after it prints the next:\n"
+            f"  {Command('enroll', spec)}"
+        ),
     ]
+    return [f"\n{number}. {step}" for number, step in enumerate(steps, start=1)]

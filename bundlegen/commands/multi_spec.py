@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from functools import partial
@@ -10,6 +11,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from typing_extensions import TypedDict
 
+from bundlegen.change.signing_key import KEY_PATH
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report, run_command
 from bundlegen.commands.images import format_download_commands
@@ -84,7 +86,8 @@ def run(arguments: Arguments, console: Console) -> int:
     _require_distinct_clusters(arguments.specs)
     job_count = arguments.jobs or workers.available_cpu_count()
     # Prompts from several processes would interleave, so signing runs in one, and CA passphrases come from a file.
-    process_count = 1 if arguments.sign_key else min(job_count, len(arguments.specs))
+    may_sign = arguments.sign_key or any(os.path.lexists(spec.parent / KEY_PATH) for spec in arguments.specs)
+    process_count = 1 if may_sign else min(job_count, len(arguments.specs))
     run_for_spec = partial(_run_for_spec, arguments._replace(json=True, jobs=max(1, job_count // process_count)))
     passphrases = use_passphrases(
         arguments.ca_passphrase_file,

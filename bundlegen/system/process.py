@@ -11,8 +11,8 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -89,6 +89,26 @@ def run(
         output = _format_last_lines(result.stderr or b"") or _format_last_lines(result.stdout)
         raise ToolError(f"{message}: {output}" if output else message, hint=hint)
     return ProcessOutput(result.stdout, result.stderr or b"")
+
+
+@contextmanager
+def start(argv: Sequence[str], *, env: Mapping[str, str]) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a tool during the block, with bundlegen's standard error. It is terminated if it outlasts the block.
+
+    Raises:
+        ToolError: The tool cannot be started.
+    """
+    try:
+        child = subprocess.Popen(
+            list(argv), env=_build_environment() | dict(env), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL
+        )
+    except OSError as error:
+        raise ToolError(f"{Path(argv[0]).name} cannot be started: {error.strerror}") from error
+    with child:
+        try:
+            yield child
+        finally:
+            child.terminate()
 
 
 def run_on_terminal(argv: Sequence[str], stdin: bytes) -> bool:

@@ -8,10 +8,15 @@ prompts for the passphrase or touch, so bundlegen never sees a passphrase.
 from __future__ import annotations
 
 import base64
+import errno
 import os
 import re
 import sys
 import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -23,6 +28,7 @@ from bundlegen.spec.referenced_files import read_allowed_signers_content
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE
 from bundlegen.system import process
+from bundlegen.system.activity import pause_activity
 from bundlegen.system.console import print_stderr
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 
@@ -31,6 +37,7 @@ _PRIVATE_KEY_PREFIX: Final = b"-----BEGIN"
 _PRIVATE_KEY_MAGIC: Final = b"openssh-key-v1\0"
 _INSTALL_HINT: Final = "sudo apt-get install openssh-client"
 _FORWARDED_VARIABLES: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
+_POLL_SECONDS: Final = 0.02
 _KEY_HINT: Final = "--sign-key takes an SSH private key, or the .pub file of a key in your SSH agent"
 TRUSTED_KEY_HINT: Final = (
     "sign with a key that the allowed signers accept; for a cert-authority entry, pass a valid certificate for that "
@@ -42,6 +49,21 @@ _SIGNING_FAILED_HINT: Final = (
 )
 
 
+def generate_key(key: Path) -> None:
+    """Create an Ed25519 key pair. On a terminal, ssh-keygen prompts for a passphrase. Otherwise, the key has none.
+
+    Raises:
+        ToolError: ssh-keygen is not installed, or has failed.
+    """
+    ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
+    argv = [ssh_keygen, "-q", "-t", "ed25519", "-f", os.fspath(key)]
+    if _is_on_terminal():
+        print_stderr(f"choose a passphrase for the signing key {key}", "bundlegen: ")
+    else:
+        argv += ["-N", ""]
+    process.run(argv, hint="see the output of ssh-keygen above", interactive=True)
+
+
 def sign_content(content: bytes, key: Path) -> bytes:
     """Sign ``content`` with an SSH key and return the ASCII-armored signature.
 
@@ -49,20 +71,82 @@ def sign_content(content: bytes, key: Path) -> bytes:
         UsageError: The key file does not exist.
         ToolError: ssh-keygen is not installed, or signing failed.
     """
+    argv, env = _prepare_signing(key)
+    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
+
+
+@contextmanager
+def unlock_key(key: Path) -> Iterator[Callable[[bytes], bytes]]:
+    """Have ssh-keygen prompt for the key's passphrase now, and yield a function that makes one signature later.
+
+    ssh-keygen loads the key before it opens the file to sign (OpenSSH ssh-keygen.c, sig_sign). That file is a named
+    pipe here, so ssh-keygen waits with the decrypted key until the content exists.
+
+    Raises:
+        ToolError: ssh-keygen is not installed, the passphrase is wrong, or signing failed.
+    """
+    if not is_encrypted_key(key) or not _is_on_terminal():
+        yield partial(sign_content, key=key)
+        return
+    failure = ToolError(f"{_SSH_KEYGEN} could not sign with {key}", hint=_SIGNING_FAILED_HINT)
+    with tempfile.TemporaryDirectory(prefix="bundlegen-signing.") as directory:
+        pipe = Path(directory) / "content"
+        os.mkfifo(pipe)
+        argv, env = _prepare_signing(key)
+        with process.start((*argv, os.fspath(pipe)), env=env) as child:
+            with pause_activity():
+                while (descriptor := _open_if_being_read(pipe)) is None:
+                    if child.poll() is not None:
+                        raise failure
+                    time.sleep(_POLL_SECONDS)
+            stream = os.fdopen(descriptor, "wb")
+
+            def sign(content: bytes) -> bytes:
+                with pause_activity():
+                    with suppress(BrokenPipeError), stream:
+                        stream.write(content)
+                    if child.wait():
+                        raise failure
+                return read_small_file(pipe.with_suffix(".sig"), MAX_KEY_FILE_BYTES)
+
+            try:
+                yield sign
+            finally:
+                child.terminate()  # It would sign empty content once the pipe is closed.
+                stream.close()
+
+
+def _open_if_being_read(pipe: Path) -> int | None:
+    """Open a named pipe for writing, or return None if it has no reader yet."""
+    try:
+        descriptor = os.open(pipe, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    except OSError as error:
+        if error.errno == errno.ENXIO:
+            return None
+        raise
+    os.set_blocking(descriptor, True)
+    return descriptor
+
+
+def _prepare_signing(key: Path) -> tuple[tuple[str, ...], dict[str, str]]:
+    """Return the command and the variables that sign with ``key``, and announce a prompt for its passphrase."""
     if not key.is_file():
         raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
     if key.stat().st_size > MAX_KEY_FILE_BYTES:
         raise UsageError(f"--sign-key {key}: the file is too large to be a key", hint=_KEY_HINT)
     env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
-    argv = (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
-    if _is_encrypted_key(key) and sys.stderr is not None and sys.stderr.isatty():
+    if is_encrypted_key(key) and sys.stderr is not None and sys.stderr.isatty():
         # The prompt of ssh-keygen does not name the key, and may follow that for the CA key.
-        print_stderr(f"signing with the SSH key {key}, whose passphrase ssh-keygen may ask for", "bundlegen: ")
-    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
+        print_stderr(f"signing with the SSH key {key}", "bundlegen: ")
+    return (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE), env
 
 
-def _is_encrypted_key(key: Path) -> bool:
+def _is_on_terminal() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
+def is_encrypted_key(key: Path) -> bool:
     """Return whether the header of a private key file, in PEM or OpenSSH format, shows that it is encrypted."""
     try:
         content = read_small_file(key, MAX_KEY_FILE_BYTES)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import pty
 import subprocess
 from pathlib import Path
 
@@ -15,6 +13,7 @@ from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_dat
 from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
 from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pem, write_private_file
 from tests.support.spec_changes import import_fake_receipts
+from tests.support.terminal import answer_prompts
 
 ENCRYPT = ("encrypt-ca-key", "prod", *WITH_PASSPHRASE)
 CREATE_ENCRYPTED = ("build", "cluster.yaml", "--encrypt-ca-key", *WITH_PASSPHRASE)
@@ -124,41 +123,16 @@ def test_plan_previews_the_encryption_of_a_new_ca_without_a_passphrase(workdir: 
     assert "renew does not accept" in run_refused(workdir, 2, "plan", "cluster.yaml", "renew", "--encrypt-ca-key")
 
 
-def run_on_terminal(directory: Path, args: list[str], answers: list[str]) -> tuple[int, str]:
-    """Run bundlegen on a pseudo-terminal, answer each passphrase prompt, and return the exit code and the output."""
-    terminal, child_terminal = pty.openpty()
-    with subprocess.Popen(
-        ["setsid", "--ctty", "--wait", *BUNDLEGEN_ARGV, *args],
-        cwd=directory,
-        env=make_environment(),
-        stdin=child_terminal,
-        stdout=child_terminal,
-        stderr=child_terminal,
-    ) as process:
-        os.close(child_terminal)
-        output, remaining = b"", iter(answers)
-        try:
-            while chunk := os.read(terminal, 4096):
-                output += chunk
-                if output.endswith(b": ") and b"assphrase" in output.splitlines()[-1]:
-                    os.write(terminal, f"{next(remaining)}\n".encode())
-        except OSError:
-            pass  # Linux reports the end of a pseudo-terminal's output as EIO.
-        finally:
-            os.close(terminal)
-    return process.returncode, output.decode()
-
-
 @pytest.mark.long("starts five processes; the other tests cover everything but the prompts")
 def test_passphrase_is_prompted_for_without_echo(workdir: Path) -> None:
     create = ["build", "cluster.yaml", "--encrypt-ca-key"]
-    assert run_on_terminal(workdir, create, [PASSPHRASE, "a mistyped one"])[0] == 2
+    assert answer_prompts(workdir, create, [PASSPHRASE, "a mistyped one"])[0] == 2
     assert not (workdir / "pki").exists()
-    assert run_on_terminal(workdir, create, [PASSPHRASE] * 2)[0] == 0
+    assert answer_prompts(workdir, create, [PASSPHRASE] * 2)[0] == 0
     decrypt_with_openssl(workdir)
-    assert run_on_terminal(workdir, ["plan", "cluster.yaml", "renew"], [])[0] == 0
-    assert run_on_terminal(workdir, ["renew", "cluster.yaml"], ["wrong", "", "wrong"])[0] == 4
-    exit_code, output = run_on_terminal(workdir, ["renew", "cluster.yaml"], ["wrong", PASSPHRASE])
+    assert answer_prompts(workdir, ["plan", "cluster.yaml", "renew"], [])[0] == 0
+    assert answer_prompts(workdir, ["renew", "cluster.yaml"], ["wrong", "", "wrong"])[0] == 4
+    exit_code, output = answer_prompts(workdir, ["renew", "cluster.yaml"], ["wrong", PASSPHRASE])
     assert (exit_code, "horse" in output) == (0, False)
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from unittest.mock import patch
 
 from bundlegen import cli
-from tests.support.builds import make_environment
+from tests.support.builds import BUNDLEGEN_ARGV, make_environment
 
 _CURSOR_UP = "\x1b[1A"
 _ESCAPE = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]")
@@ -64,3 +64,28 @@ def run_on_terminal(directory, *args, columns=80, **variables):
         os.close(controller)
         record.seek(0)
         return Screen(status, record.read().decode(), columns)
+
+
+def answer_prompts(directory, args, answers):
+    """Run bundlegen on a pseudo-terminal, answer each passphrase prompt, and return the exit code and the output."""
+    terminal, child_terminal = pty.openpty()
+    with subprocess.Popen(
+        ["setsid", "--ctty", "--wait", *BUNDLEGEN_ARGV, *args],
+        cwd=directory,
+        env=make_environment(),
+        stdin=child_terminal,
+        stdout=child_terminal,
+        stderr=child_terminal,
+    ) as process:
+        os.close(child_terminal)
+        output, remaining = b"", iter(answers)
+        try:
+            while chunk := os.read(terminal, 4096):
+                output += chunk
+                if output.endswith(b": ") and b"assphrase" in output.splitlines()[-1]:
+                    os.write(terminal, f"{next(remaining)}\n".encode())
+        except OSError:
+            pass  # Linux reports the end of a pseudo-terminal's output as EIO.
+        finally:
+            os.close(terminal)
+    return process.returncode, output.decode()
