@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import fields
 from typing import Literal, TypeAlias
@@ -67,8 +67,9 @@ def run(arguments: Arguments, console: Console) -> int:
     request = build_request(arguments, operation)
 
     def report_issuance(messages: tuple[str, ...]) -> None:
-        for line in _summarize_issuance(messages):
-            console.info(line)
+        for message in messages:
+            if not (isinstance(message, IssuanceMessage) and message.is_routine):
+                console.info(f"issued {message}")
 
     signature_warnings = list_signature_warnings(arguments.spec, arguments.pki, request)
 
@@ -193,20 +194,6 @@ def _load_required_signer(arguments: Arguments) -> tuple[str, tuple[str, ...]]:
         return validate_signer_name(name), read_allowed_signers(file, name)
     except InvalidValueError as error:
         raise UsageError(f"--require-signer: {error.message}", hint=error.hint) from error
-
-
-def _summarize_issuance(messages: Sequence[str]) -> list[str]:
-    """Return the lines that report new certificates: one line for all routine ones, and one for each of the others."""
-    routine_labels, other_lines = [], []
-    for message in messages:
-        if isinstance(message, IssuanceMessage) and message.is_routine:
-            routine_labels.append(message.label)
-        else:
-            other_lines.append(f"issued {message}")
-    if len(routine_labels) > 1:
-        has_host_keys = any(isinstance(message, IssuanceMessage) and not message.has_new_key for message in messages)
-        return [f"issued {len(routine_labels)} certificates{'' if has_host_keys else ' and their keys'}", *other_lines]
-    return [*(f"issued {label}" for label in routine_labels), *other_lines]
 
 
 def _report_result(result: BuildResult, arguments: Arguments, console: Console) -> None:

@@ -40,7 +40,9 @@ def print_build_summary(result: BuildResult, warnings: Sequence[str], arguments:
         _print_change(result, arguments, console)
     finally:
         print_warnings(result, warnings, console)
-    if result.plan.outcome.name != "keep" and not result.rejection:
+    # A first build fits on the screen, unless warnings follow it.
+    is_long = bool(result.record.after or warnings)
+    if is_long and result.plan.outcome.name != "keep" and not result.rejection:
         console.print_closing(f"Change {result.plan.name} is ready in {result.directory}{os.sep}.")
 
 
@@ -55,7 +57,7 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         console.info(f"{result.directory} is up to date; nothing was written")
     lines = [
         *_describe_change(result),
-        _format_bundle_table(result.record),
+        *_list_bundles(result.record),
         f"Outcome: {result.plan.outcome}",
         f"The change is in {result.directory}{os.sep}",
         *_describe_key_protection(result.record),
@@ -204,8 +206,10 @@ def format_ca_round(ca_round: str) -> str:
     return suffixes.get(ca_round, f", round {ca_round} of 2")
 
 
-def _format_bundle_table(record: ChangeRecord) -> str:
-    """Format a table of a change's bundles and its shared files."""
+def _list_bundles(record: ChangeRecord) -> list[str]:
+    """Return a table of a change's bundles and shared files, unless it is a first change with only the bundles."""
+    if not (record.after or record.base or record.images or record.payload):
+        return []
     rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
     if record.base is not None:
         rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
@@ -214,17 +218,13 @@ def _format_bundle_table(record: ChangeRecord) -> str:
     if record.payload is not None:
         size = "-" if record.payload.size is None else format_size(record.payload.size)
         rows.append(("(shared)", record.payload.file, size, "-"))
-    header = ("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY")
-    if not record.has_host_keys:
-        return format_table(header, rows)
-    fingerprints = {host.name: host.key_fingerprint for host in record.hosts}
-    return format_table((*header, "KEY FINGERPRINT"), [(*row, fingerprints.get(row[0], "-")) for row in rows])
+    return [format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)]
 
 
 def _describe_key_protection(record: ChangeRecord) -> list[str]:
-    """Return whether the bundles contain keys and, if they are sealed, the command that shows the codes."""
+    """Return how to treat bundles that contain private keys."""
     if record.has_host_keys:
-        return ["The bundles contain no secrets: the private keys are on the hosts."]
+        return []
     if not record.sealed:
         return ["Each host's bundle contains private keys. Treat it as a secret."]
     return [

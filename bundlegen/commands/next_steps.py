@@ -84,8 +84,7 @@ def _list_first_change_advice(result: BuildResult) -> Iterator[str]:
     if result.plan.cluster.pki.ca_files is None and not result.has_unencrypted_ca_key:
         secrets.append("the CA key's passphrase")
     if secrets:
-        yield f"Later changes also need {' and '.join(secrets)}. Keep a copy apart from the backup."
-        yield "Before you go live, test a restore, and set up alerts and reminders: bundlegen help production"
+        yield f"Keep a copy of {' and '.join(secrets)} in another place."
 
 
 def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterator[str]:
@@ -94,7 +93,7 @@ def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterat
     pace = ", one at a time, and stop if one fails" if is_serial else ""
     if step.bundle_verb:
         yield f"On {', '.join(step.hosts)}{pace}:"
-        yield from (f"  {format_step_visit(step, action.command or '', drive)}" for action in step.actions)
+        yield from dict.fromkeys(f"  {format_step_visit(step, action.command or '', drive)}" for action in step.actions)
         return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):

@@ -70,9 +70,6 @@ def run(arguments: Arguments, console: Console) -> int:
     evidence = Evidence(cluster, records, found.receipts, covers_cluster=not is_one_change)
     for file in found.unused:
         console.info(f"skipped {file.name}: it {file.reason}")
-    if found.expected:
-        count = pluralize(len(found.expected), "other file")
-        console.info(f"{count} needed no import: bundles, records, copies, or the receipts of other clusters")
     with use_cluster_spec(cluster):
         state = _reconcile(evidence, arguments)
     result = state.result
@@ -110,9 +107,7 @@ def _reconcile(evidence: Evidence, arguments: Arguments) -> Reconciliation:
         return reconcile_with_store(evidence, arguments.pki, cluster_output, clock.now())
     state = reconcile_with_records(evidence, clock.now())
     if any(file.receipt.next_keys for file in state.result.accepted):
-        return replace(
-            state, notes=("the receipts contain the hosts' next keys; to verify and import them, add --pki DIR",)
-        )
+        return replace(state, notes=("a renewal needs these receipts in the store; to import them, add --pki DIR",))
     return state
 
 

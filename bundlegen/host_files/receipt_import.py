@@ -12,7 +12,6 @@ from pydantic import ValidationError
 from bundlegen import layout
 from bundlegen.errors import ConflictError
 from bundlegen.host_files.next_keys import check_next_keys
-from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.hints import make_rebuild_command
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.record.receipts import HostReceipt, ReceiptFile
@@ -33,7 +32,7 @@ class ImportResult(NamedTuple):
         imported_count: The number of receipts that were new to the store.
         known_count: The number of those that it already had.
         refusals: Why receipts with invalid next keys were not imported, by the digest of the receipt file.
-        notes: Messages about the next keys that were imported or skipped.
+        notes: Messages about the next keys that were skipped.
     """
 
     imported_count: int
@@ -88,10 +87,7 @@ def _import_next_keys(
     checked = check_next_keys(store, history, runs)
     if checked.entries:
         history_file.append_history(store, checked.entries)
-    notes = (
-        f"imported the next keys of {entry.host}: {fingerprint_key_set(entry.public_keys)}" for entry in checked.entries
-    )
-    return checked.refusals, (*notes, *checked.notes)
+    return checked.refusals, checked.notes
 
 
 def reinstate_changes(store: Store) -> Iterator[str]:

@@ -67,6 +67,7 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         images_file=layout.SHARED_IMAGES_FILE if has_images_file else "",
         image_parts=_name_parts(plan, layout.SHARED_IMAGES_FILE) if has_images_file else (),
         payload_file=layout.PAYLOAD_FILE if request.thin else "",
+        after_snapshot=(cluster.backup and cluster.backup.after_snapshot) or "",
     )
 
 

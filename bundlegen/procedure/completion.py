@@ -12,9 +12,7 @@ from bundlegen.procedure.steps import do_at
 from bundlegen.record.procedure import Step
 from bundlegen.system.invocation import quote_path
 
-BACKUP_DESCRIPTION: Final = (
-    "Back up the store. Keep the backup on another machine, with any downloads or external CA files."
-)
+BACKUP_DESCRIPTION: Final = "Back up the store to another machine, with any downloads and external CA."
 _WITHDRAWAL_CONDITIONS: Final = {"remove": "Do this only if no member has been removed. Otherwise, finish the change."}
 
 

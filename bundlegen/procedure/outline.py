@@ -85,6 +85,7 @@ class Outline:
         image_parts: The names of that archive's split or renamed copies.
         control_planes_ready: In round 2 of a CA rotation, whether receipts show that every control plane has round 1.
         payload_file: The name of the shared payload file if the change directory has one, or empty.
+        after_snapshot: The program that copies the scheduled snapshots off the hosts, or empty.
     """
 
     cluster: str
@@ -115,6 +116,7 @@ class Outline:
     payload_file: str
     image_parts: tuple[str, ...] = ()
     control_planes_ready: bool = False
+    after_snapshot: str = ""
 
     @property
     def signer(self) -> str:
@@ -223,6 +225,7 @@ def outline_record(change: ChangeRecord) -> Outline:
         images_file=change.images.file if change.images else "",
         image_parts=tuple(part.name for part in change.images.parts) if change.images else (),
         payload_file=change.payload.file if change.payload else "",
+        after_snapshot=change.after_snapshot,
     )
 
 

@@ -35,14 +35,22 @@ def _format_old_machine_stop(change: Outline) -> str:
 def list_create_steps(change: Outline) -> Procedure:
     """Return the procedure of a new cluster."""
     quorum = quorum_size(len(change.members))
-    note = f"Until {quorum} members run, a bundle reports that it waits for the others." if quorum > 1 else ""
+    note = f"etcd starts to serve when {quorum} members run." if quorum > 1 else ""
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
+    if change.after_snapshot:
+        # Only the last member has a quorum while the operator is still there.
+        steps += do_on_hosts(
+            change.member_hosts[-1:],
+            "Take a snapshot, and check that its copy has reached the backup storage.",
+            f"{layout.SNAPSHOT_COMMAND} --scheduled",
+            kind="take-snapshot",
+        )
     if change.control_planes:
         steps += make_optional(wait_for_members(change, change.member_hosts[-1:], "Check that the members are ready."))
         return _assemble(change, steps, new_machines=change.member_hosts)
     connection = do_at(
         "control-planes",
-        "When the cluster is healthy, connect the API servers.",
+        "Then connect the API servers.",
         kind="copy-credentials",
         copies_client_key=True,
         note="See `bundlegen help control-plane`.",

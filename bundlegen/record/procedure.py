@@ -25,6 +25,7 @@ StepKind: TypeAlias = Literal[
     "bundle",
     "uninstall",
     "wait-for-members",
+    "take-snapshot",
     "roll-back-without-bundle",
     # On the control planes and the other nodes.
     "stop-api-server",

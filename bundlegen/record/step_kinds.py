@@ -44,6 +44,7 @@ STEP_KINDS: Final[Mapping[StepKind, KindProperties]] = {
     "bundle": KindProperties("bundle", is_implied=True, needs_bundle_dir=True),
     "uninstall": KindProperties("bundle"),
     "wait-for-members": KindProperties("own", is_implied=True),
+    "take-snapshot": KindProperties("own", is_implied=True),
     "roll-back-without-bundle": KindProperties("own"),
     "stop-api-server": KindProperties("api-server"),
     "start-api-server": KindProperties("api-server", restart="always"),

@@ -17,7 +17,7 @@ from bundlegen.record.procedure import Step
 from bundlegen.record.step_kinds import STEP_KINDS
 
 MOUNT_POINT: Final = "/mnt/usb"
-DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with the drive's mount point or, with scp, a directory. As root, omit sudo."
+DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with the drive's mount point or, with scp, a directory."
 WRITE_BACK_VERBS: Final = frozenset(
     {"install", "prepare", "stop", "rejoin", "rollback", "uninstall", "enroll", "report", "link", "apply-config"}
 )

@@ -46,19 +46,17 @@ class IssuanceMessage(str):
         label: The host and the name of the certificate.
         reason: Why it is issued, as recorded in the ledger.
         cause: The category of that reason.
-        has_new_key: Whether the store also generates a key, as opposed to certifying a host's own key.
     """
 
-    __slots__ = ("cause", "has_new_key", "label", "reason")
+    __slots__ = ("cause", "label", "reason")
     label: str
     reason: str
     cause: IssuanceCause
-    has_new_key: bool
 
-    def __new__(cls, label: str, reason: str, cause: IssuanceCause, *, has_new_key: bool = True) -> Self:
+    def __new__(cls, label: str, reason: str, cause: IssuanceCause) -> Self:
         """Create the message from its parts."""
         message = super().__new__(cls, f"{label}: {reason}")
-        message.label, message.reason, message.cause, message.has_new_key = label, reason, cause, has_new_key
+        message.label, message.reason, message.cause = label, reason, cause
         return message
 
     @property
@@ -280,7 +278,7 @@ class LedgerUpdate:
     def note_missing(self, request: CertRequest, issuer: x509.Certificate | None) -> str:
         """Add a message for a certificate that must be issued, and return the reason."""
         reason, cause = explain_issuance(request, issuer, self._past.latest_entries.get((request.host, request.name)))
-        self.messages.append(IssuanceMessage(request.label, reason, cause, has_new_key=not request.public_key))
+        self.messages.append(IssuanceMessage(request.label, reason, cause))
         return reason
 
     def note_issued(self, request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None) -> None:

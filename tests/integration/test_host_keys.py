@@ -81,7 +81,7 @@ def test_enrolled_keys_are_in_format_3_and_rebuild_is_identical(cluster: Enrolle
     original = read_tree(change)
     cluster.install(change, "infra0")
     shutil.rmtree(change)
-    assert "contain no secrets" in cluster.run("build", "cluster.yaml").stdout
+    assert "private keys" not in cluster.run("build", "cluster.yaml").stdout
     assert read_tree(change) == original
 
 

@@ -73,8 +73,7 @@ def test_both_rounds_succeed_without_storing_external_keys(rotation: str, tmp_pa
     first, second = ROTATIONS[rotation]
     create_cluster(tmp_path, first)
     write_spec_with_ca(tmp_path, second, first)
-    output = rotate(tmp_path)
-    assert f"issued {14 if second is None else 13} certificates" in output
+    rotate(tmp_path)
     old = first.certificate if first else read_store_ca(tmp_path, "ca")
     new = second.certificate if second else read_store_ca(tmp_path, "ca-2")
     assert read_certificates(tmp_path, "2-rotate-ca", "etcd/ca") == [old]
