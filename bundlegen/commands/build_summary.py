@@ -58,7 +58,7 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
     lines = [
         *_describe_change(result),
         *_list_bundles(result.record),
-        f"Outcome: {result.plan.outcome}",
+        *([] if _is_first_build(result) else [f"Outcome: {result.plan.outcome}"]),
         f"The change is in {result.directory}{os.sep}",
         *_describe_key_protection(result.record),
         *_describe_next_steps(result, arguments),
@@ -159,13 +159,17 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
 
 def _list_setup_notes(result: BuildResult) -> Iterator[str]:
     """Yield what the cluster lacks for production. Only its very first build says so."""
-    plan, cluster = result.plan, result.plan.cluster
-    if plan.number != FIRST_CHANGE_NUMBER or plan.outcome.name != "new":
+    cluster = result.plan.cluster
+    if not _is_first_build(result):
         return
     if cluster.backup is None:
         yield f"{cluster.name} has no snapshots scheduled; for nightly ones, add to the specification: backup: {{}}"
     if cluster.pki.has_host_keys and result.has_unencrypted_ca_key:
         yield f"the CA key in the store is not encrypted; to encrypt it, run: {Command('encrypt-ca-key', SPEC)}"
+
+
+def _is_first_build(result: BuildResult) -> bool:
+    return result.plan.number == FIRST_CHANGE_NUMBER and result.plan.outcome.name == "new"
 
 
 def _make_replace_command(change: HistoryEntry) -> Command:

@@ -16,7 +16,6 @@ PAGE_GROUPS: Final = {
     "Set up the workstation": {"install": "install bundlegen", "upgrading": "move from an earlier version"},
     "Create a cluster": {
         "production": "go from new hosts to a production cluster",
-        "getting-started": "create a cluster for a lab",
         "air-gap": "put the binaries and images into the bundles",
         "golden-images": "create members from a machine image",
         "control-plane": "connect Kubernetes",

@@ -1,4 +1,4 @@
-"""The tutorial, as docs/air-gap.md adapts it, from the downloads to a healthy cluster on bare hosts.
+"""The manual's cluster for a lab, from the downloads to a healthy cluster on bare hosts.
 
 The connected machine is this one. The test's network namespace has a registry that skopeo uses as a mirror, and a web
 server with the release files. A wrapper around this checkout replaces the standalone binary, which the packaging tests
@@ -125,7 +125,9 @@ def run_script(session: Session, workdir: Path, script: str) -> str:
 def test_air_gap_guide_produces_a_healthy_cluster(
     session: Session, workdir: Path, kubernetes_version: str, request: pytest.FixtureRequest
 ) -> None:
-    init_command, download_commands, build_command = (text for _, text in manual.list_tutorial_build_steps())
+    init_command, download_commands, build_command, install_commands = (
+        manual.stay_in_directory(text) for _, text in manual.list_lab_steps()
+    )
     assert run_script(session, workdir, init_command) == ""
     set_kubernetes_version(workdir / "cluster.yaml", kubernetes_version)
     run_script(session, workdir, download_commands)
@@ -135,12 +137,11 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     assert run_script(session, workdir, setup_commands) == f"{BINARY_NAME}: OK\nbundlegen {__version__}\n"
 
     run_script(session, workdir, build_command)
-    assert run_script(session, workdir, "bundlegen verify out/prod-etcd/create").endswith(": good\n")
+    assert run_script(session, workdir, "bundlegen verify out/lab-etcd/create").endswith(": good\n")
 
     spec = yaml.safe_load((workdir / "cluster.yaml").read_text())
     members = tuple(ClusterHost(host["name"], host["address"]) for host in spec["hosts"])
     cluster = BuiltCluster(spec["name"], workdir, members, 2379)
-    (install_commands,) = (text for kind, text in manual.read_code_blocks("getting-started.md") if kind == "sh host")
     hosts = list(boot_bare_hosts(session, [(host.name, host.address) for host in members]).values())
     request.addfinalizer(lambda: session.discard(hosts))
     for host in hosts:

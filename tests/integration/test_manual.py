@@ -47,19 +47,21 @@ from tests.support.manual import (
     INSTALL_PAGE,
     PAGES,
     inline_commands_for,
-    list_tutorial_build_steps,
+    list_lab_steps,
+    list_production_steps,
     read_code_blocks,
+    stay_in_directory,
 )
 
 # These pages start without a specification, with one that is not built yet, or with a cluster that has the defaults.
 # All others continue with the cluster of production.md.
-PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "getting-started.md", "pipeline.md"}
+PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"protect-bundles.md", "golden-images.md"}
 PAGES_WITH_DEFAULT_CLUSTER = {"certificates.md", "move-in.md"}
 QUOTED_TABLE_HEADERS = ("HOST ", "CLUSTER ")  # A text block that starts so is the output of the preceding commands.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
-PRODUCTION_VARIABLES = {"BUNDLEGEN_SIGN_KEY": "signing-key", "BUNDLEGEN_CA_PASSPHRASE_FILE": "ca-passphrase"}
+PRODUCTION_VARIABLES = {"BUNDLEGEN_CA_PASSPHRASE_FILE": "ca-passphrase"}
 
 # Receipts must be dated after the certificates were issued.
 RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z"}
@@ -148,16 +150,17 @@ def production_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFacto
 
 
 def follow_production_page(directory: Path, *, with_downloads: bool) -> None:
-    """Run the page's workstation commands with simulated hosts, and with the signing key that already exists."""
+    """Run the page's workstation commands with simulated hosts."""
+    (directory / "allowed_signers").unlink()
     (directory / "ca-passphrase").touch(0o600)
     (directory / "ca-passphrase").write_text("correct horse battery staple\n")
-    for kind, text in read_code_blocks("production.md"):
+    for kind, text in list_production_steps():
         if kind == "sh host" and "enroll.run" in text:
             # RSA keys would take far longer to generate.
             merge_into_spec(directory / "cluster.yaml", "pki: {encryptionAlgorithm: ECDSA-P256}")
             for host in MEMBERS:
                 write_enrollment(directory, host)
-        elif kind == "sh" and not text.startswith("ssh-keygen") and (with_downloads or "download.sh" not in text):
+        elif kind == "sh" and "reconcile" not in text and (with_downloads or "bundlegen downloads" not in text):
             run_commands(directory, text)
 
 
@@ -215,7 +218,7 @@ def test_workstation_commands_of_page_succeed(name: str, request: pytest.Fixture
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
     if name == "air-gap.md":
-        page[:0] = list_tutorial_build_steps()
+        page[:0] = [step._replace(text=step.text.replace("lab-etcd", "prod-etcd")) for step in list_lab_steps()]
     output = ""
     for kind, text in page:
         if kind == "yaml":
@@ -274,7 +277,7 @@ def test_control_plane_page_matches_change_record(production_cluster: Path, tmp_
 @pytest.mark.long("the commands themselves run in the test above")
 def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: Path) -> None:
     directory = shutil.copytree(workstation, tmp_path / "here")
-    init, download, _ = (text for _, text in list_tutorial_build_steps())
+    init, download, *_ = (text for _, text in list_lab_steps())
     run_commands(directory, init)
     quoted = {text for name in PAGES for kind, text in read_code_blocks(name) if kind == "text"}
     run_commands(directory, download)
@@ -331,7 +334,7 @@ def run_pipeline(directory: Path, commands: list[str]) -> None:
 def run_commands(directory: Path, text: str) -> str:
     """Require the commands to succeed, and return the final output. Plain bundlegen calls run in-process for speed."""
     (directory / "drive").mkdir(exist_ok=True)
-    text = text.replace(MOUNT_POINT, "drive")
+    text = stay_in_directory(text).replace(MOUNT_POINT, "drive")
     variables = PRODUCTION_VARIABLES if is_production(directory) else {}
     if reconciled := re.match(r"bundlegen reconcile .*(drive\S*)", text):
         write_receipts(next(directory.glob("out/*/create")), directory / reconciled[1] / "receipts")

@@ -85,7 +85,8 @@ class Operator:
             assert built.returncode == planned.returncode or re.search("would change|already exists", built.stderr)
             return
         plan = json.loads(planned.stdout)
-        assert f"Outcome: {plan['outcome']} ({plan['outcomeReason']})" in built.stdout
+        if (plan["change"], plan["outcome"]) != ("create", "new"):
+            assert f"Outcome: {plan['outcome']} ({plan['outcomeReason']})" in built.stdout
         assert f"{OUTPUT}/prod/{plan['change']}/" in built.stdout
         assert len(self.history.changes) == len(changes_before) + (plan["outcome"] == "new")
         if plan["outcome"] == "reproduce" and "--replace" not in words:

@@ -73,11 +73,12 @@ def test_terminal_breaks_no_prose_and_steps_are_separate(tmp_path, choices, colu
 
 def test_build_ends_with_its_result_and_the_next_action_and_has_the_commands_of_a_pipe(tmp_path):
     write_spec(tmp_path, make_spec_data())
-    screen = run_on_terminal(tmp_path, "build", columns=40)
-    assert re.search(r"Change create is ready in out/prod/create/.* Next is step 1 of \d, above: Prepare", screen.text)
-    assert screen.text.endswith("Prepare each new etcd host.")
-    piped = run_cli_in_process(tmp_path, "build").stdout
-    commands = [line for line in piped.splitlines() if line.startswith("  ")]
+    run_cli_in_process(tmp_path, "build")
+    screen = run_on_terminal(tmp_path, "renew", columns=40)
+    assert re.search(r"Change 2-renew is ready in out/prod/2-renew/.* Next is step 1 of \d, above: Copy", screen.text)
+    assert screen.text.endswith("Copy the change to a USB drive.")
+    piped = run_cli_in_process(tmp_path, "renew").stdout
+    commands = [line for line in piped.splitlines() if line.startswith("  ") and not line.startswith("  renew")]
     assert len(commands) >= 5
     assert set(commands) <= set(screen.lines)
     assert "\x1b" not in piped

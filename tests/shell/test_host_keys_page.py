@@ -9,7 +9,7 @@ import yaml
 
 from bundlegen.commands.drive import MOUNT_POINT
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, write_spec
-from tests.support.manual import HOST_KEY_PAGES, read_code_blocks
+from tests.support.manual import list_production_steps, stay_in_directory
 from tests.support.shell.etcd_responses import snapshot_response
 
 USB_DIR = "/media/stick"
@@ -17,12 +17,10 @@ SANDBOX_FIELDS = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": 
 
 
 def run_on_workstation(workstation, drive, commands):
-    """Run the commands with the host's drive, the page's variable, and no prompt for a passphrase."""
-    commands = commands.replace(MOUNT_POINT, str(drive)).replace("ssh-keygen ", "ssh-keygen -N '' ")
-    key = workstation / "signing-key"
-    signing = {"BUNDLEGEN_SIGN_KEY": str(key)} if key.exists() else {}
+    """Run the commands with the host's drive, and no prompt for a passphrase."""
+    commands = stay_in_directory(commands).replace(MOUNT_POINT, str(drive))
     script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{commands}'
-    env = make_environment(HOME=str(workstation), BUNDLEGEN_CA_PASSPHRASE_FILE="passphrase", **signing)
+    env = make_environment(HOME=str(workstation), BUNDLEGEN_CA_PASSPHRASE_FILE="passphrase")
     result = subprocess.run(
         ["bash", "-euc", script], cwd=workstation, env=env, capture_output=True, text=True, check=False
     )
@@ -46,19 +44,22 @@ def adapt_spec_to_sandbox(workstation):
     write_spec(workstation, make_spec_data(1, **SANDBOX_FIELDS, **settings))
 
 
-def follow_page(page, host, workstation):
-    """Run all commands of a page, and return the host's output."""
-    assert page in HOST_KEY_PAGES
+def follow_page(host, workstation):
+    """Run the commands of the production page, and return the host's output."""
     host.path("/var/run").symlink_to("/run")
+    # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
+    mounts = "mount -o remount,size=3g /var && mkdir -p /mnt/offsite && mount -t tmpfs offsite /mnt/offsite"
+    assert host.execute("/bin/sh", "-c", mounts).returncode == 0
+    host.set_stub("snapshot", snapshot_response())
     drive = host.path(USB_DIR)
     drive.mkdir(parents=True, exist_ok=True)
     workstation.mkdir()
     (workstation / "passphrase").touch(0o600)
     (workstation / "passphrase").write_text("correct horse battery staple\n")
     host_output = ""
-    for kind, text in read_code_blocks(page):
+    for kind, text in list_production_steps():
         # The sandbox has stubs of the binaries. tests/integration/test_manual.py runs the download.
-        if kind == "sh" and "download.sh" not in text:
+        if kind == "sh" and "bundlegen downloads" not in text:
             run_on_workstation(workstation, drive, text)
             if text.startswith("bundlegen init"):
                 adapt_spec_to_sandbox(workstation)
@@ -72,7 +73,7 @@ def follow_page(page, host, workstation):
 @pytest.mark.long("integration/test_host_keys.py and test_host_keys.py cover each side")
 def test_production_page_and_a_renewal_certify_the_keys_that_the_host_printed(host, tmp_path):
     workstation = tmp_path / "workstation"
-    host_output = follow_page("production.md", host, workstation)
+    host_output = follow_page(host, workstation)
     run_on_workstation(workstation, host.path(USB_DIR), "bundlegen renew cluster.yaml")
     first, renewed = (
         json.loads((workstation / "out/prod-etcd" / change / "change.json").read_text())["hosts"][0]["keyFingerprint"]
@@ -84,21 +85,17 @@ def test_production_page_and_a_renewal_certify_the_keys_that_the_host_printed(ho
 
 @pytest.mark.long("it checks an example; test_backup.py covers the scheduled snapshot")
 def test_program_of_the_production_page_copies_a_snapshot_only_to_mounted_storage(host, tmp_path):
-    follow_page("production.md", host, tmp_path / "workstation")
-    # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
-    assert host.execute("/bin/sh", "-c", "mount -o remount,size=3g /var && mkdir -p /mnt/offsite").returncode == 0
-    host.set_stub("snapshot", snapshot_response())
-    take_snapshot = ("/usr/local/sbin/bundlegen-snapshot", "--scheduled")
-    assert (host.execute(*take_snapshot).returncode, list(host.path("/mnt/offsite").iterdir())) == (13, [])
-    host.execute("/bin/sh", "-c", "mount -t tmpfs offsite /mnt/offsite && sleep 1")
-    assert host.execute(*take_snapshot).returncode == 0
+    follow_page(host, tmp_path / "workstation")
     (copy,) = host.path("/mnt/offsite").iterdir()
     assert (copy.suffix, copy.stat().st_mode & 0o077) == (".db", 0)
+    host.execute("/bin/sh", "-c", "umount /mnt/offsite && sleep 1")
+    result = host.execute("/usr/local/sbin/bundlegen-snapshot", "--scheduled")
+    assert (result.returncode, list(host.path("/mnt/offsite").iterdir())) == (13, [])
 
 
 def test_production_page_leaves_no_unencrypted_key_on_the_workstation(host, tmp_path):
     workstation = tmp_path / "workstation"
-    follow_page("production.md", host, workstation)
+    follow_page(host, workstation)
     (ca_key,) = workstation.glob("pki/**/*.key")
     assert "BEGIN ENCRYPTED PRIVATE KEY" in ca_key.read_text()
     assert host.path("/usr/local/sbin/bundlegen-apply").exists()

@@ -12,6 +12,7 @@ from tests.support.manual import (
     SANDBOX_PAGES,
     adapt_host_block,
     inline_commands_for,
+    list_lab_steps,
     read_code_blocks,
 )
 from tests.support.shell.etcd_responses import snapshot_response
@@ -53,6 +54,7 @@ def read_host_blocks(page):
 def test_commands_for_a_new_member_succeed(host, keys, tmp_path):
     build_onto_usb_drive(host, tmp_path / "here", keys=keys)
     host.set_stub("snapshot", snapshot_response())
+    run_command(host, list_lab_steps()[-1].text)
     for page in NEW_MEMBER_PAGES:
         for command in read_host_blocks(page):
             run_command(host, command)

@@ -26,7 +26,7 @@ BLOCK_KINDS = {
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("getting-started.md", "backups.md")  # In order, on one host.
+NEW_MEMBER_PAGES = ("backups.md",)  # In order, on one host of a lab.
 SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "protect-bundles.md"}
 # tests/e2e/test_air_gap_guide.py
 E2E_PAGES = {"backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}
@@ -68,9 +68,19 @@ def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
 
 
-def list_tutorial_build_steps() -> list[Block]:
-    """Return the tutorial's commands that write a specification, download its files, and build it."""
-    return [block for block in read_code_blocks("getting-started.md") if block.kind == "sh"][:3]
+def list_lab_steps() -> list[Block]:
+    """Return the commands that write a lab's specification, download its files, build it, and install a host."""
+    return list(read_code_blocks("production.md", "A cluster for a lab"))
+
+
+def list_production_steps() -> list[Block]:
+    """Return the blocks that create a production cluster, in order."""
+    return list(read_code_blocks("production.md"))[: -len(list_lab_steps())]
+
+
+def stay_in_directory(text: str) -> str:
+    """Return a block without the line that makes a directory, for a test that has a directory of its own."""
+    return re.sub(r"^mkdir \S+ && cd \S+\n", "", text)
 
 
 def adapt_host_block(text: str, directory: str) -> str:

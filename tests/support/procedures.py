@@ -81,7 +81,7 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
         operation = () if command == "build" else (command,)
         plan = site.run("plan", *operation, *words)
     result = site.type(*site.complete(command, *words))
-    assert (result.returncode, "Outcome: new" in result.stdout) == (0, True), result.stderr
+    assert (result.returncode, re.findall("Outcome: (?!new).*", result.stdout)) == (0, []), result.stderr
     [directory] = re.findall(r"^The change is in (.*)$", result.stdout, re.MULTILINE)
     change = site.directory / directory
     record = json.loads((change / "change.json").read_text())
