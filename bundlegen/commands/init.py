@@ -64,7 +64,8 @@ def _create_signing_key(arguments: Arguments) -> list[str]:
     key = create_signing_key(arguments.file)
     if is_encrypted_key(key):
         return []
-    return [f"the signing key has no passphrase; to set one, run: ssh-keygen -p -f {quote_path(key)}"]
+    command = mark_command(f"ssh-keygen -p -f {quote_path(key)}")
+    return [f"the signing key has no passphrase; to set one, run: {command}"]
 
 
 def _print_next_steps(arguments: Arguments, console: Console) -> None:

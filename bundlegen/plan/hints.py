@@ -10,6 +10,7 @@ from bundlegen.plan.request import format_options, restrict_to_operation, strip_
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
+from bundlegen.system.prose import mark_command
 
 
 def make_import_command(cluster: str, change: str) -> Command:
@@ -83,7 +84,7 @@ def format_new_store_hint(change: str, request: Request, store: Path, *extra_opt
 def format_set_aside_command(store: Path) -> str:
     """Return the command that moves a store into a new directory next to that of the stores."""
     template = quote_path(f"{store.parent.absolute()}.unused-XXXXXX")
-    return f'mv {quote_path(store)} "$(mktemp -d {template})"'
+    return mark_command(f'mv {quote_path(store)} "$(mktemp -d {template})"')
 
 
 def format_first_change_hint() -> str:

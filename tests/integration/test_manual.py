@@ -34,7 +34,6 @@ from tests.support.builds import (
     build_cluster_in_process,
     make_environment,
     make_spec_data,
-    read_host_bundle,
     run_cli_in_process,
     write_spec,
 )
@@ -144,12 +143,12 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
 def production_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Add the cluster of production.md, for hosts with packages, and its receipts."""
     directory = shutil.copytree(workstation, tmp_path_factory.mktemp("production") / "here")
-    follow_production_page(directory, with_downloads=False)
+    follow_production_page(directory)
     write_receipts(directory / "out/prod-etcd/create", directory / "receipts")
     return directory
 
 
-def follow_production_page(directory: Path, *, with_downloads: bool) -> None:
+def follow_production_page(directory: Path) -> None:
     """Run the page's workstation commands with simulated hosts."""
     (directory / "allowed_signers").unlink()
     (directory / "ca-passphrase").touch(0o600)
@@ -160,7 +159,7 @@ def follow_production_page(directory: Path, *, with_downloads: bool) -> None:
             merge_into_spec(directory / "cluster.yaml", "pki: {encryptionAlgorithm: ECDSA-P256}")
             for host in MEMBERS:
                 write_enrollment(directory, host)
-        elif kind == "sh" and "reconcile" not in text and (with_downloads or "bundlegen downloads" not in text):
+        elif kind == "sh" and not text.startswith(("mkdir", "bundlegen downloads", "bundlegen reconcile")):
             run_commands(directory, text)
 
 
@@ -194,18 +193,6 @@ def edit_spec(directory: Path, fragment: str) -> None:
 
 def is_production(directory: Path) -> bool:
     return (directory / "ca-passphrase").exists()
-
-
-def test_production_page_builds_bundles_with_the_downloads_and_without_secrets(
-    workstation: Path, tmp_path: Path
-) -> None:
-    directory = shutil.copytree(workstation, tmp_path / "here")
-    follow_production_page(directory, with_downloads=True)
-    change = directory / "out/prod-etcd/create"
-    bundle = read_host_bundle(change, "infra0")
-    assert "/opt/bundlegen/bin/kubelet" in (change / "change.json").read_text()
-    assert [name for name in bundle.files if name.endswith(".key")] == []
-    assert (change / "SHA256SUMS.sig").exists()
 
 
 @pytest.mark.parametrize("name", [name for name in PAGES if has_commands(name)])

@@ -78,6 +78,11 @@ def list_production_steps() -> list[Block]:
     return list(read_code_blocks("production.md"))[: -len(list_lab_steps())]
 
 
+def read_first_command(page: str, section: str) -> str:
+    """Return the first block of workstation commands in a section."""
+    return next(text for kind, text in read_code_blocks(page, section) if kind == "sh")
+
+
 def stay_in_directory(text: str) -> str:
     """Return a block without the line that makes a directory, for a test that has a directory of its own."""
     return re.sub(r"^mkdir \S+ && cd \S+\n", "", text)
