@@ -93,7 +93,8 @@ def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterat
     pace = ", one at a time, and stop if one fails" if is_serial else ""
     if step.bundle_verb:
         yield f"On {', '.join(step.hosts)}{pace}:"
-        yield from dict.fromkeys(f"  {format_step_visit(step, action.command or '', drive)}" for action in step.actions)
+        lines = [f"  {format_step_visit(step, action.command or '', drive)}" for action in step.actions]
+        yield from lines[:1] if len(set(lines)) == 1 else lines
         return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):

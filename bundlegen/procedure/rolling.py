@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from bundlegen import layout
 from bundlegen.procedure import control_planes, unlisted_control_planes
 from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight

@@ -4,7 +4,9 @@ tests/e2e/test_production_steps.py takes the same path on real hosts.
 """
 
 import json
+import math
 import re
+from itertools import takewhile
 
 from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.spec.load import load_spec
@@ -16,13 +18,17 @@ from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.etcd_database import read_real_snapshot
 from tests.support.manual import list_production_steps, read_first_command
 from tests.support.reader_shell import open_reader_shell
+from tests.support.terminal import run_on_terminal
+
+PROMPT_ROWS = 4  # Two for the new passphrase of the CA key, and two for that of the signing key.
 
 
 def enroll_on_hosts(shell, site, *hosts):
     """Leave the files on the drive that enroll.run writes."""
-    verifier = compute_verifier_checksum(load_spec(site.directory / "cluster.yaml").cluster.trust)
+    trust = load_spec(site.directory / "cluster.yaml").cluster.trust
+    evidence = {"verifier": compute_verifier_checksum(trust), "hasShortCommand": True}
     for host in hosts:
-        document = enrollment.make_enrollment(host, site.generate(host), "prod-etcd") | {"verifier": verifier}
+        document = enrollment.make_enrollment(host, site.generate(host), "prod-etcd") | evidence
         (shell.drive / f"prod-etcd-enroll/{host}.enroll.json").write_text(json.dumps(document))
 
 
@@ -36,6 +42,16 @@ def install_on_hosts(shell, site, name, *hosts):
         enrollment.write_receipt(receipt, change, host, current, site.generate(host))
 
 
+def require_short_output(shell, site):
+    """Build in a copy of the directory, and count the rows that this takes on a terminal with 80 columns."""
+    copy = site.copy(shell.home / "copy").directory
+    screen = run_on_terminal(copy, "build", BUNDLEGEN_CA_PASSPHRASE_FILE=str(shell.home / "passphrase"))
+    # The warnings depend on the date, and on the stubs of the downloads.
+    lines = list(takewhile(lambda line: not line.startswith("bundlegen: warning"), screen.lines))
+    rows = sum(max(1, math.ceil(len(line) / screen.columns)) for line in lines)
+    assert (screen.status, PROMPT_ROWS + rows <= 30) == (0, True), "\n".join(screen.lines)
+
+
 def create_cluster(shell):
     """Follow the production page, and require that its commands for hosts are those that bundlegen prints."""
     site, printed = EnrolledCluster(shell.home / "prod-etcd"), ""
@@ -43,6 +59,8 @@ def create_cluster(shell):
         if kind == "sh":
             if "reconcile" in text:
                 install_on_hosts(shell, site, "create", *MEMBERS)
+            elif text.startswith("bundlegen build"):
+                require_short_output(shell, site)
             printed += shell.type(text)
         elif kind == "sh script":
             # The page says to uncomment afterSnapshot. RSA keys would take far longer to generate.

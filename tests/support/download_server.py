@@ -5,8 +5,9 @@ from __future__ import annotations
 import gzip
 import hashlib
 import json
+import tarfile
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -80,7 +81,17 @@ class DownloadServer(ThreadingHTTPServer):
         layer = make_tar_gz({name: tag.encode()})
         rootfs = {"type": "layers", "diff_ids": [f"sha256:{_sha256(gzip.decompress(layer))}"]}
         config = json.dumps({"architecture": "amd64", "os": "linux", "rootfs": rootfs}).encode()
+        self._publish_manifest(name, tag, config, [layer])
 
+    def publish_archive(self, name: str, tag: str, archive: Path) -> None:
+        """Serve the image of a Docker archive through the registry API."""
+        with tarfile.open(archive) as tar:
+            files = {member.name: stream.read() for member in tar if (stream := tar.extractfile(member))}
+        [image] = json.loads(files["manifest.json"])
+        layers = [gzip.compress(files[layer], compresslevel=0) for layer in image["Layers"]]
+        self._publish_manifest(name, tag, files[image["Config"]], layers)
+
+    def _publish_manifest(self, name: str, tag: str, config: bytes, layers: Sequence[bytes]) -> None:
         def publish_blob(content: bytes, media_type: str) -> dict[str, object]:
             digest = f"sha256:{_sha256(content)}"
             self.files[f"/v2/{name}/blobs/{digest}"] = content
@@ -90,7 +101,7 @@ class DownloadServer(ThreadingHTTPServer):
             "schemaVersion": 2,
             "mediaType": _MANIFEST_TYPE,
             "config": publish_blob(config, "container.image.v1+json"),
-            "layers": [publish_blob(layer, "image.rootfs.diff.tar.gzip")],
+            "layers": [publish_blob(layer, "image.rootfs.diff.tar.gzip") for layer in layers],
         }
         self.files[f"/v2/{name}/manifests/{tag}"] = json.dumps(manifest).encode()
 
