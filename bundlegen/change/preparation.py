@@ -31,6 +31,7 @@ from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.planner import plan_change
 from bundlegen.plan.preconditions import list_precondition_warnings, require_preconditions
 from bundlegen.record import files
+from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.status import contradictions
@@ -38,6 +39,7 @@ from bundlegen.store import history_file
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.store.legacy import is_legacy_store
+from bundlegen.store.short_command import has_installed_short_command
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
@@ -242,9 +244,10 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload
     for edit in plan.no_effect_differences:
         if edit.path[0] == "controlPlane":
             host, _, _ = edit.old.partition("=")
+            is_short = has_installed_short_command(plan.prior_history, host)
             warnings.append(
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
                 "host and follow its hints: "
-                + mark_command(f"sudo bash {layout.installed_script_path(plan.cluster.name)} uninstall")
+                + mark_command(f"sudo {format_installed_command(plan.cluster.name, 'uninstall', is_short=is_short)}")
             )
     return (*warnings, *list_new_store_warnings(plan, get_invocation().pki))

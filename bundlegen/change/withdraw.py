@@ -12,11 +12,13 @@ from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.output.directory import has_original_bundles, remove_directory, remove_unfinished_changes
 from bundlegen.plan.hints import format_first_change_hint, format_import_hint
-from bundlegen.record.bundle_commands import format_bundle_command
+from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
+from bundlegen.record.visit import format_visit, name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.status.contradictions import find_divergence
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
+from bundlegen.store.short_command import has_installed_short_command
 from bundlegen.store.store import Store, load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.invocation import quote_path
@@ -64,6 +66,9 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
             if hosts := history.hosts_that_ran(change):
                 bundle = layout.bundle_name(hosts[0])
                 command = format_bundle_command(bundle, "rollback", has_verifier=bool(change.spec.get("trust")))
+                if all(has_installed_short_command(history, host) for host in hosts):
+                    drive = name_drive_directory(cluster.name, change.name)
+                    command = format_visit(format_directory_command("rollback"), drive)
                 raise ConflictError(
                     f"cannot withdraw {change.name}: receipts show that {', '.join(hosts[:4])} ran it",
                     hint=f"build a new change instead; or roll back each host ({command}), then "

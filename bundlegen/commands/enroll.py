@@ -84,6 +84,11 @@ def run(arguments: Arguments, console: Console) -> int:
         files, unused = enrollment_import.read_enrollments(arguments.paths)
         for file in unused:
             console.info(f"skipped {file.name}: it {file.reason}")
+        files, outdated = enrollment_import.separate_outdated(
+            files, history_file.load_history(arguments.pki / cluster.name)
+        )
+        for outdated_file in outdated:
+            console.info(f"skipped {outdated_file.name}: it is from an earlier enrollment")
         results = enrollment_import.import_enrollments(arguments.pki, cluster, files)
         imported = {result.host for result in results if result.is_new}
         known_note = f"; the store already had {len(results) - len(imported)}" if len(results) > len(imported) else ""
@@ -255,8 +260,8 @@ def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], histo
         if members := [name for name in again if name in history.latest.members_by_name]:
             lines += _list_recovery_steps(members, history.latest, history)
         if history.latest.operation == "create" and not history.hosts_that_ran(history.latest):
-            lines.append("If the cluster is not installed yet, rebuild its bundles instead:")
-            lines.append(f"  {Command('build', SPEC, '--replace')}")
+            lines.append("If the cluster is not installed yet, withdraw its change and build again instead:")
+            lines += [f"  {Command('withdraw', SPEC, without=('--sign-key',))}", f"  {Command('build', SPEC)}"]
         if any(history.is_stolen(keys) for keys in history.latest.public_keys.values()):
             lines.append("The stolen keys work until you rotate the CA, which also certifies the new keys:")
             lines.append(f"  {Command('rotate-ca', SPEC)}")

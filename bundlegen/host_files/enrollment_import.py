@@ -86,6 +86,36 @@ def _suggest_other_file(file: UnusedFile) -> str:
     return f"run {layout.ENROLL_SCRIPT} on each host, and import the HOST{layout.ENROLLMENT_SUFFIX} that it writes"
 
 
+def separate_outdated(files: Sequence[HostFile], history: History) -> tuple[list[HostFile], list[HostFile]]:
+    """Return the files to import, and those that repeat an enrollment which a change or a newer one has ended.
+
+    A drive keeps the files of earlier visits. If it has no others, they are all returned for the import, which refuses
+    them, because the operator then believes that a host has new keys.
+    """
+    offers = [offer for file in files if (offer := _read_unverified_offer(file)) is not None]
+    imported = [offer for offer in offers if _was_imported(offer, history)]
+    hosts_with_new_keys = {offer.host for offer in offers if offer not in imported}
+    names = {
+        offer.file
+        for offer in imported
+        if offer.host in hosts_with_new_keys or not _is_current_enrollment(offer, history)
+    }
+    remaining = [file for file in files if file.name not in names]
+    return (remaining, [file for file in files if file.name in names]) if remaining else (list(files), [])
+
+
+def _read_unverified_offer(file: HostFile) -> EnrolledHost | None:
+    try:
+        enrollment = _parse_enrollment(file)
+    except _RefusedFileError:
+        return None
+    return EnrolledHost(enrollment.host, file.name, {key.name: key.public_key for key in enrollment.offered_keys})
+
+
+def _was_imported(offer: EnrolledHost, history: History) -> bool:
+    return any(known.public_keys == offer.public_keys for known in history.key_offers_by_host.get(offer.host, ()))
+
+
 def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[HostFile]) -> tuple[EnrolledHost, ...]:
     """Validate enrollments, and add their public keys to the history.
 

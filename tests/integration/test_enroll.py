@@ -236,13 +236,15 @@ def test_second_enrollment_before_the_first_install_recommends_a_rebuild(tmp_pat
     cluster.enroll(*MEMBERS)
     cluster.build()
     cluster.enroll("infra0")
-    assert "  bundlegen build cluster.yaml --replace\n" in cluster.run("enroll", "cluster.yaml", "drive").stdout
-    change, _ = cluster.build("build", "--replace")
+    steps = "  bundlegen withdraw cluster.yaml\n  bundlegen build cluster.yaml\n"
+    assert steps in cluster.run("enroll", "cluster.yaml", "drive").stdout
+    cluster.run("withdraw", "cluster.yaml")
+    change, _ = cluster.build()
     assert cluster.find_certified(change, "infra0") == 1
 
     cluster.install(change, *MEMBERS)
     cluster.enroll("infra0")
-    assert "--replace" not in cluster.run("enroll", "cluster.yaml", "drive/infra0.enroll.json").stdout
+    assert "withdraw" not in cluster.run("enroll", "cluster.yaml", "drive/infra0.enroll.json").stdout
 
 
 @pytest.mark.parametrize(("receipts", "change_name"), [((), "2-restore"), (("infra0",), "3-restore")])
@@ -270,3 +272,14 @@ def test_only_member_is_sent_to_diagnose_instead_of_being_replaced(tmp_path: Pat
     output = cluster.run("enroll", "cluster.yaml", "drive").stdout
     assert re.findall(r"^  bundlegen (\w+)", output, re.MULTILINE) == ["renew", "diagnose"]
     assert "bundlegen diagnose cluster.yaml" in cluster.run("replace", "cluster.yaml", "infra0", expect=2).stderr
+
+
+def test_outdated_files_on_the_drive_do_not_block_a_new_enrollment(cluster: EnrolledCluster) -> None:
+    cluster.enroll("infra1")
+    for name in ("infra0", "infra1"):
+        enrollment.write_enrollment(cluster.directory / "usb/earlier", name, cluster.generated[name][0])
+    enrollment.write_enrollment(cluster.directory / "usb/latest", "infra0", cluster.generate("infra0"))
+    result = cluster.run("enroll", "cluster.yaml", "usb/earlier", "usb/latest", "--json")
+    assert [host["name"] for host in json.loads(result.stdout)["hosts"] if host["imported"]] == ["infra0"]
+    change, _ = cluster.build("renew", "infra0", "infra1")
+    assert [cluster.find_certified(change, name) for name in ("infra0", "infra1")] == [1, 1]

@@ -209,7 +209,7 @@ def test_changes_of_a_release_are_recognized_also_after_regeneration(version, tm
 def test_drive_with_changes_and_repeated_receipts_shows_whether_the_change_is_complete(mine, host, tmp_path):
     mine.run("renew")
     drive = shutil.copytree(mine.output, tmp_path / "usb")
-    assert "--write-back" in mine.run(f"reconcile {drive}/2-renew", 6)
+    assert "onto the drive" in mine.run(f"reconcile {drive}/2-renew", 6)
     host.copy_receipts(drive / "create")
     early = dict.fromkeys(("startedAt", "endedAt"), "2001-01-01T00:00:00Z")
     host.write_receipt(mine.read_record("2-renew"), outcome="refused", exitCode=11, error="wrong clock", **early)

@@ -72,7 +72,7 @@ check_history() {
   elif ((installed_number > CONF[CHANGE_NUMBER])); then
     record_verdict history failed \
       "this bundle belongs to change ${CONF[CHANGE]}, but the newer change ${installed_change} is installed" \
-      "Run the newest change's bundle. To roll back instead, run: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
+      "Run the newest change's bundle. To roll back instead, run: ${INSTALLED_COMMAND} rollback"
   elif ! is_moving_in && is_switch_unfinished; then
     record_verdict history failed "the switch of this host's API server to ${CONF[CLUSTER]} is unfinished" \
       "$(print_finish_switch_hint)"

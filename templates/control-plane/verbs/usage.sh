@@ -23,7 +23,9 @@ readonly OPTION_TABLE=(
 # Prints the help text.
 print_usage() {
   printf '%s\n' \
-    'Usage: sh HOST.run [-- VERB [OPTIONS]]' \
+    'Usage: bundlegen-apply DIRECTORY [VERB] [OPTIONS]   with the bundle in a change directory' \
+    '       bundlegen-apply VERB [OPTIONS]               with the installed change' \
+    '       sh HOST.run [-- VERB [OPTIONS]]              on a host without bundlegen-apply' \
     '' \
     'Verbs:' \
     '  install      check this host and etcd, install files and images, and print the next step (default)' \
@@ -36,7 +38,7 @@ print_usage() {
     '  join HOST    on a running control plane, print the kubeadm join command for HOST' \
     '               (also installed as bundlegen-join)' \
     '  rollback     roll back this bundle, unless a newer change is installed' \
-    '               (the installed copy of install.sh rolls back the newest change)' \
+    '               (without a bundle, roll back the newest change)' \
     '  uninstall    roll back every change that bundlegen made on this host' \
     '  enroll       with "pki.keys: host", generate a new private key and write HOST.enroll.json' \
     '  report       write HOST.report.txt for bundlegen diagnose, and enroll if the hosts generate their keys' \
@@ -63,6 +65,7 @@ print_usage() {
     '  --payload FILE      take missing binaries and images from FILE: payload.tar.gz or another bundle' \
     '  --unlock-file FILE  read the unlock code from FILE instead of standard input or the terminal' \
     '  --write-back        leave the receipts, the report or the enrollment file next to the bundle' \
+    '                      (the default if bundlegen-apply is given a directory)' \
     '  --help              show this help' \
     '' \
     'Exit codes: 0 success or nothing to do; 2 usage error; 10 wrong host; 11 a preflight check failed;' \

@@ -16,7 +16,7 @@ request_member_change() {
   local address=$1 action=$2 body=$3
   local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
   if etcd_write_json "${address}" "/v3/cluster/member/${action}" "${body}" && [[ -n ${JSON_FIELDS[members]-} ]]; then
-    log_effect "changed the etcd member list: ${action} ${body//[^[:print:]]/?}"
+    log_routine_effect "changed the etcd member list: $(describe_member_change "${action}" "${body}")"
     return 0
   fi
   if [[ -z ${HTTP_STATUS} ]]; then
@@ -32,6 +32,19 @@ request_member_change() {
     *'timed out'* | *'deadline exceeded'* | *'malformed header'*) return 2 ;;
     *) return 1 ;;
   esac
+}
+
+# Prints a change of the member list in words, with the member's ID as etcdctl shows it.
+# Arguments: the action; the body of the request.
+describe_member_change() {
+  local action=$1 body=$2
+  printf '%s member' "${action}"
+  if [[ ${body} =~ \"ID\":\"([0-9]+)\" ]]; then
+    printf ' %x' "${BASH_REMATCH[1]}"
+  fi
+  if [[ ${body} =~ \"(https://[^\"]+)\" ]]; then
+    printf ' at %s' "${BASH_REMATCH[1]//[^[:print:]]/?}"
+  fi
 }
 
 # Removes a member from the cluster, retrying up to 30 times until the member list no longer contains it.

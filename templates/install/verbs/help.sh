@@ -1,7 +1,9 @@
 # shellcheck shell=bash
 # The help texts.
 
-readonly INSTALLER_HELP='Usage: sh HOST.run [-- VERB [OPTIONS]]
+readonly INSTALLER_HELP='Usage: bundlegen-apply DIRECTORY [VERB] [OPTIONS]   with the bundle in a change directory
+       bundlegen-apply VERB [OPTIONS]               with the installed change
+       sh HOST.run [-- VERB [OPTIONS]]              on a host without bundlegen-apply
 
 Install and manage the etcd member on this host. The default verb is install.
 
@@ -36,6 +38,7 @@ Verbs for golden images:
 General options:
   --write-back            Copy the receipts to receipts/ next to the bundle, even if the run fails or
                           changes nothing. report and enroll write their file next to the bundle.
+                          This is the default if bundlegen-apply is given a directory.
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
   --wait SECONDS          How long to wait for etcd (default: 300 for install, 0 for health).
   --payload FILE          Take missing binaries and images from FILE: payload.tar.gz, base.run or another bundle.

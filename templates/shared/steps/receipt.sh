@@ -135,7 +135,10 @@ write_receipt() {
   if body=$(print_receipt_body "${exit_code}" "${outcome}")$'\n' \
     && digest=$(printf '%s' "${body}" | sha256sum) \
     && write_state_file "${file}" "${body}  \"receiptDigest\": \"${digest%% *}\""$'\n}\n'; then
-    log_info "Receipt: ${file}"
+    # write_back_receipts says where the receipts are.
+    if [[ ${WRITES_BACK} == no ]]; then
+      log_info "Receipt: ${file}"
+    fi
     # The first boot deletes the bundle, or reads it from a read-only drive.
     if [[ ${VERB} == install && ${WRITES_BACK} == no && -n ${BUNDLE_FILE} && -z ${BUNDLEGEN_FIRSTBOOT_ATTEMPT-} ]]; then
       log_info "To get it next to the bundle, for the workstation, run the bundle again with: -- --write-back"
