@@ -52,7 +52,7 @@ def test_members_join_in_order_without_lost_writes(growing: GrowingCluster) -> N
     run_bundlegen(["verify", str(growing.cluster.change_dir)], growing.cluster.directory)
     with growing.first_member_writer() as writer:
         early = growing.add("infra2", expect=PREFLIGHT_FAILED)
-        assert "run infra1.run on infra1 (10.0.0.7) next" in early.stderr
+        assert "run the change on infra1 (10.0.0.7) next" in early.stderr
         result = growing.add("infra1")
         assert "infra1 is in the member list as a learner" in result.stdout
         assert "infra1 is a voting member" in result.stdout

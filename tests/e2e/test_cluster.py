@@ -60,7 +60,7 @@ def installed(
 def test_first_host_succeeds_while_waiting_for_quorum(installed: Installed) -> None:
     output = installed.runs[0].stdout + installed.runs[0].stderr
     assert "1 of 3 members run so far; etcd starts to serve when 2 do" in output
-    assert re.search(r"run infra([12])\.run on infra\1", output)
+    assert re.search(r"run the change on infra[12]", output)
 
 
 def test_last_host_reports_a_healthy_cluster(installed: Installed) -> None:

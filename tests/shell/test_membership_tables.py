@@ -244,6 +244,14 @@ def test_write_request_is_sent_only_by_the_machine_with_the_members_address():
     assert_decisions(call, setup, table, real_effects=True)
 
 
+def test_change_of_the_member_list_is_described_without_json():
+    table = {
+        """body='{"ID":"18446744073709551615"}'""": "x member ffffffffffffffff",
+        """body='{"peerURLs":["https://[fd00::1]:2380"],"isLearner":true}'""": "x member at https://[fd00::1]:2380",
+    }
+    assert_decisions('show "$(describe_member_change x "${body}")"', "", table, real_effects=True)
+
+
 def test_replaced_member_keeps_its_data_only_at_a_new_address_and_without_alarms():
     refusals = ("ALARM=CORRUPT", "without has_member_moved", "without can_add_member", "without has_bundle_keys")
     table = {"": "yes"} | dict.fromkeys(refusals, "no")

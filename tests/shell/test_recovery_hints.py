@@ -123,7 +123,7 @@ def test_health_identifies_unnamed_members_by_address(host):
         for number, name in enumerate(THREE_MEMBERS, 1)
     ]
     host.set_stub("members", json.dumps({"header": {}, "members": nameless}))
-    assert "run infra1.run on infra1 (10.0.0.7) next" in host.execute(HEALTH, "--json").stdout
+    assert "run the change on infra1 (10.0.0.7) next" in host.execute(HEALTH, "--json").stdout
 
 
 @pytest.mark.parametrize("payload", [Payload(members=THREE_MEMBERS), replace_payload()], ids=["create", "replace"])

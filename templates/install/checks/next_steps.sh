@@ -78,7 +78,7 @@ print_next_step() {
       printf 'If %s (%s) is down, start it. If it is up, %s. ' "${name}" "${address}" "${firewall_hint}"
       print_diagnose_hint 'If the problem remains'
     else
-      printf 'If %s is not installed yet, run %s.run on %s (%s) next. ' "${name}" "${name}" "${name}" "${address}"
+      printf 'If %s is not installed yet, run the change on %s (%s) next. ' "${name}" "${name}" "${address}"
       printf 'If it is already installed, %s.' "${firewall_hint}"
     fi
     return 0

@@ -46,11 +46,11 @@ do_enroll() {
   else
     log_info "Write it down. You need it only if a step of the recovery names this host's fingerprint."
   fi
-  if is_enrolling_by_name; then
-    log_info "Before this machine runs its bundle, give it the address ${CONF[ADDRESS]}. No other may have it then."
-  fi
   if [[ ${has_earlier_keys} == yes ]]; then
     log_info "It replaces the fingerprint of any earlier run, which does not match this file."
+  fi
+  if is_enrolling_by_name; then
+    log_info "Before this machine runs its bundle, give it the address ${CONF[ADDRESS]}. No other may have it then."
   fi
 }
 
