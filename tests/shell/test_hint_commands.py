@@ -16,69 +16,61 @@ APPLY = "/usr/local/sbin/bundlegen-apply"
 FROM_DRIVE = "HINTED_BUNDLE_DIR='/media/my drive' HINTED_OWN_NAME=db1.run BUNDLE_FILE='/media/my drive/renamed.run'"
 
 
-def write_hints(settings, *hints, installer=build_install_script):
-    return run_with_functions(installer(), f'{settings}\nfor hint in "$@"; do write_hint "" "${{hint}}"; done', *hints)
+def run_as_user(code, *args, installer=build_install_script):
+    return run_with_functions(installer(), f"SUDO='sudo '; CONF[HOST]=db1; {code}", *args)
 
 
 @pytest.mark.parametrize("installer", [build_install_script, build_control_plane_script])
-def test_command_of_root_gets_sudo(installer):
-    expected = {
-        "To start it, run: systemctl start kubelet": "To start it, run: sudo systemctl start kubelet",
-        f"Stop it: {APPLY} db1.run -- stop": f"Stop it: sudo {APPLY} db1.run -- stop",
-        "Import it with `ctr images import FILE`; or not.": "Import it with `sudo ctr images import FILE`; or not.",
-        "Check it: systemctl cat a. Then run: swapoff -a": "Check it: sudo systemctl cat a. Then run: sudo swapoff -a",
-        "Set it: echo a=1 >> /etc/a && sysctl -w a=1": "Set it: sudo bash -c 'echo a=1 >> /etc/a && sysctl -w a=1'",
-        "Run: chown root: /a; chmod 0700 /a": "Run: sudo bash -c 'chown root: /a; chmod 0700 /a'",
-        "Delete them: rm /etc/ssh/ssh_host_*": "Delete them: sudo bash -c 'rm /etc/ssh/ssh_host_*'",
-        "Steps:\n  mv -T /a /b": "Steps:\n  sudo mv -T /a /b",
-    }
-    unchanged = [
-        "On the workstation, run: bundlegen build cluster.yaml",
-        "Then run: sudo sh db1.run",
-        "Do not run kubeadm upgrade yet.",
-        "kubeadm chooses the image.",
-        "+  command: sh -c true",
+def test_quoted_text_is_printed_as_it_was_logged(installer):
+    lines = [
+        "failed to create kubelet: mkdir /var/lib/kubelet/pods: read-only file system",
+        "  mount /dev/sdb failed; see `journalctl -k`",
+        "the job has printed: sh db1.run -- stop",
     ]
-    hints = [*expected, *unchanged]
-    assert write_hints("HINTS_NEED_SUDO=yes", *hints, installer=installer) == "\n".join(
-        [*expected.values(), *unchanged]
-    ).split("\n")
-    assert write_hints("", *hints, installer=installer) == "\n".join(hints).split("\n")
+    code = f'{FROM_DRIVE} WRITES_BACK=yes; for line; do write_hint "" "${{line}}"; log_info "${{line}}"; done'
+    assert run_as_user(code, *lines, installer=installer) == [line for line in lines for _ in range(2)]
 
 
-def test_compound_command_keeps_its_quoting():
-    command = """printf '%s\\n' "a b" 'it'"'"'s' | cat"""
-    [hint] = write_hints("HINTS_NEED_SUDO=yes", f"Run: {command}")
-    assert shlex.split(hint) == ["Run:", "sudo", "bash", "-c", command]
+def test_command_line_for_root_keeps_its_quoting():
+    command = """printf '%s\\n' "a b" 'it'"'"'s' > /etc/file"""
+    [hint] = run_as_user('print_as_root "$1"', command)
+    assert shlex.split(hint) == ["sudo", "bash", "-c", command]
+    assert run_as_user('SUDO=""; print_as_root "$1"', command) == [command]
 
 
 @pytest.mark.parametrize(
-    ("hint", "option", "words"),
+    ("code", "words"),
     [
-        ("sh db1.run -- plan", "no", ["sh", "/media/my drive/renamed.run", "--", "plan"]),
-        ("sh db1.run -- plan", "yes", ["sh", "/media/my drive/renamed.run", "--", "plan"]),
-        ("sh db1.run", "yes", ["sh", "/media/my drive/renamed.run", "--", "--write-back"]),
-        (f"{APPLY} db2.run -- stop", "yes", [APPLY, "/media/my drive/db2.run", "--", "stop", "--write-back"]),
-        ("sh /mnt/usb/a/db1.run -- rollback", "no", ["sh", "/mnt/usb/a/db1.run", "--", "rollback"]),
+        ("print_bundle_command plan", ["sh", "/media/my drive/renamed.run", "--", "plan"]),
+        ("WRITES_BACK=yes; print_bundle_command plan", ["sh", "/media/my drive/renamed.run", "--", "plan"]),
+        ("WRITES_BACK=yes; print_bundle_command", ["sh", "/media/my drive/renamed.run", "--", "--write-back"]),
+        (
+            f"WRITES_BACK=yes RUN={APPLY}; print_bundle_command_of db2 stop",
+            [APPLY, "/media/my drive/db2.run", "--", "stop", "--write-back"],
+        ),
+        (
+            "has_short_command() { :; }; BUNDLE_FILE='/media/my drive/db1.run'; print_bundle_command rollback",
+            [APPLY, "/media/my drive", "rollback"],
+        ),
     ],
 )
-def test_bundle_is_named_by_its_path_and_keeps_writing_back(hint, option, words):
-    [line] = write_hints(f"{FROM_DRIVE} WRITES_BACK={option}", f"Run: {hint}")
-    assert shlex.split(line) == ["Run:", *words]
+def test_bundle_is_named_by_its_path_and_keeps_writing_back(code, words):
+    [line] = run_as_user(f"{FROM_DRIVE}; {code}")
+    assert shlex.split(line) == ["sudo", *words]
 
 
-def test_every_program_that_a_hint_tells_root_to_run_is_known():
+def test_every_command_for_root_in_a_message_is_marked():
     scripts = (
         read_template(name) for name in list_templates() if name.startswith(("install/", "shared/", "control-plane/"))
     )
     # A command follows "run:", or else its first argument is an option, a path or a number.
-    command = r"(?:\b[Rr]un: |(?:[a-z]: |printf '  )(?=\S+ [-/0-9]))([a-z][a-z-]+) (\S+)"
+    command = r"(?:\b[Rr]un: |(?:[a-z]: |printf '  )(?=\S+ [-/0-9]|systemctl |/usr/local/|\$\{CONF\[HEALTH))"
+    command += r"((?:[a-z/]|\$\{CONF\[HEALTH)\S+ \S+ ?\S*)"
     commands = {match for script in scripts for match in re.findall(command, re.sub(r"(?m)^ *#.*", "", script))}
-    # These run on the workstation, or with the user's own kubeconfig.
-    unprivileged = {"bundlegen", "ssh-keygen", "kubectl"}
-    hints = [f"Run: {program} {argument} x" for program, argument in sorted(commands) if program not in unprivileged]
-    assert len(hints) > 10
-    assert [line for line in write_hints("HINTS_NEED_SUDO=yes", *hints) if "sudo" not in line] == []
+    # These run on the workstation, with the user's own kubeconfig, or where the script cannot know the user.
+    unmarked = ("bundlegen ", "ssh-keygen ", "kubectl ", "sudo ", "systemctl start bundlegen-firstboot")
+    assert any(text.startswith("bundlegen ") for text in commands)
+    assert [text for text in commands if not text.startswith(unmarked)] == []
 
 
 @pytest.mark.parametrize(

@@ -105,7 +105,7 @@ print_kubernetes_renewal_hint() {
     printf 'kubeadm does not manage that file. Renew it with the tool that issued it.'
     return 0
   fi
-  printf 'Renew it: kubeadm certs renew %s' "${name}"
+  printf 'Renew it: %s' "${SUDO}kubeadm certs renew ${name}"
   case ${name} in
     controller-manager.conf) printf ' && pkill -x kube-controller' ;;
     scheduler.conf) printf ' && pkill -x kube-scheduler' ;;

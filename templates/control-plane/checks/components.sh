@@ -46,7 +46,8 @@ follows_lease() {
   if read_lease later_lease "${component}" "${kubeconfig}" "${flags}" && [[ ${later_lease} != "${lease}" ]]; then
     return 0
   fi
-  COMPONENT_FAULT="No instance renews its lease. If ${kubeconfig} has changed, restart it: pkill -x ${component:0:15}"
+  COMPONENT_FAULT='No instance renews its lease.'
+  COMPONENT_FAULT+=" If ${kubeconfig} has changed, restart it: ${SUDO}pkill -x ${component:0:15}"
   return 1
 }
 

@@ -41,7 +41,8 @@ check_member() {
 report_local_etcd() {
   local manifest=${CONF[STATIC_POD_MANIFEST]} unused=${STATIC_POD_DIR}.unused hint
   if [[ -e ${manifest} ]]; then
-    hint="Move it away, which keeps its data: mkdir -p ${unused} && mv --backup=numbered ${manifest} ${unused}/"
+    hint="Move it away, which keeps its data: ${SUDO}mkdir -p ${unused}"
+    hint+=" && ${SUDO}mv --backup=numbered ${manifest} ${unused}/"
     hint+=$'\n'"If configuration management has put it there, remove it from that too."
     warn_check "kubelet runs an etcd on this control plane from ${manifest}" "${hint}"
   elif is_switched && [[ -n $(list_host_processes etcd) ]]; then
@@ -58,7 +59,7 @@ check_history() {
     if [[ -d ${bundle_dir} && ! ${bundle_dir} -ef ${HOST_STATE_DIR}/bundle ]]; then
       state_dir=${bundle_dir%/bundle}
       record_verdict history failed "this host belongs to the cluster ${state_dir##*/}" \
-        "Uninstall that cluster's files first: bash ${bundle_dir}/install.sh uninstall"
+        "Uninstall that cluster's files first: ${SUDO}bash ${bundle_dir}/install.sh uninstall"
       return 0
     fi
   done
@@ -131,7 +132,8 @@ check_forwarding() {
   read -r value < "/proc/sys/${setting//.//}" || true
   if [[ ${value} != 1 ]]; then
     fail_check "IP forwarding (${setting}) is disabled, but kubeadm requires it" \
-      "Enable it permanently: echo ${setting}=1 >> /etc/sysctl.d/99-kubernetes.conf && sysctl -w ${setting}=1"
+      "Enable it permanently: $(print_as_root \
+        "echo ${setting}=1 >> /etc/sysctl.d/99-kubernetes.conf && sysctl -w ${setting}=1")"
   else
     record_verdict forwarding ok "IP forwarding is enabled"
   fi
@@ -154,7 +156,7 @@ check_endpoint() {
   elif [[ ${host} != *:* && ${host} == *[a-z]* ]] \
     && ! timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${host}" > /dev/null; then
     fail_check "${host} does not resolve, but all nodes need it to reach the API servers" \
-      "Add it to DNS, or run this on every node: echo '${first_address} ${host}' >> /etc/hosts"
+      "Add it to DNS, or run this on every node: $(print_as_root "echo '${first_address} ${host}' >> /etc/hosts")"
   fi
   pass_check_by_default endpoint "found no problem with ${host}, where nodes will reach the API servers"
 }

@@ -79,7 +79,7 @@ report_missing_images() {
   local config_file=$1 images image missing_images='' status hint='' sandbox=''
   if ! images=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
     2> /dev/null); then
-    record_not_checked images "kubeadm cannot list the images" "To see why, run: kubeadm config images list"
+    record_not_checked images "kubeadm cannot list the images" "To see why, run: ${SUDO}kubeadm config images list"
     return 0
   fi
   if has_runtime_settings; then

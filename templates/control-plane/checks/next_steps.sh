@@ -46,8 +46,10 @@ print_verb_step() {
 # Arguments:
 #   The verb and its options.
 print_step_command() {
-  if [[ ${WRITES_BACK} == yes ]]; then
-    printf '%s %q -- %s --write-back' "${RUN}" "${BUNDLE_FILE}" "$*"
+  if [[ -n ${BUNDLEGEN_DIRECTORY-} ]]; then
+    printf '%s %q %s' "${SUDO}${RUN}" "${BUNDLE_FILE%/*}" "$*"
+  elif [[ ${WRITES_BACK} == yes ]]; then
+    printf '%s %q -- %s --write-back' "${SUDO}${RUN}" "${BUNDLE_FILE}" "$*"
   else
     printf '%s %s' "${INSTALLED_COMMAND}" "$*"
   fi
@@ -55,7 +57,7 @@ print_step_command() {
 
 # Prints the command that sets up the first control plane.
 print_init_command() {
-  printf 'kubeadm init --config %s --upload-certs' "${CONF[KUBEADM_CONFIG]}"
+  printf '%skubeadm init --config %s --upload-certs' "${SUDO}" "${CONF[KUBEADM_CONFIG]}"
 }
 
 # Prints how to make this host a control plane: with `kubeadm init`, or by joining an existing control plane.
@@ -86,7 +88,7 @@ print_bootstrap_step() {
 
 # Prints a command that waits until the API server is ready.
 print_api_server_wait_command() {
-  printf '%s --wait %s' "${CONF[HEALTH_COMMAND]}" "${API_SERVER_START_SECONDS}"
+  printf '%s --wait %s' "${SUDO}${CONF[HEALTH_COMMAND]}" "${API_SERVER_START_SECONDS}"
 }
 
 # Prints how to build the first change again from an edited specification.
@@ -98,9 +100,9 @@ print_rebuild_hint() {
 # manifest names, or else /var/lib/etcd (kubernetes cmd/kubeadm/app/cmd/phases/reset/removeetcdmember.go).
 print_reset_hint() {
   if [[ -e ${CONF[STATIC_POD_MANIFEST]} ]] || compgen -G '/var/lib/etcd/member*' > /dev/null; then
-    printf 'Then stop the API server: mv %s /etc/kubernetes/\n' "${API_SERVER_MANIFEST}"
+    printf 'Then stop the API server: %s\n' "${SUDO}mv ${API_SERVER_MANIFEST} /etc/kubernetes/"
     printf 'Do not reset this host with kubeadm, because that would delete the etcd data on it.'
   else
-    printf 'Then run this command on this host: kubeadm reset'
+    printf 'Then run this command on this host: %s' "${SUDO}kubeadm reset"
   fi
 }

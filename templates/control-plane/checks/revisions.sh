@@ -4,7 +4,7 @@
 # Checks that the members of a restored cluster hold the same data. Otherwise, a conditional update could succeed on
 # some members and be skipped on others.
 check_revisions() {
-  local problem name hint="When all of them are running, run this on one: ${CONF[HEALTH_COMMAND]} --cluster"
+  local problem name hint="When all of them are running, run this on one: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
   if [[ ${CONF[OPERATION]} != restore ]] || ((${#MEMBERS[@]} == 1)); then
     record_not_applicable revisions "this change does not restore several members"
     return 0

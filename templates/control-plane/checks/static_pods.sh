@@ -24,7 +24,7 @@ require_known_static_pods() {
 
 # Records the `static-pods` verdicts.
 report_static_pod_problems() {
-  local directory pod
+  local directory pod command
   if ((EUID != 0)); then
     record_needs_root static-pods "read the manifests"
     return 0
@@ -32,9 +32,10 @@ report_static_pod_problems() {
   directory=$(read_kubelet_setting staticPodPath pod-manifest-path)
   if [[ ${directory} == /* && ! ${directory} -ef ${STATIC_POD_DIR} ]] \
     && { is_control_plane || ! has_api_server_ended; }; then
+    printf -v command 'mkdir -p %s && mv -T %s %s.orig && ln -sT %q %s' \
+      "${STATIC_POD_DIR}"{,,} "${directory}" "${STATIC_POD_DIR}"
     fail_check "kubelet reads static Pods from ${directory}, but kubeadm and this bundle use ${STATIC_POD_DIR}" \
-      "$(printf 'Link them: mkdir -p %s && mv -T %s %s.orig && ln -sT %q %s' \
-        "${STATIC_POD_DIR}"{,,} "${directory}" "${STATIC_POD_DIR}")"
+      "Link them: $(print_as_root "${command}")"
   fi
   for pod in kube-apiserver etcd; do
     report_manifest_copies "${pod}"
@@ -56,11 +57,12 @@ report_manifest_copies() {
       continue
     fi
     if [[ ${has_original} == no ]] && [[ ${pod} == kube-apiserver || ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
-      printf -v hint "Give it kubeadm's name, which may restart the Pod: mv -T %q %s" "${file}" "${manifest}"
+      printf -v hint "Give it kubeadm's name, which may restart the Pod: %smv -T %q %s" \
+        "${SUDO}" "${file}" "${manifest}"
       has_original=yes
     else
-      printf -v hint 'Move it away, which may restart the Pod: mkdir -p %s && mv --backup=numbered %q %s' \
-        "${STATIC_POD_DIR}.unused" "${file}" "${STATIC_POD_DIR}.unused/"
+      printf -v hint 'Move it away, which may restart the Pod: %s && %smv --backup=numbered %q %s' \
+        "${SUDO}mkdir -p ${STATIC_POD_DIR}.unused" "${SUDO}" "${file}" "${STATIC_POD_DIR}.unused/"
     fi
     fail_check "kubelet can run ${pod} from ${file}, and not only from ${manifest##*/}" "${hint}"
   done

@@ -12,7 +12,7 @@ report_unswitchable_api_server() {
     warn_not_checked api-server "only root can read ${manifest}" "Run the same command with sudo."
   elif [[ -L ${manifest} ]]; then
     fail_check "${manifest} is a symbolic link, so the switch would not change the file that it points to" \
-      "Replace it with a copy: cp --remove-destination \"\$(readlink -f ${manifest})\" ${manifest}"
+      "Replace it with a copy: ${SUDO}cp --remove-destination \"\$(${SUDO}readlink -f ${manifest})\" ${manifest}"
   elif ! list_link_flags "${manifest}" > /dev/null; then
     fail_check "found no volume for ${CONF[PKI_DIR]}, where the API server's new etcd certificate is installed" \
       "Add a hostPath volume for that directory to ${manifest}, in block style."
@@ -81,19 +81,19 @@ check_snapshot() {
     if retry "${ANNOUNCEMENT_SECONDS}" 1 is_announced_in_new_etcd "${name}" "${old_revision}"; then
       has_switched_peer=yes
     else
-      hint="Run this on ${name}: ${RUN} ${name}.run -- stop --accept-downtime"
+      hint="Run this on ${name}: $(print_bundle_command_of "${name}" stop --accept-downtime)"
       fail_check "the API server on ${name} is running, but does not use ${CONF[CLUSTER]}" "${hint}"
       return 0
     fi
   done
   if ! read_key_from_members "${newest_key:-AA==}"; then
-    fail_check "the members do not serve reads as one cluster" "Run this on each member: ${CONF[HEALTH_COMMAND]}"
+    fail_check "the members do not serve reads as one cluster" "Run this on each member: ${SUDO}${CONF[HEALTH_COMMAND]}"
   elif [[ ${has_switched_peer} == yes ]]; then
     pass_check_by_default snapshot "another control plane has already switched"
   elif [[ -z ${newest_key} ]]; then
     hint="Start it. If you are sure that the snapshot was taken after all API servers had stopped, run: "
     fail_check "$(describe_silent_old_etcd), so the snapshot cannot be compared with it" \
-      "${hint}${RUN} ${CONF[HOST]}.run -- --ignore snapshot"
+      "${hint}$(print_bundle_command --ignore snapshot)"
   elif [[ $(list_response_keys "${HTTP_BODY}") != "${newest_key} ${old_revision} "* ]]; then
     fail_check "${CONF[CLUSTER]} lacks the last write of the previous etcd (revision ${old_revision})" \
       "$(print_stale_snapshot_hint)"
@@ -104,6 +104,7 @@ check_snapshot() {
 # Prints how to replace the members' data with a current snapshot.
 print_stale_snapshot_hint() {
   printf 'The members were restored from a snapshot that was taken before all API servers had stopped.\n'
-  printf 'Take a new one here: %s %s.run -- snapshot %s.db\n' "${RUN}" "${CONF[HOST]}" "final-$(timestamp)"
-  printf 'Then roll back each member (%s HOST.run -- rollback), and run its bundle with the new snapshot.' "${RUN}"
+  printf 'Take a new one here: %s\n' "$(print_bundle_command snapshot "final-$(timestamp).db")"
+  printf 'Then roll back each member (%s), and run its bundle with the new snapshot.' \
+    "$(print_bundle_command_of HOST rollback)"
 }

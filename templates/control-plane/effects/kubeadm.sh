@@ -6,7 +6,7 @@
 #   Those of that command.
 run_kubeadm_upgrade() {
   local component
-  log_info "Running: kubeadm upgrade $*"
+  log_info "Running kubeadm upgrade $*"
   (
     for component in $(list_components); do
       export_proxy_variables "${component}"

@@ -11,7 +11,6 @@ declare -rA COMPONENT_SECTIONS=(
 
 readonly API_SERVER_STOP_SECONDS=120
 readonly API_SERVER_START_SECONDS=420 # After repeated crashes, kubelet delays the start by up to 300 seconds.
-readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
 # A component that runs beside a serving API server passes its probes and takes over its lease well within this time.
 readonly COMPONENT_GRACE_SECONDS=60
 
@@ -158,7 +157,7 @@ describe_component_failure() {
   elif error=$(find_pod_start_error "${component}" 400); then
     printf 'kubelet has failed to start its Pod: %s' "${error}"
   else
-    printf '%s' "${API_SERVER_LOG_HINT/kube-apiserver/${component}}"
+    print_component_log_hint "${component}"
   fi
 }
 
@@ -168,4 +167,11 @@ is_upgrade_due() {
   version=$(print_component_version kube-apiserver)
   [[ -n ${version} && ${CONF[OPERATION]} == upgrade ]] || return 1
   is_older_version "${version#v}" "${CONF[KUBERNETES_VERSION]#v}"
+}
+
+# Prints how to read the log of a component.
+# Arguments: the component.
+print_component_log_hint() {
+  local component=$1
+  printf 'Check its log: %s' "$(print_as_root "tail -n 50 /var/log/pods/kube-system_${component}-*/*/*.log")"
 }

@@ -16,12 +16,12 @@ report_etcd_connectivity() {
   if ((METRIC_VALUES[members_healthy] == 0)); then
     PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd failed \
       "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
-      "If no other check shows a cause on this host, run this on one of the members: ${CONF[HEALTH_COMMAND]}
+      "If no other check shows a cause on this host, run this on one of the members: ${SUDO}${CONF[HEALTH_COMMAND]}
 If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIENT_PORT]} from this host to them."
   elif [[ -n ${failures} ]]; then
     PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd warning \
       "no response from${failures%;}" \
-      "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"
+      "Run this on each of these members: ${SUDO}${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default etcd "every member accepts this host's client certificate"
 }
@@ -38,7 +38,7 @@ report_api_server_readiness() {
     return 0
   elif ! has_api_server_manifest; then
     record_verdict api-server warning "this host has no manifest for an API server" \
-      "To see the next step, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+      "To see the next step, run the bundle again: $(print_bundle_command)"
     return 0
   fi
   api_server_request '/readyz?verbose' || true
@@ -51,7 +51,7 @@ report_api_server_readiness() {
     return 0
   elif is_access_denied; then
     record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \
-      "Unless it has just started, renew its client certificate: kubeadm certs renew apiserver-kubelet-client"
+      "Unless it has just started, renew its client certificate: ${SUDO}kubeadm certs renew apiserver-kubelet-client"
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
     record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \
@@ -99,7 +99,7 @@ print_api_server_hint() {
   if [[ -n ${advice} ]]; then
     printf 'Review the etcd settings in %s.%s\n' "${API_SERVER_MANIFEST}" "${advice}"
   fi
-  printf '%s' "${API_SERVER_LOG_HINT}"
+  print_component_log_hint kube-apiserver
 }
 
 # Records the "member-list" verdict: whether the installed bundle has the members that etcd lists.
@@ -110,7 +110,7 @@ report_member_list() {
   elif [[ ${METRIC_VALUES[api_server_ready]} == 0 ]]; then
     record_blocked_by member-list api-server
   elif ! load_live_members; then
-    record_not_checked member-list "no member returns the list" "On a member, run: ${CONF[HEALTH_COMMAND]}"
+    record_not_checked member-list "no member returns the list" "On a member, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
   elif difference=$(describe_outdated_members); then
     warn_check "${difference}" "$(print_outdated_bundle_hint)"
   fi
@@ -178,10 +178,10 @@ report_runtime_failure() {
   has_check_problem api-server || return 0
   if error=$(find_runtime_start_error); then
     record_verdict runtime warning "the container runtime has logged: ${error}" \
-      "Remove the cause of that error, and run: systemctl restart $(print_runtime_unit)"
+      "Remove the cause of that error, and run: ${SUDO}systemctl restart $(print_runtime_unit)"
   elif [[ ! -S ${socket} ]]; then
     record_verdict runtime warning "there is no container runtime socket at ${socket}" \
-      "Start the runtime: systemctl restart $(print_runtime_unit)"
+      "Start the runtime: ${SUDO}systemctl restart $(print_runtime_unit)"
   fi
 }
 
@@ -193,12 +193,12 @@ report_api_server_error() {
   fi
   if ! systemctl is-active --quiet kubelet 2> /dev/null && error=$(find_kubelet_exit_cause); then
     record_verdict diagnosis warning "kubelet has failed: ${error:0:400}" \
-      "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
+      "Remove the cause of that error. For its context, run: ${SUDO}journalctl -u kubelet -n 100"
   elif error=$(find_component_exit_cause kube-apiserver); then
     record_verdict diagnosis warning "the API server has exited with: ${error}" \
       "Remove the cause of that error. The API server's settings are in ${API_SERVER_MANIFEST}."
   elif error=$(find_pod_start_error kube-apiserver 400); then
     record_verdict diagnosis warning "kubelet has failed to start the API server's Pod: ${error}" \
-      "Remove the cause of that error. For its context, run: journalctl -u kubelet -n 100"
+      "Remove the cause of that error. For its context, run: ${SUDO}journalctl -u kubelet -n 100"
   fi
 }

@@ -59,9 +59,9 @@ write_missing_receipt() {
 require_complete_install() {
   if ! is_same_host_installed || has_interrupted_transaction || find_pending_rollback || is_switch_unfinished; then
     refuse "no bundle of ${CONF[HOST]} is completely installed on this host" \
-      "Run the newest one first: ${RUN} ${CONF[HOST]}.run"
+      "Run the newest one first: $(print_bundle_command)"
   elif ! is_report_script && ! is_same_setting_installed CHANGE; then
     warn "this bundle belongs to ${CONF[CHANGE]}, but ${VERB} acts for the installed $(installed_conf_value CHANGE)" \
-      "To install this bundle first, run: ${RUN} ${CONF[HOST]}.run"
+      "To install this bundle first, run: $(print_bundle_command)"
   fi
 }

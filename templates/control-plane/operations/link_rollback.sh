@@ -135,7 +135,7 @@ finish_link_rollback() {
     HEALTH_REASON='waiting for the API server to become ready with its previous link'
     if ! retry "${API_SERVER_START_SECONDS}" 1 is_ready_with_link_of_manifest; then
       ROLLBACK_HEALTH_ERROR='the API server is not ready with its previous link'
-      log_error "${ROLLBACK_HEALTH_ERROR}" "${API_SERVER_LOG_HINT}"
+      log_error "${ROLLBACK_HEALTH_ERROR}" "$(print_component_log_hint kube-apiserver)"
     fi
     return 0
   fi

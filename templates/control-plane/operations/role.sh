@@ -79,7 +79,7 @@ roll_back_journals() {
   reload_systemd || warn "systemctl daemon-reload failed"
   remove_unpacked_binaries
   if has_restart_effect runtime "${!ORIGINAL_FILES[@]}" && ! is_runtime_removed_by_rollback; then
-    log_info "To use the previous binaries, run this command on this host: systemctl restart containerd kubelet"
+    log_info "To use the previous binaries, run this command on this host: ${SUDO}systemctl restart containerd kubelet"
   fi
   ((ROLLBACK_ERROR_COUNT == 0))
 }

@@ -11,7 +11,7 @@ switch_api_server() {
   if has_api_server_manifest || ! has_api_server_ended; then
     require_known_static_pods
     refuse "the API server on this host still uses the previous etcd, and must be stopped before the final snapshot" \
-      "Follow CHANGE.md. The downtime starts with: ${RUN} ${CONF[HOST]}.run -- stop --accept-downtime"
+      "Follow CHANGE.md. The downtime starts with: $(print_bundle_command stop --accept-downtime)"
   fi
   begin_phase preflight
   unseal_keys
@@ -46,7 +46,9 @@ finish_switch() {
     remove_stacked_etcd_manifest || die "${EXIT_UNHEALTHY}" "cannot remove ${CONF[STATIC_POD_MANIFEST]}" "${retry_hint}"
   fi
   start_api_server
-  wait_for_api_server || die "${EXIT_UNHEALTHY}" "the API server is not ready" "${API_SERVER_LOG_HINT}" "${retry_hint}"
+  wait_for_api_server || die "${EXIT_UNHEALTHY}" "the API server is not ready" \
+    "$(print_component_log_hint kube-apiserver)" \
+    "${retry_hint}"
   begin_phase configure
   restart_api_clients
   link_stored_config "${retry_hint}"
@@ -57,5 +59,5 @@ finish_switch() {
     die "${EXIT_UNHEALTHY}" "cannot write to ${HOST_STATE_DIR}" "${retry_hint}"
   fi
   log_info "The API server on this host now uses ${CONF[CLUSTER]}."
-  log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
+  log_info "Installed. To check this host's health, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
 }

@@ -10,8 +10,9 @@ HAS_ASKED_MEMBERS=no     # Whether require_no_switched_peer has looked for the o
 # Arguments:
 #   The journal directories to roll back, newest first.
 require_safe_switch_rollback() {
-  local FILES_IN_PLACE=yes stop_command="${RUN} ${CONF[HOST]}.run -- stop --accept-downtime"
-  local rollback_command="${RUN} ${CONF[HOST]}.run -- rollback --discard-writes"
+  local FILES_IN_PLACE=yes stop_command rollback_command
+  stop_command=$(print_bundle_command stop --accept-downtime)
+  rollback_command=$(print_bundle_command rollback --discard-writes)
   # An interrupted rollback has passed these checks.
   if has_journal_entry "${*: -1}" undo && [[ ${VERB} == "${PENDING_VERB}" ]]; then
     return 0
@@ -21,7 +22,7 @@ require_safe_switch_rollback() {
       refuse "the API server on this host has been switched to ${CONF[CLUSTER]}, and needs the installed files" \
         "To return to the previous etcd, follow the rollback plan in the first change's CHANGE.md." \
         "To retire this control plane instead, run: kubectl delete node ${CONF[HOST]}" \
-        "Then run this command on this host: rm $(print_api_server_manifest_path)"
+        "Then run this command on this host: ${SUDO}rm $(print_api_server_manifest_path)"
     fi
   elif [[ ${DISCARDS_WRITES} == no ]]; then
     refuse "the previous etcd lacks everything that Kubernetes has written to ${CONF[CLUSTER]} since the switch" \
@@ -71,7 +72,8 @@ require_unswitched_peer() {
   elif is_switch_needed; then
     # A stacked etcd regains its quorum only through this rollback, so a refusal would prolong the outage.
     warn "cannot tell which etcd the API server on ${name} uses, because neither cluster lists it" \
-      "If it has been switched and not rolled back, run this there now: ${RUN} ${name}.run -- stop --accept-downtime"
+      "If it has been switched and not rolled back, run this there now:
+  $(print_bundle_command_of "${name}" stop --accept-downtime)"
   fi
 }
 
@@ -89,8 +91,8 @@ is_announced_in_old_etcd() {
 refuse_to_start_beside() {
   local name=$1 finding=$2
   die "${EXIT_PREFLIGHT}" "the API server on ${name} ${finding}, so the one on this host stays stopped" \
-    "To complete the move, run this on this host: ${RUN} ${CONF[HOST]}.run" \
-    "To roll it back, first run this on ${name}: ${RUN} ${name}.run -- stop --accept-downtime"
+    "To complete the move, run this on this host: $(print_bundle_command)" \
+    "To roll it back, first run this on ${name}: $(print_bundle_command_of "${name}" stop --accept-downtime)"
 }
 
 # Prints the revision of the old etcd's last write, or 0 if this host is switched or the old etcd does not respond.
@@ -150,7 +152,7 @@ start_api_server_after_rollback() {
   elif ! wait_for_api_server; then
     ROLLBACK_HEALTH_ERROR='the API server has been started on the previous etcd, but is not ready'
     log_error "${ROLLBACK_HEALTH_ERROR}" "Check that the previous etcd is running and has quorum." \
-      "${API_SERVER_LOG_HINT}"
+      "$(print_component_log_hint kube-apiserver)"
     return 0
   fi
   restart_api_clients

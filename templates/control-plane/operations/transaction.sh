@@ -47,7 +47,7 @@ roll_back_failed_install() {
       "First error: ${FIRST_ERROR:-interrupted}"
   else
     log_error "THE INSTALL FAILED, AND THE ROLLBACK IS INCOMPLETE: see the errors above." \
-      "Fix the errors, then run: ${RUN} ${CONF[HOST]}.run -- rollback" \
+      "Fix the errors, then run: $(print_bundle_command rollback)" \
       "Backups of the original files are still in ${HOST_STATE_DIR}"
     write_receipt "${EXIT_FAILED}" rollback-incomplete
   fi

@@ -33,12 +33,12 @@ print_cluster_access_hint() {
   if ! has_command kubectl; then
     printf 'Install kubectl.'
   elif [[ ! -f ${ADMIN_KUBECONFIG} ]]; then
-    printf 'Create the file: kubeadm init phase kubeconfig admin --config %s' "${CONF[KUBEADM_CONFIG]}"
+    printf 'Create the file: %s' "${SUDO}kubeadm init phase kubeconfig admin --config ${CONF[KUBEADM_CONFIG]}"
   elif [[ ${HEALTH_REASON} == *Forbidden* ]]; then
     printf 'Check that the authorization settings in %s include RBAC. ' "${API_SERVER_MANIFEST}"
     printf 'Any manifests that bundlegen has replaced are in %s/previous.' "${HOST_STATE_DIR}"
   else
-    printf 'If %s has expired, run: kubeadm certs renew admin.conf' "${ADMIN_KUBECONFIG}"
+    printf 'If %s has expired, run: %s' "${ADMIN_KUBECONFIG}" "${SUDO}kubeadm certs renew admin.conf"
   fi
 }
 

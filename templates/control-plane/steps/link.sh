@@ -36,7 +36,7 @@ require_current_members() {
     die "${EXIT_PREFLIGHT}" "${difference}, so it must not set the endpoints" "$(print_outdated_bundle_hint)"
   elif is_api_server_ready; then
     die "${EXIT_PREFLIGHT}" "the API server works, but no member in the installed bundle returns etcd's member list" \
-      "For details, run: ${CONF[HEALTH_COMMAND]}" "$(print_outdated_bundle_hint)"
+      "For details, run: ${SUDO}${CONF[HEALTH_COMMAND]}" "$(print_outdated_bundle_hint)"
   fi
 }
 
@@ -102,7 +102,7 @@ link_running_api_server() {
   HEALTH_REASON='waiting for the API server to become ready with the current members and CA'
   if ! retry "${API_SERVER_START_SECONDS}" 1 is_linked_api_server_ready "${stopped_pid}"; then
     die "${EXIT_UNHEALTHY}" "the API server is not ready with the current members and CA" \
-      "For the cause, run: ${CONF[HEALTH_COMMAND]}" "Then, to continue, run: $(print_verb_command link)"
+      "For the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}" "Then, to continue, run: $(print_verb_command link)"
   fi
 }
 
@@ -136,7 +136,7 @@ try_linking_stored_config() {
     return 0
   elif ! config=$(print_linked_config <<< "${STORED_CONFIG}"); then
     die "${EXIT_UNHEALTHY}" "cannot edit the kubeadm-config ConfigMap safely, so it was not changed" \
-      "Open it: kubectl --kubeconfig ${ADMIN_KUBECONFIG} --namespace kube-system edit configmap kubeadm-config" \
+      "Open it: ${SUDO}kubectl --kubeconfig ${ADMIN_KUBECONFIG} --namespace kube-system edit configmap kubeadm-config" \
       "Write its ClusterConfiguration in block style with this section, and then run this command again:" \
       "$(print_etcd_section)"
   elif [[ ${VERB} == link ]]; then

@@ -37,7 +37,7 @@ replace_manifest() {
   HEALTH_REASON='waiting for kubelet to start'
   if [[ -n ${pid} ]] && ! retry "${KUBELET_RESTART_SECONDS}" 1 is_kubelet_running; then
     die "${EXIT_PREFLIGHT}" "kubelet is not running, so nothing would restart ${component} with a new manifest" \
-      "Start it, and then run this command again: systemctl start kubelet"
+      "Start it, and then run this command again: ${SUDO}systemctl start kubelet"
   fi
   if [[ ${component} == kube-apiserver ]] && is_admin_locked_out; then
     WAS_ADMIN_LOCKED_OUT=yes
@@ -219,7 +219,7 @@ expire_pending_edit() {
   local component=$1
   if load_pending_edit "${component}" && is_pending_edit_in_place && ! is_component_working "${component}"; then
     warn "${component} does not work, and has the manifest of a run that was interrupted more than a day ago" \
-      "If that edit is the cause, put the previous manifest back: cp ${PREVIOUS_MANIFEST} ${EDITED_MANIFEST}"
+      "If that edit is the cause, put the previous manifest back: ${SUDO}cp ${PREVIOUS_MANIFEST} ${EDITED_MANIFEST}"
   fi
   discard_pending_edit "${component}"
 }

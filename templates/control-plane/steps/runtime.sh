@@ -10,12 +10,12 @@ start_containerd() {
 
 # Makes the bundle's kubelet start at boot. Exits on failure.
 enable_managed_kubelet() {
-  control_unit kubelet.service enable --no-reload || fail "cannot enable kubelet" "Run: systemctl enable kubelet"
+  control_unit kubelet.service enable --no-reload || fail "cannot enable kubelet" "Run: ${SUDO}systemctl enable kubelet"
 }
 
 # Prints the command that restarts the services whose files this run has replaced, or nothing if there are none.
 print_service_restart_step() {
   if [[ ${IS_UPDATE} == yes ]] && has_journaled_runtime_file; then
-    log_info "Last, to use the new binaries, run this command on this host: systemctl restart containerd kubelet"
+    log_info "Last, to use the new binaries, run this command on this host: ${SUDO}systemctl restart containerd kubelet"
   fi
 }

@@ -10,7 +10,8 @@ update_serving_certificate() {
   wanted=$(list_configured_names "${HOST_STATE_DIR}/${WANTED_CONFIG}")
   while read -r name; do
     warn "removing ${name#*:} from the specification has no effect on the API server's certificate" \
-      "To drop it, move that certificate and its key away, and run: kubeadm init phase certs apiserver --config FILE"
+      "To drop it, move that certificate and its key away.
+Then run: ${SUDO}kubeadm init phase certs apiserver --config FILE"
   done < <(list_configured_names "${HOST_STATE_DIR}/${APPLIED_CONFIG}" | grep -vxF -e "${wanted}" || true)
   while read -r name; do
     if [[ -n ${name} ]] && ! is_certificate_valid_for "${cert_file}" "${name}"; then

@@ -143,7 +143,7 @@ require_working_components() {
   local component
   if ! is_kubelet_running; then
     warn_unconfirmed "kubelet is not running, so the components were not checked" \
-      "Start it, and then run this command again: systemctl start kubelet"
+      "Start it, and then run this command again: ${SUDO}systemctl start kubelet"
     return 0
   fi
   for component in $(list_components); do

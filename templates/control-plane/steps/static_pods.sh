@@ -18,7 +18,7 @@ stop_api_server() {
     fi
   fi
   die "${EXIT_UNHEALTHY}" "the API server is still running, although its manifest has been moved" \
-    "Check that kubelet is running: systemctl status kubelet" "Then run this command again."
+    "Check that kubelet is running: ${SUDO}systemctl status kubelet" "Then run this command again."
 }
 
 # Puts a parked manifest back, so that kubelet starts the API server.
@@ -42,5 +42,5 @@ wait_for_api_server() {
 restart_api_clients() {
   signal_host_processes TERM kube-controller-manager
   signal_host_processes TERM kube-scheduler
-  control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: systemctl restart kubelet"
+  control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: ${SUDO}systemctl restart kubelet"
 }

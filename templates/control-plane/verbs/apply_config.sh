@@ -59,7 +59,7 @@ require_configurable_control_plane() {
     refuse "the installed bundle was built by a release without apply-config" \
       "Build its change again with this version of bundlegen, and run that bundle first."
   elif ! has_api_server_manifest || ! is_api_server_ready; then
-    refuse "the API server on this host is not ready" "For the cause, run: ${CONF[HEALTH_COMMAND]}" \
+    refuse "the API server on this host is not ready" "For the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}" \
       "Any manifests that bundlegen has replaced are in ${HOST_STATE_DIR}/previous."
   elif ! has_cluster_access || ! load_stored_config; then
     refuse "cannot read the kubeadm-config ConfigMap: ${HEALTH_REASON}" "$(print_cluster_access_hint)"

@@ -43,5 +43,5 @@ do_install() {
   close_transaction
   print_next_step
   print_service_restart_step
-  log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
+  log_info "Installed. To check this host's health, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
 }

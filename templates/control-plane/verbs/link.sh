@@ -44,7 +44,7 @@ require_usable_members() {
   query_member_versions
   if ((${#MEMBER_ERRORS[@]} == ${#MEMBERS[@]})); then
     refuse "the API server works, but this host cannot connect to any member in the installed bundle" \
-      "Run the members' bundles and this host's newest bundle first. For details, run: ${CONF[HEALTH_COMMAND]}"
+      "Run the members' bundles and this host's newest bundle first. For details, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
   fi
   clear_verdicts
   run_checks proxy

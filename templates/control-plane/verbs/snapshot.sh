@@ -51,7 +51,8 @@ save_old_etcd_snapshot() {
     log_info "The API server is still running, so this snapshot serves only for a rehearsal."
   elif [[ -n ${running_host} ]]; then
     warn "the API server on ${running_host} is still running, so this snapshot may lack its last writes" \
-      "Stop it, and take another snapshot. On ${running_host}: ${RUN} ${running_host}.run -- stop --accept-downtime"
+      "Stop it, and take another snapshot.
+On ${running_host}: $(print_bundle_command_of "${running_host}" stop --accept-downtime)"
   fi
 }
 

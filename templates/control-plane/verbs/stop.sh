@@ -7,13 +7,13 @@ do_stop() {
   recover_interrupted_run
   if ! is_moving_in || ! { is_switch_needed || is_switched; }; then
     refuse "stop precedes a switch from another etcd cluster, and this bundle has none to make on this host" \
-      "To stop the API server for another reason, run: mv ${API_SERVER_MANIFEST} ${PARKED_API_SERVER_MANIFEST}"
+      "To stop the API server for another reason, run: ${SUDO}mv ${API_SERVER_MANIFEST} ${PARKED_API_SERVER_MANIFEST}"
   elif is_switched && ! is_move_in_installed; then
     refuse "a newer change was installed after the switch" \
       "Roll back the newer changes first: ${INSTALLED_COMMAND} rollback --to ${CONF[CHANGE]}"
   elif [[ ${ACCEPTS_DOWNTIME} == no ]]; then
     refuse "the Kubernetes API is unavailable from the last stop until the first switch or rollback" \
-      "Running Pods are not affected. To continue, run: ${RUN} ${CONF[HOST]}.run -- stop --accept-downtime"
+      "Running Pods are not affected. To continue, run: $(print_bundle_command stop --accept-downtime)"
   fi
   if [[ -n ${SNAPSHOT_FILE} ]]; then
     require_last_api_server
@@ -33,9 +33,9 @@ do_stop() {
   stop_api_server
   write_receipt 0 stopped
   if is_switched; then
-    log_info "To start it again on ${CONF[CLUSTER]}, run: ${RUN} ${CONF[HOST]}.run"
+    log_info "To start it again on ${CONF[CLUSTER]}, run: $(print_bundle_command)"
   else
-    log_info "To cancel the move and start it again, run: ${RUN} ${CONF[HOST]}.run -- rollback"
+    log_info "To cancel the move and start it again, run: $(print_bundle_command rollback)"
   fi
   log_info "The API server is stopped."
   if [[ -n ${SNAPSHOT_FILE} ]]; then
@@ -49,7 +49,7 @@ require_last_api_server() {
   capture_first_line name list_running_control_planes
   if [[ -n ${name} ]]; then
     refuse "the API server on ${name} must be stopped before the final snapshot" \
-      "Run this on ${name} first: ${RUN} ${name}.run -- stop --accept-downtime"
+      "Run this on ${name} first: $(print_bundle_command_of "${name}" stop --accept-downtime)"
   fi
 }
 

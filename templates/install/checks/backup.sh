@@ -5,7 +5,7 @@ readonly SNAPSHOT_TIMER=bundlegen-snapshot.timer
 
 # Prints the remedy for a backup directory whose file system, MISSING_MOUNT, is not mounted.
 print_missing_mount_hint() {
-  printf 'Remove it from /etc/fstab if it is no longer used, or mount it: mount %s' "${MISSING_MOUNT}"
+  printf 'Remove it from /etc/fstab if it is no longer used, or mount it: %s' "${SUDO}mount ${MISSING_MOUNT}"
 }
 
 readonly BLOCKED_PROGRAM_PROBLEM='is on a file system that does not respond'
@@ -37,17 +37,17 @@ print_program_remedy() {
   local path
   if path=$(find_modifiable_component "${CONF[AFTER_SNAPSHOT]}"); then
     printf 'Move the program to a directory that only root can modify. Or review it, and run: '
-    printf 'chown root %q && chmod go-w %q\n' "${path}" "${path}"
+    printf '%schown root %q && %schmod go-w %q\n' "${SUDO}" "${path}" "${SUDO}" "${path}"
   elif [[ ! -f ${CONF[AFTER_SNAPSHOT]} || ! -x ${CONF[AFTER_SNAPSHOT]} ]]; then
     printf 'Install the program with the mode 0755, on a file system without the option noexec.\n'
   else
-    printf 'To see the output of scheduled runs: journalctl -u bundlegen-snapshot -n 50\n'
+    printf 'To see the output of scheduled runs: %s\n' "${SUDO}journalctl -u bundlegen-snapshot -n 50"
   fi
 }
 
 # Prints how to run the program of backup.afterSnapshot again.
 print_snapshot_retry_hint() {
-  printf 'To try again with a new snapshot, run: /usr/local/sbin/bundlegen-snapshot --scheduled'
+  printf 'To try again with a new snapshot, run: %s' "${SUDO}/usr/local/sbin/bundlegen-snapshot --scheduled"
 }
 
 # Checks that systemd accepts the backup schedule, and that root can trust the program of backup.afterSnapshot.
@@ -61,7 +61,7 @@ check_backup() {
     record_not_checked backup "systemd-analyze is missing or does not work" "Install or repair systemd-analyze."
   elif ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
     fail_check "backup.schedule is not a valid systemd calendar expression" \
-      "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
+      "To see the error, run: ${SUDO}systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
   fi
   if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] && problem=$(describe_after_snapshot_obstacle); then
     # A program that is missing or out of reach must not hold up a recovery.
@@ -111,7 +111,7 @@ report_backup_age() {
   METRIC_VALUES[snapshot_interval_seconds]=${interval}
   if problem=$(read_scheduled_snapshot_failure); then
     record_verdict backup warning "the last scheduled snapshot failed ${problem}" \
-      "To see its output: journalctl -u bundlegen-snapshot -n 50"$'\n'"$(print_snapshot_retry_hint)"
+      "To see its output: ${SUDO}journalctl -u bundlegen-snapshot -n 50"$'\n'"$(print_snapshot_retry_hint)"
   fi
   if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] \
     && problem=$(describe_after_snapshot_obstacle || read_after_snapshot_failure); then
@@ -164,13 +164,13 @@ report_newest_snapshot() {
       "$(print_missing_mount_hint)"
   elif [[ -z ${lines[1]-} ]]; then
     record_verdict backup warning "there is no scheduled snapshot in ${CONF[BACKUP_DIR]} yet" \
-      "Take one now: /usr/local/sbin/bundlegen-snapshot --scheduled"
+      "Take one now: ${SUDO}/usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age < 0)); then
     record_verdict backup warning "${lines[2]} is dated in the future; the clock was ahead when it was taken" \
-      "Take a new snapshot: /usr/local/sbin/bundlegen-snapshot --scheduled"
+      "Take a new snapshot: ${SUDO}/usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age > 2 * interval)); then
     record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
-      "Check the snapshot service: systemctl status bundlegen-snapshot"
+      "Check the snapshot service: ${SUDO}systemctl status bundlegen-snapshot"
   fi
   pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${lines[2]-}"
 }

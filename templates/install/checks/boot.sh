@@ -29,7 +29,7 @@ report_queued_kubelet_job() {
   get_kubelet_property Job job
   if [[ ${job} == [1-9]* && $(kubelet_state active) == inactive ]]; then
     fail_check "systemd has queued a job for kubelet, which waits for other units" \
-      "If it stays queued, repair or stop the unit whose job is shown as running: systemctl list-jobs --before"
+      "If it stays queued, repair or stop the unit whose job is shown as running: ${SUDO}systemctl list-jobs --before"
   fi
 }
 
@@ -66,11 +66,13 @@ report_kernel_setting_problems() {
       is_sysctl_persistent "${setting}" || transient+=" ${setting}"
     fi
   done
-  hint="Set them permanently: printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system"
+  [[ -n ${incorrect} || -n ${transient} ]] || return 0
+  hint=$(print_as_root "printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system")
+  hint="Set them permanently: ${hint}"
   if [[ -n ${incorrect} ]]; then
     hint+=$'\n'"If a later file in /etc/sysctl.d or a systemd unit sets other values, remove those first."
     fail_check "kubelet would not start without these kernel parameters:${incorrect}" "${hint}"
-  elif [[ -n ${transient} ]]; then
+  else
     warn_about_next_start \
       "kubelet would not start after a reboot, because /etc/sysctl.d lacks these parameters:${transient}" "${hint}"
   fi
@@ -85,7 +87,7 @@ report_manager_policy_change() {
   get_kubelet_setting "${manager}ManagerPolicy" none new_policy
   [[ -s ${state_file} && -r ${state_file} ]] || return 0
   if [[ $(< "${state_file}") != '{'*'}' ]]; then
-    fail_check "kubelet would not start, because ${state_file} is damaged" "Delete it: rm ${state_file}"
+    fail_check "kubelet would not start, because ${state_file} is damaged" "Delete it: ${SUDO}rm ${state_file}"
     return 0
   fi
   [[ $(< "${state_file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) ]] || return 0
@@ -93,7 +95,7 @@ report_manager_policy_change() {
   if [[ ${old_policy,,} != "${new_policy,,}" ]]; then
     fail_check \
       "kubelet would not start, because ${manager}ManagerPolicy would change from ${old_policy} to ${new_policy}" \
-      "Delete the state file of the previous policy: rm ${state_file}"
+      "Delete the state file of the previous policy: ${SUDO}rm ${state_file}"
   fi
 }
 
@@ -171,17 +173,17 @@ check_boot() {
   runtime_unit=$(print_runtime_unit)
   if is_active_only_until_reboot "${runtime_unit}"; then
     warn_about_next_start "${runtime_unit} would not start at boot" \
-      "Enable it: systemctl enable ${runtime_unit}"$'\n'"If it is masked, first run: systemctl unmask ${runtime_unit}"
+      "Enable it: ${SUDO}systemctl enable ${runtime_unit}
+If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
   fi
 
   report_blocked_overlay_module
 
   read -r mount_point filesystem < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
   if [[ ${mount_point:-/} != / && ${filesystem} != @(tmpfs|zfs) ]] && is_active_only_until_reboot "${mount_point}"; then
-    hint="Add it to /etc/fstab:"
-    hint+=" echo \"UUID=\$(findmnt -no UUID ${mount_point}) ${mount_point} ${filesystem} defaults 0 2\" >> /etc/fstab;"
-    hint+=" systemctl daemon-reload"
-    warn_about_next_start "${mount_point} holds the etcd data but would not be mounted at boot" "${hint}"
+    hint="echo \"UUID=\$(findmnt -no UUID ${mount_point}) ${mount_point} ${filesystem} defaults 0 2\" >> /etc/fstab;"
+    warn_about_next_start "${mount_point} holds the etcd data but would not be mounted at boot" \
+      "Add it to /etc/fstab: $(print_as_root "${hint} systemctl daemon-reload")"
   fi
 
   address_info=$(exec ip -oneline address show to "${address}" 2> /dev/null) || address_info=none

@@ -64,7 +64,7 @@ check_certificate_names() {
       else
         hint+="bundlegen build cluster.yaml"
       fi
-      hint+=$'\n'"If no client uses them, run: ${RUN} ${CONF[HOST]}.run -- --ignore certificate-names"
+      hint+=$'\n'"If no client uses them, run: $(print_bundle_command --ignore certificate-names)"
       fail_check "${path} is valid for names that the bundle's certificate lacks:${lost_names}" "${hint}"
     fi
   done

@@ -19,7 +19,7 @@ check_data_dir() {
     PROBLEM_CODE=diverged fail_check "the data in ${data_dir} differs from that of other members" "$(print_rejoin_hint)"
   elif is_live_system && has_missing_mount "${data_dir}"; then
     fail_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
-      "Remove it from /etc/fstab, or mount it: mount ${MISSING_MOUNT}"
+      "Remove it from /etc/fstab, or mount it: ${SUDO}mount ${MISSING_MOUNT}"
   elif { has_task_property moves-data || ! has_wal; } && mount_point=$(find_mount_in_data "${CONF[WAL_DIR]}"); then
     fail_check "${mount_point} is a mount point, so it cannot be moved aside" "$(print_unmount_hint "${mount_point}")"
   elif [[ ${STARTING_DATA} == foreign ]] && is_enrolling; then
@@ -67,7 +67,8 @@ warn_about_unsafe_data_dir() {
     warn_about_next_start "${data_dir} is on a file system (${BASH_REMATCH[0]}) that is unsafe for etcd data" "${hint}"
   elif [[ -e ${ROOT}${data_dir} ]] && mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
     && [[ ${mode} != *00 ]]; then
-    warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
+    warn_check "${data_dir} is accessible to other users (mode 0${mode})" \
+      "Restrict access: ${SUDO}chmod 0700 ${data_dir}"
   elif [[ ${types} =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
     warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) that is unsafe for etcd data" "${hint}"
   else
@@ -94,8 +95,9 @@ find_mount_in_data() {
 print_unmount_hint() {
   local dir=$1 commands
   commands="cp -a ${dir} ${dir}.new && umount ${dir} && rmdir ${dir} && mv ${dir}.new ${dir}"
+  commands=$(print_as_root "${commands}")
   if is_same_host_installed || [[ -n $(list_etcd_pids) ]]; then
-    commands="$(print_verb_command stop --local) && ${commands} && systemctl start kubelet"
+    commands="$(print_verb_command stop --local) && ${commands} && ${SUDO}systemctl start kubelet"
   fi
   printf 'Remove it from /etc/fstab, then move its files to the disk that holds %s: %s' \
     "${CONF[DATA_DIR]}" "${commands}"

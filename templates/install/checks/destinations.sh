@@ -40,14 +40,13 @@ would_replace_file() {
 # Prints how to make the given paths writable. No field can move the files in /usr/local, which is read-only on systems
 # such as Flatcar, so the hint has a command that mounts a writable copy of each such directory.
 print_unwritable_hint() {
-  local path
+  local path commands
   printf 'Look for a read-only mount (findmnt) or an immutable attribute (lsattr).'
   for path in "${@%/}"; do
     if [[ -z ${ROOT} && ${path} == /usr/local?(/*) && -d ${path} ]]; then
-      printf '\nIf %s is read-only by design, run: %s && %s && %s' "${path}" \
-        "mkdir -p /opt${path} && cp -a ${path}/. /opt${path}" \
-        "mount --bind /opt${path} ${path}" \
-        "echo '/opt${path} ${path} none bind' >> /etc/fstab"
+      commands="mkdir -p /opt${path} && cp -a ${path}/. /opt${path} && mount --bind /opt${path} ${path}"
+      commands+=" && echo '/opt${path} ${path} none bind' >> /etc/fstab"
+      printf '\nIf %s is read-only by design, run: %s' "${path}" "$(print_as_root "${commands}")"
     fi
   done
 }
@@ -139,7 +138,7 @@ check_drop_ins() {
   done
   if [[ -n ${overriding} ]]; then
     fail_check "these systemd drop-ins would override the bundle's kubelet command line:${overriding}" \
-      "Remove them, or rename them so that they sort before ${own_name}. Then run: systemctl daemon-reload"
+      "Remove them, or rename them so that they sort before ${own_name}. Then run: ${SUDO}systemctl daemon-reload"
   fi
   pass_check_by_default drop-ins "no later drop-in replaces the command line in ${own_name}"
 }
@@ -155,7 +154,7 @@ check_unfinished() {
     read_journal_header "${HOST_STATE_DIR}/transaction"
     hint="Run that bundle again to finish the change, or use it to roll back:"
     hint+=" $(print_other_bundle_command "${CHANGE}") -- rollback"
-    hint+=$'\n'"If the rollback is refused or that bundle is lost, run: ${RUN} ${CONF[HOST]}.run -- uninstall"
+    hint+=$'\n'"If the rollback is refused or that bundle is lost, run: $(print_bundle_command uninstall)"
     fail_check "another bundle (change ${CHANGE}) was interrupted while running on this host" "${hint}"
   fi
 }

@@ -104,7 +104,7 @@ report_missing_etcd_files() {
   done
   if [[ -n ${missing} ]]; then
     fail_check "missing files:${missing}" \
-      "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
+      "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
   fi
 }
 
@@ -134,7 +134,7 @@ report_quorum_without_member() {
     fail_check "the cluster has no quorum:${UNHEALTHY_VOTERS}"
   elif [[ ${QUORUM_STATE} == small && ${VERB} == health ]]; then
     fail_check "a ${#VOTERS[@]}-member cluster is unavailable while this host reboots" \
-      "To accept that, run: ${CONF[HEALTH_COMMAND]} --before-reboot --accept-downtime"
+      "To accept that, run: ${SUDO}${CONF[HEALTH_COMMAND]} --before-reboot --accept-downtime"
   else
     fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi

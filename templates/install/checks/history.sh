@@ -129,7 +129,7 @@ check_history() {
     else
       hint="Run the bundle from change ${uninstalled}, which restores the most recent data."
       hint+=$'\n'"To return to older data instead, run each host's bundle like this:"
-      hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
+      hint+=" $(print_bundle_command --ignore history)"
     fi
     fail_check "this bundle is for change ${change}, but the newer change ${uninstalled} has already run here" "${hint}"
   elif [[ ${IS_RETURNING_MEMBER} == yes && -z ${installed} ]]; then
@@ -142,7 +142,7 @@ check_history() {
   elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
     hint="Build from the PKI store that this cluster was created with."
     hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"
-    hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
+    hint+=" $(print_bundle_command --ignore history)"
     fail_check "this bundle is for change ${change}, but change ${installed} from a different PKI store is installed" \
       "${hint}"
   elif has_started_from_withdrawn_change "${installed}"; then

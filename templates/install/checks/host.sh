@@ -10,10 +10,10 @@ check_hostname() {
   # DNS names are case-insensitive, and either name may be the fully qualified form of the other.
   if is_live_system && [[ ! ${name,,} =~ ^${label}([.]${label})*$ ]]; then
     fail_check "the hostname is ${name:-not set}, but kubelet requires a valid DNS name" \
-      "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
+      "Change the hostname: ${SUDO}hostnamectl set-hostname ${CONF[HOST]}"
   elif is_live_system && [[ ${boot_name} == [!#]* && ! ${boot_name,,} =~ ^${label}([.]${label})*[.]?$ ]]; then
     warn_about_next_start "the hostname would be ${boot_name} after a reboot, but kubelet requires a valid DNS name" \
-      "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
+      "Change the hostname: ${SUDO}hostnamectl set-hostname ${CONF[HOST]}"
   elif [[ -z ${name} || (${name,,}. != "${CONF[HOST]}".* && ${CONF[HOST]}. != "${name,,}".*) ]]; then
     warn_before_install "the hostname is ${name:-not set}, but the bundle is for ${CONF[HOST]}" \
       "No action is needed if this is the right host: the installer identifies hosts by address, not by name."
@@ -78,7 +78,8 @@ check_disk() {
   done
   mapfile -t df_lines < <(exec df --block-size=1K --output=avail -- "${existing_dirs[@]}")
   if ((${#df_lines[@]} != ${#paths[@]} + 1)); then
-    warn_not_checked disk "cannot determine the free disk space" "Check the file systems: df -h ${existing_dirs[*]}"
+    warn_not_checked disk "cannot determine the free disk space" \
+      "Check the file systems: ${SUDO}df -h ${existing_dirs[*]}"
     return 0
   fi
   for index in "${!paths[@]}"; do
@@ -133,8 +134,8 @@ check_selinux() {
   fi
   for dir in "${CONF[DATA_DIR]}" "${CONF[PKI_DIR]}"; do
     if [[ $(stat --format %C -- "${dir}" 2> /dev/null) != *:container_file_t:* ]]; then
-      commands+=$'\n'"semanage fcontext -a -t container_file_t '${dir}(/.*)?'"
-      commands+=" && mkdir -p -m 0700 ${dir} && restorecon -R ${dir}"
+      commands+=$'\n'"${SUDO}semanage fcontext -a -t container_file_t '${dir}(/.*)?'"
+      commands+=" && ${SUDO}mkdir -p -m 0700 ${dir} && ${SUDO}restorecon -R ${dir}"
     fi
   done
   if [[ -n ${commands} ]]; then

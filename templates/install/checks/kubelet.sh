@@ -24,7 +24,7 @@ check_kubelet() {
   elif [[ ${load_state} != @(loaded|masked) ]]; then
     fail_check "kubelet.service does not exist, or systemd cannot load it" "Install the kubelet package."
   elif [[ ${enabled_state} != @(enabled|enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
-    fail_check "kubelet.service is ${enabled_state}, so it would not start at boot" "${ENABLE_KUBELET_HINT}"
+    fail_check "kubelet.service is ${enabled_state}, so it would not start at boot" "$(print_enable_kubelet_hint)"
   elif ((installed_minor != bundle_minor)); then
     warn_check "kubelet is ${version#Kubernetes }, but the bundle was built for ${CONF[KUBERNETES_VERSION]}" \
       "Install kubelet 1.${bundle_minor}."

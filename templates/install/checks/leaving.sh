@@ -102,7 +102,7 @@ check_leaving() {
     for name in ${leaving_names%%" ${CONF[HOST]} "*}; do
       if [[ ${reachable_members} == *" ${name} ("* ]]; then
         fail_check "${name} must leave the cluster before ${CONF[HOST]}, but it is still a member" \
-          "Run this on ${name} first: ${RUN} ${name}.run"
+          "Run this on ${name} first: $(print_bundle_command_of "${name}")"
       fi
     done
   fi

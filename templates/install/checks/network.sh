@@ -45,8 +45,8 @@ check_ports() {
   done
   if [[ ${conflicts} == *'(process 1)'* ]]; then
     fail_check "these ports are in use:${conflicts%;}" \
-      "Process 1 listens for a socket unit. To find it: systemctl list-sockets
-Then run: systemctl disable --now UNIT
+      "Process 1 listens for a socket unit. To find it: ${SUDO}systemctl list-sockets
+Then run: ${SUDO}systemctl disable --now UNIT
 Also stop any other process in that list."
   elif [[ -n ${conflicts} ]]; then
     fail_check "these ports are in use:${conflicts%;}" \

@@ -82,17 +82,18 @@ print_relocated_data_hint() {
   fi
   printf -v abandoned_dir '%s/member.abandoned-%(%Y%m%dT%H%M%SZ)T' "${data_dir}" "${RUN_STARTED_AT}"
   printf 'To keep the current data, run these commands on one host at a time:\n'
-  printf '  systemctl stop kubelet; pkill -x etcd\n'
-  printf '  timeout 20 sh -c "while pkill -0 -x etcd; do sleep 1; done" || pkill -KILL -x etcd\n'
+  printf '  %s\n' "${SUDO}systemctl stop kubelet; ${SUDO}pkill -x etcd"
+  printf '  %stimeout 20 sh -c "while pkill -0 -x etcd; do sleep 1; done" || %spkill -KILL -x etcd\n' \
+    "${SUDO}" "${SUDO}"
   if [[ -e ${ROOT}${data_dir}/member ]]; then
-    printf '  mv -T %s/member %s\n' "${data_dir}" "${abandoned_dir}"
+    printf '  %s\n' "${SUDO}mv -T ${data_dir}/member ${abandoned_dir}"
   else
-    printf '  mkdir -p -m 0700 %s\n' "${data_dir}"
+    printf '  %s\n' "${SUDO}mkdir -p -m 0700 ${data_dir}"
   fi
   # The member record is deleted because a restore gives the member a new ID and may lower its revision.
-  printf '  mv -T %q/member %s/member && rm -f %s/member\n' "${current_dir}" "${data_dir}" "${CONF[STATE_DIR]}"
-  printf '  mv %s %s/etcd.yaml.edited\n' "${POD_MANIFEST}" "${POD_MANIFEST%/*/*}"
-  printf '  %s %s.run\n' "${RUN}" "${CONF[HOST]}"
+  printf '  %smv -T %q/member %s/member && %s\n' "${SUDO}" "${current_dir}" "${data_dir}" \
+    "${SUDO}rm -f ${CONF[STATE_DIR]}/member"
+  printf '  %s\n' "${SUDO}mv ${POD_MANIFEST} ${POD_MANIFEST%/*/*}/etcd.yaml.edited" "$(print_bundle_command)"
   printf 'To discard it, restore a snapshot: bundlegen restore cluster.yaml --snapshot FILE'
 }
 

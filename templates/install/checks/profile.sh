@@ -30,7 +30,8 @@ report_profile() {
     for ((index = 0; index < ${#ACCESS_CHANGES[@]}; index += 3)); do
       path=${ACCESS_CHANGES[index + 2]}
       drifted+=" ${path}"
-      commands+=$'\n'"chown ${ACCESS_CHANGES[index]} ${path} && chmod 0${ACCESS_CHANGES[index + 1]} ${path}"
+      commands+=$'\n'"${SUDO}chown ${ACCESS_CHANGES[index]} ${path}"
+      commands+=" && ${SUDO}chmod 0${ACCESS_CHANGES[index + 1]} ${path}"
     done
     warn_check "these paths do not have the owner or mode that profile: cis requires:${drifted}" \
       "To correct them without a restart, run:${commands}"
@@ -47,7 +48,7 @@ warn_about_etcd_login() {
   entry=$(getent passwd "${ETCD_ACCOUNT}") || return 0
   if [[ ${entry##*:} != */@(nologin|false) ]]; then
     warn_check "the user ${ETCD_ACCOUNT} has a login shell, and profile: cis gives it access to ${CONF[DATA_DIR]}" \
-      "Disable its login: usermod --shell /usr/sbin/nologin ${ETCD_ACCOUNT}"
+      "Disable its login: ${SUDO}usermod --shell /usr/sbin/nologin ${ETCD_ACCOUNT}"
   fi
 }
 
@@ -66,7 +67,7 @@ report_conflicting_kernel_parameters() {
         name=${setting%=*}
         if [[ ${line} == "${name}="* && ${line} != "${setting}" ]]; then
           fail_check "${file} overrides ${setting}, so kubelet and etcd might not start after a reboot" \
-            "Comment out that line: sed -i --follow-symlinks '/${name}[[:space:]]*=/s/^/#/' ${file@Q}"
+            "Comment out that line: ${SUDO}sed -i --follow-symlinks '/${name}[[:space:]]*=/s/^/#/' ${file@Q}"
         fi
       done
     done < "${file}"

@@ -30,7 +30,7 @@ print_steps_before_upgrade() {
     version=${MEMBER_VERSIONS[${name}]-${ETCD_CLUSTER_VERSION}}
     if [[ $(get_etcd_minor "${version}") != "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]; then
       printf -- '- Roll back %s, which is already upgraded. On that host, run: %s\n' \
-        "${name}" "${RUN} ${name}.run -- rollback"
+        "${name}" "$(print_bundle_command_of "${name}" rollback)"
     fi
   done
   printf -- '- On the workstation, withdraw this upgrade: %s\n' "$(print_withdraw_command)"
@@ -91,7 +91,7 @@ print_steps_to_drop_change() {
 print_cancel_downgrade_hint() {
   local name=$1
   printf 'Cancel it, which loses no writes. Run this on %s: %s\n' \
-    "${name}" '/usr/local/sbin/bundlegen-etcdctl downgrade cancel'
+    "${name}" "${SUDO}/usr/local/sbin/bundlegen-etcdctl downgrade cancel"
   printf 'To go back later, start the rollback plan of the upgrade again once every member is healthy.'
 }
 

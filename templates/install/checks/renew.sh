@@ -34,7 +34,7 @@ check_configuration() {
   outdated_files=$(list_outdated_configuration)
   if [[ -n ${outdated_files} && -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
     hint="Run the bundle from that change first. If you cannot, renew only the keys and certificates:"
-    hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore configuration"
+    hint+=" $(print_bundle_command --ignore configuration)"
     fail_check \
       "this host skipped change ${INCLUDED_SKIPPED_CHANGE}, and renew will not update these files:${outdated_files}" \
       "${hint}"

@@ -25,7 +25,8 @@ report_disk_space() {
   mapfile -t df_lines < <(df --block-size=1K --output=size,avail,itotal,iavail -- "${existing_dirs[@]}" 2> /dev/null)
   # The first line is a header.
   if ((${#df_lines[@]} != ${#paths[@]} + 1)); then
-    warn_not_checked disk "cannot determine the free disk space" "Check the file systems: df -h ${existing_dirs[*]}"
+    warn_not_checked disk "cannot determine the free disk space" \
+      "Check the file systems: ${SUDO}df -h ${existing_dirs[*]}"
     return 0
   fi
   parse_number used_kib "$(database_kib)" || true
@@ -44,7 +45,7 @@ report_disk_space() {
     fi
     problem="only $((free_kib / 1024)) MiB is free for ${paths[index]}"
     hint="Free up space or enlarge the file system. Never delete files in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
-    hint+=$'\n'"To find large files: du -axh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
+    hint+=$'\n'"To find large files: ${SUDO}du -axh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
       PROBLEM_CODE=disk-full fail_check \
         "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
@@ -53,7 +54,7 @@ report_disk_space() {
         "${problem}, which systemd and the container runtime need to start anything" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
       hint="Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
-      hint+=$'\n'"To find them: du --inodes -x \$(stat -c %m ${paths[index]}) | sort -n | tail"
+      hint+=$'\n'"To find them: ${SUDO}du --inodes -x \$(stat -c %m ${paths[index]}) | sort -n | tail"
       warn_about_next_start "only ${free_inodes} inodes are free for ${paths[index]}" "${hint}"
     elif ((free_kib < SYSTEM_RESERVE_KIB)); then
       warn_about_next_start "${problem}, so kubelet may be unable to restart etcd" "${hint}"
@@ -135,7 +136,7 @@ report_duplicate_manifests() {
   done
   if [[ -n ${duplicates} ]]; then
     fail_check "kubelet may start etcd from these files instead of ${POD_MANIFEST}:${duplicates}" \
-      "Move them out of the manifest directory, on one host at a time: mv --backup=numbered${duplicates} /root/"
+      "Move them out of the manifest directory, on one host at a time: ${SUDO}mv --backup=numbered${duplicates} /root/"
   fi
   pass_check_by_default leftovers "no other manifest defines the etcd Pod"
 }
@@ -144,7 +145,7 @@ report_duplicate_manifests() {
 print_failed_disk_hint() {
   printf 'Check the mount options (findmnt -T %s) and the attributes of all files (lsattr -aR %s).\n' \
     "${CONF[DATA_DIR]}" "${CONF[DATA_DIR]}"
-  printf 'An I/O error can make a file system read-only. To look for one: journalctl -k -p err -n 50\n'
+  printf 'An I/O error can make a file system read-only. To look for one: %s\n' "${SUDO}journalctl -k -p err -n 50"
   printf 'After such an error, stop kubelet, and repair the file system. If the disk has failed, copy'
   printf ' %s to a new disk with cp -a, as far as it can be read, and mount that disk in its place.' "${CONF[DATA_DIR]}"
 }
@@ -170,7 +171,7 @@ report_data_dir() {
   for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do
     if has_missing_mount "${directory}"; then
       warn_about_next_start "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
-        "If that disk holds this member's data, mount it: mount ${MISSING_MOUNT}
+        "If that disk holds this member's data, mount it: ${SUDO}mount ${MISSING_MOUNT}
 Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a reboot."
       return 0
     elif [[ -d ${directory} && ! -w ${directory} ]]; then

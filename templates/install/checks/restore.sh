@@ -58,7 +58,7 @@ print_stop_hints() {
     [[ ${running_members} == *"(${MEMBER_ADDRESS[${member}]})"* ]] || continue
     running_members=${running_members//"(${MEMBER_ADDRESS[${member}]})"/}
     if [[ " ${MEMBERS[*]} " == *" ${member} "* ]]; then
-      printf 'On %s, run: %s %s.run -- stop\n' "${member}" "${RUN}" "${member}"
+      printf 'On %s, run: %s\n' "${member}" "$(print_bundle_command_of "${member}" stop)"
     else
       printf 'On %s, which has no bundle in this change, run: %s uninstall --no-etcd\n' \
         "$(format_member "${member}")" "${INSTALLED_COMMAND}"

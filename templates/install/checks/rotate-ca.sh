@@ -52,10 +52,10 @@ check_chains() {
   done
   if [[ -n ${unready_members} ]]; then
     hint="Install change ${CONF[REQUIRED_CHANGE]} on those hosts first."
-    hint+=" If it is installed, run: ${CONF[HEALTH_COMMAND]}"
+    hint+=" If it is installed, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
     if [[ ${CONF[CA_ROUND]} == renewal ]]; then
       hint+=$'\n'"If their certificates have expired, run this on every member, with downtime:"
-      hint+=" ${RUN} ${CONF[HOST]}.run -- --accept-downtime"
+      hint+=" $(print_bundle_command --accept-downtime)"
     fi
     fail_check "not all members use certificates from the new CA yet:${unready_members%;}" "${hint}"
   fi
@@ -75,7 +75,7 @@ check_control_planes() {
   fi
   if [[ ${PLANES_READY} != yes ]]; then
     hint="Complete the first round of the rotation on every control plane, as described in the CHANGE.md of that"
-    hint+=" round. Then confirm by running: ${RUN} ${CONF[HOST]}.run -- --control-planes-ready"
+    hint+=" round. Then confirm by running: $(print_bundle_command --control-planes-ready)"
     fail_check \
       "this member will stop trusting the old CA; first confirm that the control planes have new certificates" \
       "${hint}"
@@ -88,7 +88,7 @@ check_downtime() {
   local hint
   if [[ ${DOWNTIME} != yes ]]; then
     hint="If the CA key is compromised and you cannot wait for a two-round rotation, run:"
-    hint+=" ${RUN} ${CONF[HOST]}.run -- --accept-downtime"
+    hint+=" $(print_bundle_command --accept-downtime)"
     fail_check "THE CLUSTER WILL BE UNAVAILABLE DURING THIS CHANGE, and you have not accepted the downtime" "${hint}"
   fi
   pass_check_by_default downtime "--accept-downtime allows the cluster to be unavailable during this change"

@@ -16,7 +16,7 @@ check_snapshot() {
     pass_check_by_default snapshot "this member has already been restored from the snapshot"
   elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
     fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \
-      "Give every member the same file: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
+      "Give every member the same file: $(print_bundle_command --snapshot FILE)"
   elif is_snapshot_undecided; then
     record_not_checked snapshot "the snapshot is needed only when the bundle runs" "To check one, add --snapshot FILE."
   elif [[ ${VERB} == install ]] && find_likely_snapshot; then
@@ -102,7 +102,7 @@ verify_snapshot() {
   fi
   mismatches=${mismatches:+; these files do not match:${mismatches}}
   fail_check "cannot find the snapshot (SHA-256 ${SNAPSHOT_CHECKSUM})${mismatches}" \
-    "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
+    "Put it next to the bundle with a name that ends in .db, or run: $(print_bundle_command --snapshot FILE)"
 }
 
 # Prints why the bundle's etcd cannot run on a snapshot, as far as a few of its pages show.

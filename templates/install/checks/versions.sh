@@ -65,7 +65,7 @@ check_versions() {
   collect_member_versions unknown_members
   if [[ -n ${unknown_members} || -z ${ETCD_CLUSTER_VERSION} ]]; then
     fail_check "the cluster is unavailable, or these members do not report their version:${unknown_members:- all}" \
-      "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
+      "To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
     return 0
   fi
 
@@ -116,7 +116,7 @@ check_alarms() {
     fi
   done
   if ! has_no_alarm "${address}"; then
-    hint="Resolve the alarm first. For details, run: ${CONF[HEALTH_COMMAND]}"
+    hint="Resolve the alarm first. For details, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
     if [[ ${ALARM} == NOSPACE ]]; then
       hint+=$'\n'"To increase the quota before the upgrade:"$'\n'
       hint+=$(print_steps_before_upgrade 'increase quota-backend-bytes in etcd.extraArgs')

@@ -26,7 +26,7 @@ set_kernel_parameters() {
     { read -r current_value < "${proc_file}"; } 2> /dev/null || continue
     if [[ ${current_value} != "${setting#*=}" ]]; then
       if ! printf '%s\n' "${setting#*=}" > "${proc_file}"; then
-        fail "cannot set the kernel parameter ${name}" "Set it, then run this bundle again: sysctl -w ${setting}"
+        fail "cannot set the kernel parameter ${name}" "Set it, then run this bundle again: ${SUDO}sysctl -w ${setting}"
       fi
       log_routine_effect "set the kernel parameter ${setting}"
     fi

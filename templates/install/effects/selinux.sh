@@ -35,5 +35,5 @@ label_selinux_tree() {
     return 0
   fi
   warn "this system uses SELinux, but the installed files could not be labeled: ${output%%$'\n'*}" \
-    "To relabel all files at the first boot, run: touch ${tree}/.autorelabel"
+    "To relabel all files at the first boot, run: ${SUDO}touch ${tree}/.autorelabel"
 }

@@ -53,7 +53,7 @@ print_etcdctl_command() {
   fi
   # Another host may have been installed by a release without bundlegen-etcdctl, so use the binary in etcd's container.
   # It is in /usr/local/bin, which sudo may have removed from PATH.
-  printf 'env PATH=/usr/local/bin:/usr/bin:/bin '
+  printf '%senv PATH=/usr/local/bin:/usr/bin:/bin ' "${SUDO}"
   format_host_port "${address}" "${CONF[CLIENT_PORT]}" endpoint
   printf '%s' "nsenter --mount --target \"\$(pgrep -xo etcd)\" etcdctl '--endpoints=https://${endpoint}'"
   printf ' %s' "--cacert=${pki_dir}/ca.crt" "--cert=${pki_dir}/server.crt" "--key=${pki_dir}/server.key" "$@"

@@ -151,12 +151,13 @@ print_firewall_hint() {
     for zone in $(list_member_zones); do
       commands+="firewall-cmd --permanent --zone=${zone} --add-port=${client}/tcp --add-port=${peer}/tcp && "
     done
+    commands=${commands:-"firewall-cmd --permanent --add-port=${client}/tcp --add-port=${peer}/tcp && "}
     printf '\nTo admit every source in the zone that the members reach, run: %s' \
-      "${commands:-"firewall-cmd --permanent --add-port=${client}/tcp --add-port=${peer}/tcp && "}firewall-cmd --reload"
+      "$(print_as_root "${commands}firewall-cmd --reload")"
   elif [[ ${firewall} == ufw ]]; then
-    printf '\nTo admit every source in ufw, run: ufw allow %s,%s/tcp' "${client}" "${peer}"
+    printf '\nTo admit every source in ufw, run: %s' "${SUDO}ufw allow ${client},${peer}/tcp"
     if [[ $(print_firewall_rules ufw) == *@(deny|reject)' (outgoing)'* ]]; then
-      printf '\nufw also blocks outgoing connections, so run: ufw allow out %s,%s/tcp' "${client}" "${peer}"
+      printf '\nufw also blocks outgoing connections, so run: %s' "${SUDO}ufw allow out ${client},${peer}/tcp"
     fi
   fi
 }

@@ -66,8 +66,11 @@ get_kubelet_restart_count() {
   parse_number "${_count_result}" "${_text}"
 }
 
-readonly ENABLE_KUBELET_HINT='Enable kubelet: systemctl unmask kubelet.service; systemctl enable kubelet.service
-If the unit file has no [Install] section, first add one that contains WantedBy=multi-user.target.'
+# Prints how to make kubelet start at boot.
+print_enable_kubelet_hint() {
+  printf 'Enable kubelet: %s\n' "$(print_as_root 'systemctl unmask kubelet.service; systemctl enable kubelet.service')"
+  printf 'If the unit file has no [Install] section, first add one that contains WantedBy=multi-user.target.'
+}
 
 # Tests whether systemd starts kubelet with the bundle's configuration file.
 is_kubelet_using_bundle_config() {

@@ -104,6 +104,6 @@ has_profile_drift() {
 
 # Prints the commands that create the etcd group and user.
 print_etcd_account_hint() {
-  printf 'Create the account: groupadd --force --system %s; useradd %s %s' \
-    "${ETCD_ACCOUNT}" "${USERADD_OPTIONS[*]}" "${ETCD_ACCOUNT}"
+  printf 'Create the account: %s; %s' "${SUDO}groupadd --force --system ${ETCD_ACCOUNT}" \
+    "${SUDO}useradd ${USERADD_OPTIONS[*]} ${ETCD_ACCOUNT}"
 }

@@ -72,7 +72,7 @@ require_bakeable_system() {
   fi
   unit_path=$(find_unit_file kubelet.service) || return 0
   if [[ $(readlink -m -- "${ROOT}${unit_path}") == /dev/null ]]; then
-    refuse "kubelet is masked on this system" "Unmask it: rm ${ROOT%/.}${unit_path}"
+    refuse "kubelet is masked on this system" "Unmask it: ${SUDO}rm ${ROOT%/.}${unit_path}"
   fi
 }
 
@@ -111,7 +111,7 @@ begin_bake_transaction() {
     read -r verb digest _ <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin)"
     if [[ ${verb} != bake ]]; then
       refuse "an earlier ${verb} was interrupted on this system" \
-        "Finish it first, or roll it back: ${RUN} ${CONF[HOST]}.run -- rollback"
+        "Finish it first, or roll it back: $(print_bundle_command rollback)"
     fi
     if [[ ${digest} != "${PAYLOAD_DIGEST}" ]]; then
       log_info "Another bundle was interrupted while preparing this image. Rolling it back first."
@@ -183,7 +183,7 @@ require_container_images() {
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     if [[ -z ${ITEM_PIECE[${archive}]-} ]]; then
       die "${EXIT_USAGE}" "cannot copy container images from an unpacked bundle; nothing was changed" \
-        "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake" \
+        "Run the bundle file instead: $(RUN='sh' print_bundle_command_of "${CONF[HOST]:-base}" bake)" \
         "If the change is signed, first verify the file as its CHANGE.md shows."
     fi
   done

@@ -26,8 +26,8 @@ print_firstboot_retry_hint() {
   for state_dir in "${HOST_STATE_ROOT}"/*; do
     if has_journal_entry "${state_dir}/transaction" begin; then
       printf 'An install was interrupted here. To finish it, provide its bundle again and run: %s\n' \
-        'systemctl start bundlegen-firstboot'
-      printf 'To roll it back instead, run: bash %s/bundle/install.sh rollback' "${state_dir}"
+        "${SUDO}systemctl start bundlegen-firstboot"
+      printf 'To roll it back instead, run: %s' "${SUDO}bash ${state_dir}/bundle/install.sh rollback"
       return 0
     fi
   done

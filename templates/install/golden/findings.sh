@@ -2,7 +2,7 @@
 # Helpers for the hygiene checks: finding files, reporting them, and applying the --allow exceptions.
 
 readonly MAX_LISTED_FILES=10
-readonly SCAN_REMEDY='Mount the image at /mnt on another machine, and run there: sh base.run -- hygiene --root /mnt'
+readonly SCAN_REMEDY='Mount the image at /mnt on another machine, and run: sudo sh base.run -- hygiene --root /mnt'
 
 declare -gA USED_EXCEPTIONS=() # The keys are the --allow paths that matched a finding.
 EXISTING_PATHS=()              # The result of find_existing_paths.

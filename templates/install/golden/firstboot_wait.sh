@@ -30,7 +30,7 @@ prepare_install_attempt() {
   if has_hidden_runtime_store; then
     log_info "Restarting containerd, because its store was replaced or mounted over after it started ..."
     if ! restart_containerd_at_firstboot || ! wait_for_runtime; then
-      log_error "containerd did not start" "Check its log: journalctl -u containerd -n 50"
+      log_error "containerd did not start" "Check its log: ${SUDO}journalctl -u containerd -n 50"
       return "${EXIT_PREFLIGHT}"
     fi
   fi

@@ -9,7 +9,7 @@ hygiene_machine_id() {
   if has_any_path '/usr/lib/systemd/systemd' '/lib/systemd/systemd' \
     && ! resolve_path_in_image /etc/machine-id > /dev/null; then
     record_verdict machine-id failed "/etc/machine-id is missing, so a clone may start without a machine ID" \
-      "Leave an empty file: rm -f ${ROOT%/.}/etc/machine-id; touch ${ROOT%/.}/etc/machine-id"
+      "Leave an empty file: ${SUDO}rm -f ${ROOT%/.}/etc/machine-id; ${SUDO}touch ${ROOT%/.}/etc/machine-id"
     return 0
   fi
   for path in /etc/machine-id /var/lib/dbus/machine-id; do
@@ -22,7 +22,8 @@ hygiene_machine_id() {
     fi
   done
   report_file_findings machine-id "every machine would have the same machine-id" \
-    "Clear it: truncate -s 0 ${ROOT%/.}/etc/machine-id; rm -f ${ROOT%/.}/var/lib/dbus/machine-id" "${id_files[@]}"
+    "Clear it: ${SUDO}truncate -s 0 ${ROOT%/.}/etc/machine-id; ${SUDO}rm -f ${ROOT%/.}/var/lib/dbus/machine-id" \
+    "${id_files[@]}"
 }
 
 # Checks that the image authorizes no SSH keys. Machines should get those from cloud-init or their provisioner.
@@ -57,7 +58,7 @@ hygiene_identities() {
     identity_files+=("${path}")
   done
   local hint="Remove them. Each machine generates its own."$'\n'
-  hint+="For iSCSI on Debian, run: echo GenerateName=yes > ${ROOT%/.}/etc/iscsi/initiatorname.iscsi"
+  hint+="For iSCSI on Debian, run: $(print_as_root "echo GenerateName=yes > ${ROOT%/.}/etc/iscsi/initiatorname.iscsi")"
   report_file_findings identities "these files must be unique to each machine" "${hint}" "${identity_files[@]}"
 }
 
@@ -65,5 +66,5 @@ hygiene_identities() {
 hygiene_cloud_init() {
   find_existing_paths '/var/lib/cloud/instance' '/var/lib/cloud/instances/*' '/var/lib/cloud/data/instance-id'
   report_file_findings cloud-init "cloud-init would treat every machine as already set up" \
-    "Run this in the image: cloud-init clean --logs" "${EXISTING_PATHS[@]}"
+    "Run this in the image: ${SUDO}cloud-init clean --logs" "${EXISTING_PATHS[@]}"
 }

@@ -39,7 +39,8 @@ hygiene_ssh_host_keys() {
   find_existing_paths '/etc/ssh/ssh_host_*_key'
   if ((${#EXISTING_PATHS[@]} > 0)) || ! has_any_program sshd; then
     report_file_findings ssh-host-keys "every machine would have the same SSH host keys" \
-      "Each clone generates its own. Run this as the last build step: rm ${ROOT%/.}/etc/ssh/ssh_host_*" \
+      "Each clone generates its own.
+Run this as the last build step: $(print_as_root "rm ${ROOT%/.}/etc/ssh/ssh_host_*")" \
       "${EXISTING_PATHS[@]}"
   elif ! can_generate_ssh_host_keys; then
     record_verdict ssh-host-keys failed "${problem}, because nothing is certain to generate its host keys" \

@@ -84,7 +84,7 @@ report_cluster_consistency() {
   fi
   if ((${#members_by_leader[@]} > 1)); then
     record_verdict one-leader failed "the members follow different leaders:$(format_member_groups members_by_leader)" \
-      "Check for a network partition, then run: ${CONF[HEALTH_COMMAND]} --cluster"
+      "Check for a network partition, then run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
   fi
   pass_check_by_default one-leader "all responding members follow the same leader"
   if ((${#members_by_cluster[@]} > 1)); then
@@ -142,7 +142,7 @@ report_data_hashes() {
 # Does the work of report_data_hashes without a scan. Call fetch_member_statuses first.
 report_compaction_hashes() {
   local problem remedy='Try again after two compactions, which Kubernetes requests every five minutes.'
-  remedy+=" To compare now, which holds all writes briefly, run: ${CONF[HEALTH_COMMAND]} --full-hash"
+  remedy+=" To compare now, which holds all writes briefly, run: ${SUDO}${CONF[HEALTH_COMMAND]} --full-hash"
   compare_revisions
   read_compaction_hashes
   if problem=$(describe_data_difference); then

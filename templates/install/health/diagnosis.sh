@@ -5,12 +5,12 @@
 # Call probe_cluster_health first.
 # Globals: HEALTH_REASON (extended with etcd's fatal error)
 report_diagnosis() {
-  local error runtime_error fix_hint='Fix that error, then run: systemctl restart kubelet'
+  local error runtime_error fix_hint="Fix that error, then run: ${SUDO}systemctl restart kubelet"
   if [[ ${HEALTH_LEVEL} == @(down|outage) ]] && has_outdated_certificate_mount; then
     record_verdict diagnosis failed "the running etcd does not see the current ${CONF[PKI_DIR]}/etcd" \
       "The directory may have been replaced. Stop etcd: $(print_verb_command stop --local)
 If that refuses, and the other members have the same problem, add --accept-downtime.
-Then run: systemctl start kubelet"
+Then run: ${SUDO}systemctl start kubelet"
     return 0
   fi
   if [[ ${HEALTH_LEVEL} == @(outage|waiting) ]] && error=$(find_peer_connection_error); then
@@ -31,7 +31,8 @@ Then run: systemctl start kubelet"
       error+="; the container runtime has logged: ${runtime_error}"
     fi
     if [[ ${error} == *'kubelet server cert'* && -e /var/lib/kubelet/pki/kubelet.key ]]; then
-      fix_hint='Move /var/lib/kubelet/pki aside, so that kubelet re-creates it. Then run: systemctl restart kubelet'
+      fix_hint='Move /var/lib/kubelet/pki aside, so that kubelet re-creates it.'
+      fix_hint+=" Then run: ${SUDO}systemctl restart kubelet"
     else
       fix_hint+=$'\n'$(print_drop_in_hint kubelet)
     fi
@@ -62,8 +63,8 @@ report_silent_failure() {
   elif error=$(find_message_before_repeated_exits); then
     record_verdict diagnosis failed "etcd has exited several times without a fatal error; it last logged: ${error}" \
       "Something may be killing it, such as a watchdog, a timer, a lack of memory or, if it is slow, a kubelet probe.
-To look for it: journalctl -n 200; systemctl list-timers; ps -ef
-Stop it, then run: systemctl restart kubelet"
+To look for it: ${SUDO}journalctl -n 200; systemctl list-timers; ps -ef
+Stop it, then run: ${SUDO}systemctl restart kubelet"
   fi
 }
 
@@ -75,12 +76,12 @@ print_pod_start_remedy() {
   if [[ -n ${image} && ${error} == *"${image}"* ]]; then
     printf 'The container runtime needs the sandbox image %s.\n' "${image}"
     print_other_sandbox_image_hint "${image}"
-    printf 'To import it, run: %s\nThen run: systemctl restart kubelet' "$(import_command)"
+    printf 'To import it, run: %s\nThen run: %s' "$(import_command)" "${SUDO}systemctl restart kubelet"
   elif [[ ${error} == *'not admitted'* ]]; then
     printf 'Free that resource, for example by moving other Pods out of %s.\n' "${POD_MANIFEST%/*}"
-    printf 'Then run: systemctl restart kubelet'
+    printf 'Then run: %s' "${SUDO}systemctl restart kubelet"
   else
-    printf 'Fix that error, then run: systemctl restart kubelet\n'
+    printf 'Fix that error, then run: %s\n' "${SUDO}systemctl restart kubelet"
     print_drop_in_hint "$(print_runtime_unit)"
   fi
 }
@@ -124,7 +125,7 @@ report_crash() {
 # Arguments: the class of the error.
 # Returns: 1 if no remedy is known.
 print_crash_remedy() {
-  local restart='Then restart etcd without waiting for the back-off: systemctl restart kubelet'
+  local restart="Then restart etcd without waiting for the back-off: ${SUDO}systemctl restart kubelet"
   case $1 in
     full-disk)
       printf 'Free up space or inodes on that file system, but do not delete anything in %s/member.\n%s' \
@@ -151,8 +152,8 @@ print_crash_remedy() {
       printf 'host, because its running shims keep the old value.\n%s' "${restart}"
       ;;
     port | lock)
-      printf 'Find and stop any other process that uses an etcd port or locks the data: ss -ltnp; lslocks\n%s' \
-        "${restart}"
+      printf 'Find and stop any other process that uses an etcd port or locks the data: %s\n%s' \
+        "${SUDO}ss -ltnp; ${SUDO}lslocks" "${restart}"
       ;;
     address)
       if has_address "${CONF[ADDRESS]}"; then

@@ -53,7 +53,8 @@ report_reachability() {
 # Prints how to find the network faults that leave a port open. A wrong MTU, for example, lets connections and
 # heartbeats through, but stops the replication of data.
 print_network_hint() {
-  printf 'Look for a firewall rule that drops or redirects the connections: nft list ruleset; iptables-save\n'
+  printf 'Look for a firewall rule that drops or redirects the connections: %s\n' \
+    "${SUDO}nft list ruleset; ${SUDO}iptables-save"
   printf 'Check that no two hosts have the same address, and that all hosts, and the switches and tunnels between '
   printf 'them, allow the MTU that this command shows: ip address'
 }
@@ -62,7 +63,7 @@ print_network_hint() {
 print_timeout_hint() {
   printf '%s\n' "$(print_network_hint)"
   printf 'If the network is intact, look on every member for a stalled disk or a lack of CPU time: '
-  printf 'journalctl -k -n 50; vmstat 1 5'
+  printf '%s' "${SUDO}journalctl -k -n 50; vmstat 1 5"
 }
 
 # Prints the hexadecimal IDs of the members that send Raft messages to a healthy member, separated by spaces.

@@ -3,7 +3,7 @@
 
 # Records "boot" problems for the mounts that the next boot would make differently.
 report_configured_mounts() {
-  local file device mount_point options reload='Then run: systemctl daemon-reload'
+  local file device mount_point options reload="Then run: ${SUDO}systemctl daemon-reload"
   local -a writable=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}")
   local -a executable=("${CONF[KUBELET_BINARY]}" "${CONF[HEALTH_COMMAND]}" "$(image_store_dir)")
   while read -r file device mount_point options; do
@@ -50,7 +50,7 @@ report_new_mount_restriction() {
     read -r target current_options < <(get_mount_info "${path}" TARGET,OPTIONS) || continue
     if [[ ${target} == "${mount_point}" ]] && ! has_mount_restriction "${current_options}" "${restriction}"; then
       warn_about_next_start "${mount_point} holds ${path}, but would be mounted ${restriction} after a reboot" \
-        "Remove that option from ${file}. Then run: systemctl daemon-reload"
+        "Remove that option from ${file}. Then run: ${SUDO}systemctl daemon-reload"
       return 0
     fi
   done
@@ -68,7 +68,7 @@ report_reboot_readiness() {
   report_unit_problems "$(print_runtime_unit)"
   if ! has_check_problem units && is_kubelet_active && has_untried_unit_files kubelet.service; then
     fail_check "the files of kubelet.service have changed since it started, so its next start is unproven" \
-      "Try it while etcd keeps running, and then check again: systemctl restart kubelet"
+      "Try it while etcd keeps running, and then check again: ${SUDO}systemctl restart kubelet"
   fi
   pass_check_by_default units "the binaries of kubelet and the container runtime run"
   report_stop_for_reboot
@@ -80,7 +80,7 @@ report_unit_problems() {
   local unit=$1 binary version
   if has_unloaded_unit_files "${unit}"; then
     fail_check "the files of ${unit} have changed on disk, so the next start cannot be judged" \
-      "Load them, and then check again: systemctl daemon-reload"
+      "Load them, and then check again: ${SUDO}systemctl daemon-reload"
   elif [[ $(systemctl show -p ExecStart "${unit}" 2> /dev/null || true) =~ argv\[\]=(/[^ ]+) ]]; then
     binary=${BASH_REMATCH[1]}
     capture_first_line version run_with_time_limit "${VERSION_TIME_LIMIT}" "${binary}" --version
@@ -88,7 +88,8 @@ report_unit_problems() {
       fail_check "${unit} would not start, because ${binary} does not run" "To see the error, run: ${binary} --version"
     fi
   else
-    record_not_checked units "systemd does not report the command of ${unit}" "Check the unit: systemctl cat ${unit}"
+    record_not_checked units "systemd does not report the command of ${unit}" \
+      "Check the unit: ${SUDO}systemctl cat ${unit}"
   fi
 }
 

@@ -11,14 +11,14 @@ report_kubelet() {
     version=unknown
   fi
   if [[ ${state} != active ]]; then
-    record_verdict kubelet failed "kubelet is ${state}" "Check its log: journalctl -u kubelet -n 50"
+    record_verdict kubelet failed "kubelet is ${state}" "Check its log: ${SUDO}journalctl -u kubelet -n 50"
   elif ! is_kubelet_using_bundle_config; then
     record_verdict kubelet failed "kubelet is not using ${CONF[KUBELET_CONFIG]}" \
-      "The drop-in from bundlegen may be missing or overridden. To check: systemctl cat kubelet"
+      "The drop-in from bundlegen may be missing or overridden. To check: ${SUDO}systemctl cat kubelet"
   elif ! is_kubelet_enabled_at_boot; then
     record_verdict kubelet "${NEXT_START_VERDICT}" \
       "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
-      "${ENABLE_KUBELET_HINT}"
+      "$(print_enable_kubelet_hint)"
   elif [[ -z ${version} ]]; then
     record_verdict kubelet "${NEXT_START_VERDICT}" \
       "${CONF[KUBELET_BINARY]} is missing or does not run, so kubelet could not restart" \
@@ -29,19 +29,19 @@ report_kubelet() {
 
 # Records the "container" verdict: whether this member's etcd process is running.
 report_etcd_process() {
-  local run_command="${RUN} ${CONF[HOST]}.run"
   find_etcd_processes
   if ((${#ETCD_PIDS[@]} > 0)); then
     record_verdict container ok "etcd is running (process ${ETCD_PIDS[*]})"
   elif is_stopped_for_restore; then
     record_verdict container failed "etcd was stopped on this host for a restore" \
-      "When all members are stopped, run: ${run_command}"$'\n'"To cancel the restore, run: ${run_command} -- rollback"
+      "When all members are stopped, run: $(print_bundle_command)
+To cancel the restore, run: $(print_bundle_command rollback)"
   elif read_rejoin_state && [[ ! -e ${POD_MANIFEST} ]]; then
     record_verdict container failed "etcd is not running, because a rejoin is in progress or was interrupted" \
       "Starting kubelet does not help. Unless the rejoin is still running, finish it: $(print_verb_command rejoin)"
   else
     record_verdict container failed "no etcd is running with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
-      "Check the Pod logs in ${POD_LOGS} and the kubelet log: journalctl -u kubelet -n 50"
+      "Check the Pod logs in ${POD_LOGS} and the kubelet log: ${SUDO}journalctl -u kubelet -n 50"
   fi
 }
 
@@ -98,7 +98,7 @@ report_member_list() {
       "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"$'\n'"$(print_diagnose_hint Otherwise)"
   elif [[ ${MEMBER_ROLE_BY_ID[${local_id}]} == learner ]]; then
     record_verdict member-list failed "this member is still a learner and cannot vote" \
-      "To promote it, run its bundle again: ${RUN} ${CONF[HOST]}.run"
+      "To promote it, run its bundle again: $(print_bundle_command)"
   elif ! compare_member_list "${MEMBERS[@]}" && ((${#EXTRA_MEMBERS[@]} > 0)); then
     # A member without a name has never started, but it still counts toward the quorum.
     if [[ -z ${MEMBER_NAME_BY_ID[${EXTRA_MEMBERS[0]}]-} ]]; then
@@ -111,7 +111,7 @@ report_member_list() {
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
     record_verdict member-list warning "etcd does not list the peer URL of: ${MISSING_MEMBERS[*]}" \
       "If a member is new, run its bundle. If it was removed, run the newest bundle on this host.
-Otherwise, run this on its host: ${CONF[HEALTH_COMMAND]}"
+Otherwise, run this on its host: ${SUDO}${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default member-list "etcd lists the expected members"
 }

@@ -42,7 +42,7 @@ compare_started_member() {
     return 0
   elif uncompared=$(describe_uncompared_members) || ((${#COMPARED_MEMBERS[@]} < 2)); then
     warn "the members' data was not fully compared: ${uncompared:-fewer than two report their revision}" \
-      "Before you start the API servers, run: ${CONF[HEALTH_COMMAND]} --cluster"
+      "Before you start the API servers, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
   else
     log_info "  these members have the same data: ${COMPARED_MEMBERS[*]}"
   fi

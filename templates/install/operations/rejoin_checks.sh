@@ -41,7 +41,7 @@ require_rejoinable_host() {
       "If it is a link, mount the file system that it points to. Otherwise, move it elsewhere."
   elif [[ -d ${CONF[DATA_DIR]} && ! -w ${CONF[DATA_DIR]} ]]; then
     refuse "${CONF[DATA_DIR]} is not writable" \
-      "Check its attributes (lsattr -d), and the kernel log for a failed disk: journalctl -k -p err -n 50"
+      "Check its attributes (lsattr -d), and the kernel log for a failed disk: ${SUDO}journalctl -k -p err -n 50"
   fi
   for dir in "${CONF[DATA_DIR]}"/member{,/snap} "${LOCAL_WAL_DIR}"; do
     if is_mounted "${dir}"; then

@@ -121,7 +121,7 @@ would_end_quorum() {
 warn_if_quorum_will_be_lost() {
   if would_end_quorum "$@"; then
     warn "without this member, the cluster has no quorum and cannot accept writes" \
-      "To bring this member back, run its bundle again: ${RUN} ${CONF[HOST]}.run"
+      "To bring this member back, run its bundle again: $(print_bundle_command)"
   fi
 }
 
@@ -133,7 +133,7 @@ require_quorum_after_pending_rollback() {
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]] && would_end_quorum "${PENDING_JOURNALS[@]}"; then
     refuse "an earlier ${PENDING_VERB} is unfinished, and finishing it would stop a member that the quorum needs" \
       "Start or repair any other member that is down, and then run this command again." \
-      "To accept the downtime instead, first run: ${RUN} ${CONF[HOST]}.run -- ${PENDING_VERB}"
+      "To accept the downtime instead, first run: $(print_bundle_command "${PENDING_VERB}")"
   elif [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]]; then
     prepare_rollback_wait "${PENDING_JOURNALS[@]}"
     require_safe_stop_for_rollback "${PENDING_JOURNALS[@]}"
@@ -213,7 +213,7 @@ require_matching_installation() {
   fi
   if is_copy_of_running_member; then
     die "${EXIT_WRONG_HOST}" "this machine is a copy of ${CONF[HOST]}, which is running at ${CONF[ADDRESS]}" \
-      "Nothing was changed. To clear this machine for another use, run: ${RUN} ${CONF[HOST]}.run -- uninstall --local"
+      "Nothing was changed. To clear this machine for another use, run: $(print_bundle_command uninstall --local)"
   fi
   if is_same_member_installed && is_same_cluster_lineage; then
     return 0

@@ -132,7 +132,7 @@ can_roll_back_with_quorum() {
 # A restore, or an upgrade that cannot be reversed, is left in place so that the next run can resume it.
 # Globals: TRANSACTION_STATE
 roll_back_failed_install() {
-  local reason='' cause="First error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
+  local reason='' cause="First error: ${FIRST_ERROR:-interrupted}"
   if [[ ${CONF[OPERATION]} == restore && ${VERB} != prepare ]] && ! is_moving_in; then
     reason='the bundle of a restore never rolls back by itself'
     stop_uncompared_member || true
@@ -141,7 +141,7 @@ roll_back_failed_install() {
     TRANSACTION_STATE=none
     write_receipt "${EXIT_FAILED}" not-undone
     log_error "the install failed and was not rolled back: ${reason}" "${cause}" \
-      "To resume the install, run this bundle again: ${run_command}"
+      "To resume the install, run this bundle again: $(print_bundle_command)"
     return 0
   fi
   log_info "Rolling back the changes made by this run ..."
@@ -149,7 +149,7 @@ roll_back_failed_install() {
   write_journal "${JOURNAL_DIR}" undo || true
   if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
     log_error "THE INSTALL FAILED, AND THE ROLLBACK IS INCOMPLETE" "${cause}" \
-      "Fix the errors above, then run: ${run_command} -- rollback"
+      "Fix the errors above, then run: $(print_bundle_command rollback)"
     write_receipt "${EXIT_FAILED}" rollback-incomplete
     return 0
   fi
@@ -159,7 +159,7 @@ roll_back_failed_install() {
   remove_empty_state
   if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
     log_error "the install failed and was rolled back, BUT ETCD IS NOT SERVING" "${cause}" \
-      "Do not change any other host until this one is healthy. To check, run: ${CONF[HEALTH_COMMAND]}"
+      "Do not change any other host until this one is healthy. To check, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
   else
     log_error "the install failed and was rolled back: this host's previous configuration has been restored" "${cause}"
   fi

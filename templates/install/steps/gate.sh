@@ -84,7 +84,7 @@ try_kubelet() {
   fi
   STOP_CHECK=trial STOP_ERROR='kubelet does not keep running, so etcd was not stopped'
   STOP_HINT="Last lines of the kubelet log:"$'\n'"$(kubelet_log 5)"$'\n'
-  STOP_HINT+='Nothing can restart etcd until kubelet runs. Repair it, and then run: systemctl restart kubelet'
+  STOP_HINT+="Nothing can restart etcd until kubelet runs. Repair it, and then run: ${SUDO}systemctl restart kubelet"
   return 1
 }
 

@@ -16,7 +16,8 @@ reload_units() {
   fi
   if ! is_kubelet_using_bundle_config; then
     fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
-      "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart. To find it: systemctl cat kubelet"
+      "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart." \
+      "To find it: ${SUDO}systemctl cat kubelet"
   fi
   start_bundlegen_units "${CONF[BACKUP_SCHEDULE]}"
   # Otherwise, systemctl would warn about every unit on this host until the next reload.
@@ -43,14 +44,14 @@ start_bundlegen_units() {
   if [[ -f /etc/systemd/system/${SHUTDOWN_UNIT} ]] \
     && ! control_bundlegen_unit "${SHUTDOWN_UNIT}" enable --now --no-block --no-reload; then
     warn "cannot start ${SHUTDOWN_UNIT}, so a shutdown of this host may cost a leader election" \
-      "Enable it: systemctl enable --now ${SHUTDOWN_UNIT}"
+      "Enable it: ${SUDO}systemctl enable --now ${SHUTDOWN_UNIT}"
   fi
   apply_timer_settings
   [[ -n ${schedule} ]] || return 0
   if ! control_bundlegen_unit "${SNAPSHOT_TIMER}" enable --now \
     || ! control_bundlegen_unit "${SNAPSHOT_TIMER}" restart; then
     warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
-      "Check the timer: systemctl status ${SNAPSHOT_TIMER}"
+      "Check the timer: ${SUDO}systemctl status ${SNAPSHOT_TIMER}"
   fi
 }
 
@@ -124,7 +125,7 @@ enable_kubelet() {
     return 0
   fi
   if ! control_unit kubelet.service enable || ! is_kubelet_enabled_at_boot; then
-    fail "cannot enable kubelet: the unit is $(kubelet_state enabled)" "${ENABLE_KUBELET_HINT}"
+    fail "cannot enable kubelet: the unit is $(kubelet_state enabled)" "$(print_enable_kubelet_hint)"
   fi
 }
 
@@ -199,15 +200,15 @@ restore_kubelet_state() {
   if [[ ${active_state} == @(active|activating|reloading) ]]; then
     was_running=yes
   fi
-  reload_systemd || log_error "systemctl daemon-reload failed" "Run it manually: systemctl daemon-reload"
+  reload_systemd || log_error "systemctl daemon-reload failed" "Run it manually: ${SUDO}systemctl daemon-reload"
   if [[ ${enabled_state} == disabled && $(kubelet_state enabled) == enabled ]]; then
-    control_unit kubelet.service disable || log_error "cannot disable kubelet" "Run: systemctl disable kubelet"
+    control_unit kubelet.service disable || log_error "cannot disable kubelet" "Run: ${SUDO}systemctl disable kubelet"
   fi
   if [[ ${was_running} == yes && ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} == no ]]; then
     wait_for_old_pod_exit
   fi
   # Stop kubelet synchronously, so that a run that follows immediately finds its ports free.
-  control_unit kubelet.service stop || log_error "cannot stop kubelet" "Run: systemctl stop kubelet"
+  control_unit kubelet.service stop || log_error "cannot stop kubelet" "Run: ${SUDO}systemctl stop kubelet"
   if [[ ${was_running} == no ]]; then
     control_unit kubelet.service reset-failed || true
     # Without kubelet, no etcd will start.
@@ -220,7 +221,8 @@ restore_kubelet_state() {
   fi
   # The start below does not block, and systemd keeps reporting the old restart count until kubelet has started.
   get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
-  control_unit kubelet.service start --no-block || log_error "cannot start kubelet" "Run: systemctl start kubelet"
+  control_unit kubelet.service start --no-block || log_error "cannot start kubelet" \
+    "Run: ${SUDO}systemctl start kubelet"
 }
 
 # Waits up to about 5 seconds until this member's etcd process is running.
@@ -284,11 +286,11 @@ stop_member_processes() {
       restart_kubelet
     fi
     fail "etcd is still running after SIGKILL" \
-      "Its container may be paused, or its disk may hang. Check the kernel log: journalctl -k -p err -n 50" \
+      "Its container may be paused, or its disk may hang. Check the kernel log: ${SUDO}journalctl -k -p err -n 50" \
       "Resume the container, or else reboot this host."
   fi
   if [[ $(kubelet_state active) == @(active|activating|reloading) ]]; then
-    fail "kubelet did not stop, so it will start etcd again" "To see why, run: systemctl stop kubelet"
+    fail "kubelet did not stop, so it will start etcd again" "To see why, run: ${SUDO}systemctl stop kubelet"
   fi
 }
 

@@ -43,6 +43,6 @@ reload_restored_runtime() {
     control_unit kubelet.service stop || true
   fi
   if ! control_unit containerd.service restart || ! wait_for_runtime; then
-    warn "containerd did not start with its previous files" "Check its log: journalctl -u containerd -n 50"
+    warn "containerd did not start with its previous files" "Check its log: ${SUDO}journalctl -u containerd -n 50"
   fi
 }

@@ -29,7 +29,7 @@ print_snapshot_command() {
   local output=$1 command=${INSTALLED_COMMAND}
   # The installer's copy on the host may be missing, or too old to work without etcd.
   if [[ ${VERB} == snapshot && -n ${BUNDLE_FILE} ]]; then
-    printf -v command '%s %q --' "${RUN}" "${BUNDLE_FILE}"
+    printf -v command '%s %q --' "${SUDO}${RUN}" "${BUNDLE_FILE}"
   fi
   printf '%s snapshot%s%s' "${command}" "${output:+ --output ${output}}" \
     "${DATA_DIR_OPTION:+ --data-dir ${DATA_DIR_OPTION@Q}}"
@@ -47,7 +47,7 @@ print_snapshot_alternatives() {
   if [[ ${SCHEDULED} == yes ]]; then
     printf 'If space is short, set backup.directory to another disk, or lower backup.keep and delete old snapshots.\n'
   elif [[ ${VERB} == install ]]; then
-    printf 'To install without taking a snapshot, run: %s\n' "${RUN} ${CONF[HOST]}.run -- install --no-snapshot"
+    printf 'To install without taking a snapshot, run: %s\n' "$(print_bundle_command install --no-snapshot)"
   fi
 }
 
@@ -61,7 +61,7 @@ take_snapshot() {
   log_info "Taking a snapshot of ${CONF[HOST]} ..."
   if ! save_snapshot "${method}" "${file}" "$((usable_kib * 1024))"; then
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${file} was not written" \
-      "Check the health of etcd: ${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
+      "Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
   fi
   report_snapshot "${file}"
 }

@@ -87,7 +87,7 @@ wait_for_etcd_after_rollback() {
   if [[ $(kubelet_state active) == inactive && -z $(list_etcd_pids) ]]; then
     ROLLBACK_HEALTH_ERROR='kubelet is stopped'
     log_error "the files are rolled back, but etcd cannot start while kubelet is stopped" \
-      "To start it, run: systemctl start kubelet"
+      "To start it, run: ${SUDO}systemctl start kubelet"
     return 0
   fi
   # The cluster may have had different members before the change, for example before a restore.
@@ -104,7 +104,7 @@ wait_for_etcd_after_rollback() {
   else
     ROLLBACK_HEALTH_ERROR=${HEALTH_REASON}
     log_error "etcd is not healthy after the rollback: ${HEALTH_REASON}" \
-      "Check again in a few minutes: ${CONF[HEALTH_COMMAND]}"
+      "Check again in a few minutes: ${SUDO}${CONF[HEALTH_COMMAND]}"
   fi
   load_members "${CONF[MEMBERS]}"
 }

@@ -49,7 +49,7 @@ require_etcdctl_prerequisites() {
   has_command "${tool}" || refuse "${tool} is not installed, but it is needed to run etcdctl" "Install ${tool}."
   if ! is_runtime crio && [[ ! -S ${socket} ]]; then
     refuse "etcdctl runs in a container, but containerd is not listening on ${socket}" \
-      "Start it: systemctl start containerd"
+      "Start it: ${SUDO}systemctl start containerd"
   fi
   if [[ ! -f ${CONF[PKI_DIR]}/etcd/healthcheck-client.key ]]; then
     refuse "this host has no etcd client certificate" "Run this command on a host that is a member of the cluster."

@@ -122,7 +122,7 @@ report_new_install() {
   if is_live_system; then
     require_no_revision_regression
     report_installed_member
-    log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
+    log_info "Installed. To check this host's health, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
   else
     log_info "Installed the files under ${ROOT}. Nothing was started."
   fi
@@ -170,6 +170,6 @@ require_healthy_installed_member() {
   record_running_etcd
   if ! wait_for_etcd_health waiting || detect_outage; then
     die "${EXIT_UNHEALTHY}" "${message}: ${HEALTH_REASON}" \
-      "${NEXT_STEP_HINT:-For details, run: ${CONF[HEALTH_COMMAND]}}"
+      "${NEXT_STEP_HINT:-For details, run: ${SUDO}${CONF[HEALTH_COMMAND]}}"
   fi
 }

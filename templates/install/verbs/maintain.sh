@@ -107,7 +107,7 @@ is_defragmentation_worthwhile() {
 # Arguments: the variable that receives the local member's ID.
 # Globals: loads the member list, and sets ACTIVE_ALARMS and the MEASURED_* variables.
 require_maintainable_member() {
-  local _result=$1 _own_id _alarm _hint="To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
+  local _result=$1 _own_id _alarm _hint="To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
   if ! has_known_leader "${CONF[ADDRESS]}"; then
     # With authentication, etcd's HTTP gateway rejects every client certificate that has a common name.
     if [[ ${HTTP_BODY} == *@(CommonName|'user name'|'permission denied')* ]]; then
@@ -168,7 +168,7 @@ wait_for_maintenance_lock() {
     get_uptime_seconds now
     if ((attempt > 0 && now - started_at >= limit)); then
       die "${EXIT_LOCKED}" "could not get the maintenance lock within ${limit} s; nothing was changed" \
-        "${hint:-Check the health of etcd: ${CONF[HEALTH_COMMAND]} --cluster}"
+        "${hint:-Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster}"
     fi
     if ((attempt > 0)); then
       sleep 1
@@ -196,7 +196,7 @@ require_quorum_during_defragmentation() {
       ;;
     *)
       refuse "cannot confirm that the cluster has a quorum:${UNHEALTHY_VOTERS}" \
-        "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
+        "To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
       ;;
   esac
 }
@@ -210,7 +210,7 @@ die_maintenance_failed() {
     reason=${JSON_FIELDS[message]:-HTTP status ${HTTP_STATUS}}
   fi
   die "${EXIT_UNHEALTHY}" "etcd did not ${action}: ${reason:0:300}" \
-    "Check the health of etcd: ${CONF[HEALTH_COMMAND]} --cluster"
+    "Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
 }
 
 # Hands over leadership, lets the local member defragment itself, and waits until it has caught up with the cluster.

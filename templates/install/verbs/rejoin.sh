@@ -14,7 +14,7 @@ do_rejoin() {
   fi
   start_rejoined_member
   log_info "$(printf 'Rejoined as member %x.' "${REJOIN_STATE[new_member_id]}")" \
-    "To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
+    "To check this host's health, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
 }
 
 # Replaces this host's member with a learner that has an empty WAL.

@@ -56,7 +56,7 @@ require_current_data() {
     fi
   done
   die "${EXIT_UNHEALTHY}" "this member does not answer a read, so its data may be stale and no snapshot was taken" \
-    "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster" \
+    "To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster" \
     "To save its data anyway, outside the backups, run: $(print_snapshot_command '')"
 }
 

@@ -39,7 +39,7 @@ stop_locally() {
       break
     fi
   done
-  log_info "kubelet and etcd are stopped until the next boot. To start them again, run: systemctl start kubelet"
+  log_info "kubelet and etcd are stopped until the next boot. To start them again, run: ${SUDO}systemctl start kubelet"
 }
 
 # Asks for confirmation, and exits unless the serving member passes the gate.
@@ -72,7 +72,8 @@ require_safe_local_stop() {
 # The journal stays open and the restore continues it, so that one rollback undoes both.
 # Globals: sets TRANSACTION_STATE.
 stop_for_restore() {
-  local rollback_command="${RUN} ${CONF[HOST]}.run -- rollback"
+  local rollback_command
+  rollback_command=$(print_bundle_command rollback)
   if is_moving_in; then
     die_usage "this bundle starts a new cluster, so there is no member to stop"
   fi

@@ -45,7 +45,7 @@ require_root_owned_binary_dir() {
   for dir in "${BINARY_DIR%/*}" "${BINARY_DIR}"; do
     if [[ -e ${dir} && ! -O ${dir} ]]; then
       refuse "${dir} does not belong to root" \
-        "Find out who created or changed it. If you trust its contents, run: chown -R root: ${dir}"
+        "Find out who created or changed it. If you trust its contents, run: ${SUDO}chown -R root: ${dir}"
     fi
   done
 }
@@ -83,7 +83,7 @@ get_binary_source() {
 
 # Prints how to get the correct versions of the binaries back onto this host.
 print_binary_repair_hint() {
-  printf 'To restore them, run the bundle from change %s again: %s %s.run -- --ignore edits\n' \
-    "${CONF[CHANGE]}" "${RUN}" "${CONF[HOST]}"
+  printf 'To restore them, run the bundle from change %s again: %s -- --ignore edits\n' \
+    "${CONF[CHANGE]}" "$(print_bundle_command)"
   printf 'If it does not embed them, it names the files that do.'
 }

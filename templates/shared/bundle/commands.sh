@@ -6,7 +6,9 @@ readonly ALLOWED_SIGNERS=/etc/bundlegen/allowed_signers
 readonly REPORT_HINT='on the workstation, run bundlegen report cluster.yaml'
 readonly DRIVE_MOUNT_POINT=/mnt/usb # as in the steps that the workstation prints
 
-RUN='sh' # The command that runs a bundle on this host, for use in hints: sh or bundlegen-apply.
+RUN='sh'             # The command that runs a bundle on this host, for use in hints: sh or bundlegen-apply.
+HINTED_BUNDLE_DIR='' # The directory of the bundles that hints name; empty if their names suffice.
+HINTED_OWN_NAME=''   # The name that hints use for BUNDLE_FILE, which may have been renamed.
 
 # Tests whether this bundle installs bundlegen-apply, which requires later bundles to be signed.
 demands_signature() {
@@ -26,9 +28,9 @@ has_short_command() {
 # bundlegen-apply or put back an earlier one.
 # Globals: sets INSTALLED_COMMAND.
 choose_installed_command() {
-  INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
+  INSTALLED_COMMAND="${SUDO}bash ${CONF[STATE_DIR]}/bundle/install.sh"
   if is_live_system && has_short_command; then
-    INSTALLED_COMMAND=${APPLY_COMMAND_PATH}
+    INSTALLED_COMMAND=${SUDO}${APPLY_COMMAND_PATH}
   fi
 }
 
@@ -50,15 +52,19 @@ print_tool_command() {
   local tool=$1 command=/usr/local/sbin/bundlegen-$1
   shift
   if ! is_installed_copy && [[ ! -x ${command} ]]; then
-    command="${RUN} ${CONF[HOST]}.run -- ${tool}"
+    print_bundle_command "${tool}" "$@"
+  else
+    printf '%s' "${SUDO}${command}${*:+ $*}"
   fi
-  printf '%s' "${command}${*:+ $*}"
 }
 
 # Decides which paths the hints give to bundles. Their names suffice for a user who is in their directory.
-# Globals: sets HINTED_BUNDLE_DIR and HINTED_OWN_NAME.
+# Globals: sets HINTED_BUNDLE_DIR and HINTED_OWN_NAME, and clears SUDO for JSON.
 locate_hinted_bundles() {
-  if [[ -n ${BUNDLEGEN_SCRIPT-} && -n ${BUNDLE_FILE} ]]; then
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    # JSON has the commands for root in the directory of the bundle.
+    SUDO=''
+  elif [[ -n ${BUNDLEGEN_SCRIPT-} && -n ${BUNDLE_FILE} ]]; then
     HINTED_OWN_NAME=${BUNDLEGEN_SCRIPT}.run
   elif [[ ${VERB} == firstboot || ${BUNDLE_FILE} == /run/bundlegen-firstboot.* ]]; then
     # The first boot unmounts the drive before anyone reads its hints.
@@ -70,6 +76,34 @@ locate_hinted_bundles() {
   fi
 }
 
+# Prints the command that runs this host's bundle of this change.
+# Arguments: optionally, the verb and its options.
+print_bundle_command() {
+  local name=${CONF[HOST]}.run
+  if [[ -n ${HINTED_BUNDLE_DIR} && ${BUNDLE_FILE:-/${name}} == */"${name}" ]] && has_short_command; then
+    printf '%s%s %q%s' "${SUDO}" "${APPLY_COMMAND_PATH}" "${HINTED_BUNDLE_DIR}" "${*:+ $*}"
+  else
+    print_bundle_command_of "${CONF[HOST]}" "$@"
+  fi
+}
+
+# Prints the command that runs a bundle of this change by its file name, which works with any release on the host. If
+# this run leaves receipts on the drive, so does that one.
+# Arguments: the bundle's name without .run; optionally, the verb and its options.
+print_bundle_command_of() {
+  local file=$1.run
+  local -a words=("${@:2}")
+  if [[ ${file} == "${HINTED_OWN_NAME}" ]]; then
+    file=${BUNDLE_FILE}
+  elif [[ -n ${HINTED_BUNDLE_DIR} ]]; then
+    file=${HINTED_BUNDLE_DIR}/${file}
+  fi
+  if [[ ${WRITES_BACK} == yes && ${words[0]:-install} == @(install|link|rejoin|rollback|stop|uninstall|--*) ]]; then
+    words+=(--write-back)
+  fi
+  printf '%s%s %q%s' "${SUDO}" "${RUN}" "${file}" "${words[*]:+ -- ${words[*]}}"
+}
+
 # Prints the command that runs this host's bundle of another change, from where the steps of that change put it.
 # Arguments: the name of the change.
 print_other_bundle_command() {
@@ -77,7 +111,7 @@ print_other_bundle_command() {
   if [[ ${BUNDLE_FILE%/*} == */"${CONF[CLUSTER]}-${CONF[CHANGE]}" ]]; then
     drive=${BUNDLE_FILE%/*/*}
   fi
-  printf '%s %q' "${RUN}" "${drive}/${CONF[CLUSTER]}-${change}/${CONF[HOST]}.run"
+  printf '%s %q' "${SUDO}${RUN}" "${drive}/${CONF[CLUSTER]}-${change}/${CONF[HOST]}.run"
 }
 
 # Tests whether report.run has started this script.
@@ -96,11 +130,11 @@ print_verb_command() {
   if is_installed_copy; then
     printf '%s %s' "${INSTALLED_COMMAND}" "$*"
   elif is_report_script && [[ -n ${BUNDLEGEN_IS_APPLIED-} ]]; then
-    printf '%s report.run -- %s' "${APPLY_COMMAND_PATH}" "$*"
+    RUN=${APPLY_COMMAND_PATH} print_bundle_command_of report "$@"
   elif is_report_script; then
-    printf 'sh report.run -- %s' "$*"
+    RUN='sh' print_bundle_command_of report "$@"
   else
-    printf '%s %s.run -- %s' "${RUN}" "${CONF[HOST]}" "$*"
+    print_bundle_command "$@"
   fi
 }
 

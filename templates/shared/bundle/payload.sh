@@ -29,8 +29,8 @@ load_bundle() {
   HOST_STATE_DIR=${ROOT}${CONF[STATE_DIR]}
   POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]}
   CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
-  choose_installed_command
   locate_hinted_bundles
+  choose_installed_command
   load_members "${CONF[MEMBERS]}"
 }
 

@@ -96,7 +96,7 @@ report_foreign_runtime() {
     if [[ ${path} == /usr/local/bin/@(ctr|kubeadm|kubectl) && (-e ${ROOT}${path} || -L ${ROOT}${path}) ]] \
       && ! is_written_by_bundlegen "${path}"; then
       fail_check "${path} was not installed by bundlegen, and this bundle would overwrite it" \
-        "Move it out of the way: mv ${ROOT%/.}${path} ${ROOT%/.}${path}.orig"
+        "Move it out of the way: ${SUDO}mv ${ROOT%/.}${path} ${ROOT%/.}${path}.orig"
     fi
   done
 }
@@ -108,7 +108,7 @@ report_package_leftovers() {
   if [[ ${leftovers} == *.sock ]]; then
     hint="Reboot, which also stops the containers of the previous runtime, and run this bundle again."
   else
-    hint="Purge the package, or remove them: rm${leftovers// / ${ROOT%/.}}"
+    hint="Purge the package, or remove them: ${SUDO}rm${leftovers// / ${ROOT%/.}}"
     if is_live_system; then
       hint+=" && systemctl daemon-reload"
     fi
@@ -128,10 +128,11 @@ report_unusable_binary_dir() {
     fail_check "the binaries cannot be unpacked without these tools:${missing_tools}" \
       "Install the packages coreutils, gzip and tar."
   elif [[ ! -w ${dir} ]]; then
-    fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
+    fail_check "cannot create a directory for the binaries in /opt" \
+      "Make /opt writable: ${SUDO}mount -o remount,rw /opt"
   elif [[ ,${options##*$'\n'}, == *,noexec,* ]]; then
     fail_check "the binaries would not run, because ${dir} is mounted with noexec" \
-      "Remove that option from /etc/fstab and run: mount -o remount,exec /opt"
+      "Remove that option from /etc/fstab and run: ${SUDO}mount -o remount,exec /opt"
   elif [[ -n ${shortage} ]]; then
     fail_check "the binaries need ${shortage}" "Free up space on that file system."
   fi
@@ -153,7 +154,8 @@ report_unavailable_binaries() {
   elif [[ -n ${shortage} ]]; then
     fail_check "the binaries need ${shortage}" "Free up space on that file system."
   else
-    fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
+    fail_check "cannot create a directory for the binaries in /opt" \
+      "Make /opt writable: ${SUDO}mount -o remount,rw /opt"
   fi
 }
 
@@ -207,7 +209,7 @@ report_broken_binaries() {
     fi
     case ${output} in
       *'Permission denied'* | *'not permitted'*)
-        hint="Allow programs in ${BINARY_DIR%/*} to run. To see what was denied, run: ausearch -m avc,fanotify"
+        hint="Allow programs in ${BINARY_DIR%/*} to run. To see what was denied, run: ${SUDO}ausearch -m avc,fanotify"
         ;;
       *) hint="Build again with the statically linked release for $(uname -m): bundlegen downloads cluster.yaml" ;;
     esac
@@ -235,5 +237,5 @@ report_missing_fapolicyd_rules() {
   hint+=" 'all : dir=${CONF[CONTAINERD_ROOT]}/' 'uid=0 pattern=ld_so : all'"
   hint+=" > /etc/fapolicyd/rules.d/29-bundlegen.rules && fagenrules --load && systemctl restart fapolicyd"
   warn_check "fapolicyd is running and has no rule for ${BINARY_DIR}, so containerd may be unable to start etcd" \
-    "Unless your policy already allows that, run: ${hint}"
+    "Unless your policy already allows that, run: $(print_as_root "${hint}")"
 }

@@ -91,7 +91,7 @@ report_overwritten_file() {
   local path=$1 new_file=$2 hint='' verb=''
   if ! was_installed_by_bundlegen "${path}"; then
     warn_check "${path} was not installed by bundlegen and will be replaced; a rollback restores it" \
-      "To preview an install, run: ${RUN} ${CONF[HOST]}.run -- plan"
+      "To preview an install, run: $(print_bundle_command plan)"
     return 0
   fi
   EDITED_FILES+=("${path}")
@@ -105,7 +105,7 @@ report_overwritten_file() {
       verb='stop '
     fi
     hint+="To keep the edit, add it to the specification and build again: bundlegen build cluster.yaml"$'\n'
-    hint+="To overwrite the file and save a copy, run: ${RUN} ${CONF[HOST]}.run -- ${verb}--ignore edits"
+    hint+="To overwrite the file and save a copy, run: $(print_bundle_command "${verb}--ignore" edits)"
   fi
   fail_check "${path} was edited after it was installed, and this bundle would overwrite it" "${hint}"
 }

@@ -17,7 +17,7 @@ check_host_keys() {
     record_needs_root host-keys "read this host's private keys"
   elif [[ -n ${missing} ]]; then
     hint="The keys in ${CONF[STATE_DIR]}/keys may be lost, damaged or encrypted, or another machine was enrolled."
-    hint+=$'\n'"Generate new keys on this host: ${RUN} ${CONF[HOST]}.run -- enroll"
+    hint+=$'\n'"Generate new keys on this host: $(print_bundle_command enroll)"
     hint+=$'\n'"Then import them on the workstation: bundlegen enroll cluster.yaml ${CONF[HOST]}.enroll.json"
     hint+=$'\n'$(print_new_keys_hint)
     fail_check "this host does not have the private keys for these certificates:${missing}" "${hint}"

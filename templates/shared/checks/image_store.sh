@@ -26,7 +26,7 @@ check_image_store() {
     # The trial has made the kernel load the module, unless that is blocked.
     if [[ ${reason} == *overlayfs* ]] && ! grep -q -s -w overlay /proc/filesystems; then
       reason='containerd needs the kernel module overlay, which cannot be loaded'
-      hint='Remove the rule that blocks it. To find that: grep -rw overlay /etc/modprobe.d'
+      hint="Remove the rule that blocks it. To find that: ${SUDO}grep -rw overlay /etc/modprobe.d"
     fi
     hint+=$'\n'"For a new cluster, you can instead set containerd.root or \`containerd.snapshotter: native\`."
     fail_check "${reason}" "${hint}"
@@ -145,7 +145,7 @@ has_running_pod_sandbox() {
 
 # Records the "containers" verdict: whether the container runtime could start this host's Pods again.
 report_containers() {
-  local hint="Check its log: journalctl -u containerd -n 50" CURRENT_CHECK=containers
+  local hint="Check its log: ${SUDO}journalctl -u containerd -n 50" CURRENT_CHECK=containers
   if is_runtime containerd && FAILURE_VERDICT=${NEXT_START_VERDICT} report_noexec_mount \
     "$(find_runtime_program containerd)" "$(find_runtime_program runc)"; then
     return 0
@@ -186,8 +186,9 @@ report_containers() {
 # Arguments: the unit.
 print_drop_in_hint() {
   local unit=$1
-  printf 'A drop-in that restricts %s can also be the cause. To list them: systemctl cat %s\n' "${unit}" "${unit}"
-  printf 'After you have removed one, run: systemctl daemon-reload; systemctl restart %s' "${unit}"
+  printf 'A drop-in that restricts %s can also be the cause. To list them: %s\n' "${unit}" \
+    "${SUDO}systemctl cat ${unit}"
+  printf 'After you have removed one, run: %s' "${SUDO}systemctl daemon-reload; ${SUDO}systemctl restart ${unit}"
 }
 
 # Prints the path of one of the container runtime's programs, even if it is not executable.
@@ -204,13 +205,13 @@ find_runtime_program() {
 # Prints how to replace a damaged image store.
 print_store_repair_hint() {
   if has_managed_binaries; then
-    printf 'To re-create the image store, run the bundle from change %s again: %s %s.run\n' \
-      "${CONF[CHANGE]}" "${RUN}" "${CONF[HOST]}"
+    printf 'To re-create the image store, run the bundle from change %s again: %s\n' \
+      "${CONF[CHANGE]}" "$(print_bundle_command)"
     printf "That restarts this host's containers and keeps etcd's data. The bundle names any other file that it needs."
   else
     printf 'If this member is serving, first check that the others are healthy. Stop kubelet and containerd, move the '
-    printf 'contents of %s elsewhere, and reboot. Then run the bundle again: %s %s.run\n' "$(image_store_dir)" \
-      "${RUN}" "${CONF[HOST]}"
+    printf 'contents of %s elsewhere, and reboot. Then run the bundle again: %s\n' "$(image_store_dir)" \
+      "$(print_bundle_command)"
     printf 'If the bundle has no images and no registry provides them, import them first: %s' "$(import_command)"
   fi
 }

@@ -23,7 +23,7 @@ report_missing_mounts() {
   while read -r mount_point; do
     if [[ ${mount_point} != "${reported}" ]]; then
       fail_check "${mount_point} is listed in /etc/fstab but is not mounted" \
-        "Remove it from /etc/fstab if it is no longer used, or mount it: mount ${mount_point}"
+        "Remove it from /etc/fstab if it is no longer used, or mount it: ${SUDO}mount ${mount_point}"
     fi
   done < <(list_missing_host_mounts)
 }
@@ -43,7 +43,7 @@ report_noexec_mount() {
     if [[ ,${mount#* }, == *,noexec,* ]]; then
       PROBLEM_CODE=noexec PROBLEM_PATHS=${mount_point} fail_check \
         "${path} cannot run, because ${mount_point} is mounted with noexec" \
-        "Remove that option from /etc/fstab, and run: mount -o remount,exec ${mount_point}"
+        "Remove that option from /etc/fstab, and run: ${SUDO}mount -o remount,exec ${mount_point}"
       return 0
     fi
   done

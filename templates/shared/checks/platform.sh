@@ -39,8 +39,8 @@ require_basic_tools() {
   # /dev/fd is a symbolic link into /proc.
   if [[ ! -c /dev/null || ! -d /dev/fd ]]; then
     refuse "/dev/null is not a device, or /dev/fd is not a directory" \
-      "In a chroot, mount /dev and /proc first: mount --rbind /dev CHROOT/dev; mount -t proc proc CHROOT/proc
-If /dev/null was replaced with a file, create it again: rm -f /dev/null && mknod -m 666 /dev/null c 1 3"
+      "In a chroot, first run: ${SUDO}mount --rbind /dev CHROOT/dev; ${SUDO}mount -t proc proc CHROOT/proc
+If /dev/null was replaced with a file, create it again: ${SUDO}rm -f /dev/null && ${SUDO}mknod -m 666 /dev/null c 1 3"
   fi
   missing=$(list_missing_tools cat readlink sha256sum stat)
   if [[ -n ${missing} ]]; then

@@ -30,7 +30,7 @@ check_kubelet_files() {
 
 # Checks that swap is disabled, unless kubelet is configured to tolerate it.
 check_swap() {
-  local source hint="Remove swap from /etc/fstab and run: swapoff -a"
+  local source hint="Remove swap from /etc/fstab and run: ${SUDO}swapoff -a"
   hint+=$'\n'"To keep swap, set \`failSwapOn: false\` in ${KUBELET_SETTINGS_PLACE}."
   if is_swap_tolerated; then
     pass_check_by_default swap "kubelet is configured to tolerate swap"
@@ -39,7 +39,7 @@ check_swap() {
     fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
   elif source=$(find_swap_at_boot); then
     warn_about_next_start "${source} enables swap at the next boot, which would prevent kubelet from starting" \
-      "Remove that entry, then run: systemctl daemon-reload"
+      "Remove that entry, then run: ${SUDO}systemctl daemon-reload"
   else
     pass_check_by_default swap "swap is disabled"
   fi

@@ -27,7 +27,7 @@ check_runtime() {
     if report_noexec_mount "${BINARY_DIR}/ctr"; then
       return 0
     fi
-    hint="Start it: systemctl restart containerd"
+    hint="Start it: ${SUDO}systemctl restart containerd"
     find_database_damage
     if [[ ${IS_STORE_DAMAGED} == yes ]]; then
       hint="See the containers check."
@@ -42,7 +42,7 @@ check_runtime() {
   if [[ -S ${socket} ]] && ((status == TIMEOUT_STATUS)); then
     HAS_RUNTIME_TIMED_OUT=yes
     fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
-      "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
+      "The host may be overloaded. Try again, or check the runtime's log: ${SUDO}journalctl -u containerd -u crio -n 50"
   elif [[ -S ${socket} && ! -w ${socket} ]] && ((EUID != 0)); then
     record_needs_root runtime "ask the container runtime"
   elif [[ -S ${socket} ]] && ((status == NOT_ASKED_STATUS)); then
@@ -51,8 +51,9 @@ check_runtime() {
     error=$(find_runtime_start_error) || error=''
     logged_code=${error:+runtime-error}
     if [[ -n ${error} && ${IS_STORE_DAMAGED} == no ]]; then
-      hint="Remove the cause of that error. To see the unit and its drop-ins: systemctl cat $(print_runtime_unit)"
-      hint+=$'\n'"Then run: systemctl daemon-reload; systemctl restart $(print_runtime_unit)"
+      hint='Remove the cause of that error. '
+      hint+="To see the unit and its drop-ins: ${SUDO}systemctl cat $(print_runtime_unit)"
+      hint+=$'\n'"Then run: ${SUDO}systemctl daemon-reload; ${SUDO}systemctl restart $(print_runtime_unit)"
     fi
     if [[ ${VERB} != health && ! -S ${socket} ]] && other_endpoint=$(find_other_runtime_endpoint); then
       hint="Another runtime is on this host. To use it, add this to cluster.yaml and build again:"$'\n'
@@ -72,7 +73,7 @@ check_runtime() {
 report_unasked_runtime() {
   if is_runtime_process_stopped; then
     fail_check "the process of $(print_runtime_unit) is stopped, so it cannot respond" \
-      "Restart it: systemctl restart $(print_runtime_unit)"
+      "Restart it: ${SUDO}systemctl restart $(print_runtime_unit)"
   else
     record_not_checked runtime "its socket exists, but no installed tool can ask the container runtime" \
       "Install crictl."
@@ -116,17 +117,18 @@ record_unknown_runtime_images() {
 # Prints nothing if there is no such image.
 # Arguments: the sandbox image that is missing.
 print_other_sandbox_image_hint() {
-  local missing_image=$1 image
+  local missing_image=$1 image command
   if has_managed_binaries || ! image=$(find_similar_image "${missing_image}"); then
     return 0
   fi
   printf 'To use %s instead, which is available here, ' "${image}"
   if is_runtime crio; then
-    printf 'run: printf %s %q > %s && systemctl restart crio\n' "'[crio.image]\\npause_image = \"%s\"\\n'" \
+    printf -v command 'printf %s %q > %s && systemctl restart crio' "'[crio.image]\\npause_image = \"%s\"\\n'" \
       "${image}" /etc/crio/crio.conf.d/99-pause-image.conf
+    printf 'run: %s\n' "$(print_as_root "${command}")"
   else
     printf 'set it as sandbox_image (from version 3 of the file, as sandbox) in %s. ' "${RUNTIME_CONFIG_FILE}"
-    printf 'Then run: systemctl restart containerd\n'
+    printf 'Then run: %s\n' "${SUDO}systemctl restart containerd"
   fi
 }
 
@@ -158,7 +160,8 @@ check_cri() {
   get_runtime_setting disabled_plugins disabled_plugins
   if [[ ${disabled_plugins} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
     fail_check "containerd's configuration disables CRI, which kubelet needs" \
-      "Remove the CRI plugin from disabled_plugins in ${RUNTIME_CONFIG_FILE}, then run: systemctl restart containerd"
+      "Remove the CRI plugin from disabled_plugins in ${RUNTIME_CONFIG_FILE}.
+Then run: ${SUDO}systemctl restart containerd"
   elif is_runtime containerd && get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
     if get_containerd_version containerd_version && ((containerd_version < 1006)); then
       fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
@@ -201,11 +204,11 @@ check_cgroup_driver() {
       driver=systemd
     fi
     hint+=" In ${RUNTIME_CONFIG_FILE}, set SystemdCgroup for the runtime ${runtime_name:-runc}"
-    hint+=" (true for systemd, false for cgroupfs), then run: systemctl restart containerd"
+    hint+=" (true for systemd, false for cgroupfs), then run: ${SUDO}systemctl restart containerd"
   else
     get_runtime_setting cgroup_manager driver
     driver=${driver:-systemd}
-    hint+=" Set cgroup_manager in the configuration in /etc/crio, then run: systemctl restart crio"
+    hint+=" Set cgroup_manager in the configuration in /etc/crio, then run: ${SUDO}systemctl restart crio"
   fi
   if [[ ${driver} != "${kubelet_driver}" ]] && ! can_kubelet_detect_cgroup_driver; then
     fail_check "the runtime uses the ${driver} cgroup driver, but kubelet would use ${kubelet_driver}" "${hint}"

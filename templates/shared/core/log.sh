@@ -37,8 +37,6 @@ write_line() {
 # Arguments: the words of the message.
 log_info() {
   local line=$*
-  add_bundle_path line
-  add_sudo line
   if [[ ${JSON_OUTPUT} == yes ]]; then
     write_line "${line}" >&2
   else

@@ -60,8 +60,7 @@ is_stream_closed() {
 }
 
 # Prepares the streams and the environment, and installs the traps. Call it before anything else.
-# Globals: sets RUN if this host has the command that verifies a bundle's signature before running it, and
-#   HINTS_NEED_SUDO.
+# Globals: sets RUN if this host has the command that verifies a bundle's signature before running it, and SUDO.
 begin_run() {
   prepare_standard_streams
   clean_environment
@@ -70,7 +69,7 @@ begin_run() {
     RUN=${APPLY_COMMAND_PATH}
   fi
   if [[ -n ${SUDO_USER-} ]] || ((EUID != 0)); then
-    HINTS_NEED_SUDO=yes
+    SUDO='sudo '
   fi
   install_traps
 }

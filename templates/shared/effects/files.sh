@@ -129,7 +129,7 @@ restore_original_file() {
     fi
     rm -f -- "${staged_file}"
     report_rollback_error "cannot restore ${path}: ${cause##*: }" \
-      "Its backup is ${backup}. Correct that, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
+      "Its backup is ${backup}. Correct that, then run: $(print_bundle_command rollback)"
   fi
 }
 

@@ -67,7 +67,7 @@ apply_timer_settings() {
       *) continue ;;
     esac
     if ! control_bundlegen_unit "${timer}" "${action}" --now; then
-      warn "cannot ${action} ${timer}" "Run: systemctl ${action} --now ${timer}"
+      warn "cannot ${action} ${timer}" "Run: ${SUDO}systemctl ${action} --now ${timer}"
     fi
   done
 }

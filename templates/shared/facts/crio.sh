@@ -139,7 +139,7 @@ run_podman() {
 print_podman_command() {
   local option
   load_podman_options
-  printf podman
+  printf '%s' "${SUDO}podman"
   for option in "${PODMAN_OPTIONS[@]}"; do
     printf ' %q' "${option}"
   done

@@ -36,7 +36,7 @@ import_command() {
   if is_runtime crio; then
     printf '%s load --input FILE' "$(print_podman_command)"
   else
-    printf 'ctr -n k8s.io images import FILE'
+    printf '%s' "${SUDO}ctr -n k8s.io images import FILE"
   fi
 }
 
@@ -47,7 +47,7 @@ pull_command() {
     printf '%s pull %s' "$(print_podman_command)" "${name}"
   else
     get_full_image_name "${name}" name
-    printf 'ctr -n k8s.io images pull %s' "${name}"
+    printf '%s' "${SUDO}ctr -n k8s.io images pull ${name}"
   fi
 }
 

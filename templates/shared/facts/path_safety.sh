@@ -61,6 +61,7 @@ require_secure_state_dir() {
   if ((${#insecure_paths[@]} > 0)); then
     refuse "${insecure_paths[0]} has an unexpected owner, mode or file type" \
       "Only root may have access to the installer's state. Find out who created or changed this path." \
-      "If only the owner or mode is wrong, run: chown root: ${insecure_paths[*]@Q} && chmod 0700 ${insecure_paths[*]@Q}"
+      "If only the owner or mode is wrong, run:
+  ${SUDO}chown root: ${insecure_paths[*]@Q} && ${SUDO}chmod 0700 ${insecure_paths[*]@Q}"
   fi
 }

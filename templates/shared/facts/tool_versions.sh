@@ -33,7 +33,8 @@ report_version_timeout() {
   local check=$1 tool=$2
   [[ -n ${TIMED_OUT_TOOLS[${tool##*/}]+x} ]] || return 1
   record_verdict "${check}" "${FAILURE_VERDICT}" "${tool} timed out twice, after ${VERSION_TIME_LIMIT} seconds each" \
-    "The host may be overloaded, or its disk may be failing. Try again, or check the kernel log: journalctl -k -n 50"
+    "The host may be overloaded, or its disk may be failing.
+Try again, or check the kernel log: ${SUDO}journalctl -k -n 50"
 }
 
 # Keeps the output of the version command of kubelet, kubeadm or containerd, so that it need not run again. Ignores any

@@ -64,10 +64,10 @@ report_installed_files() {
     record_verdict files failed "missing files:${missing}${edits}" "$(print_diagnose_hint)"
   elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}${edits}" \
-      "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
+      "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
   elif [[ -n ${exposed} ]]; then
     record_verdict files failed "other users have access to these private keys:${exposed}${edits}" \
-      "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+      "To reset their permissions, run the bundle again: $(print_bundle_command)"
   elif [[ ${modified} == *" ${POD_MANIFEST}"* ]] && has_force_new_cluster_flag; then
     record_verdict files failed "--force-new-cluster makes etcd drop all other members at every start${edits}" \
       "Remove that flag from ${POD_MANIFEST}. $(print_diagnose_hint 'If etcd has already started with it')"
@@ -81,11 +81,11 @@ report_installed_files() {
       "Repair what has stopped it, and run the same command again, such as: ${INSTALLED_COMMAND} rollback"
   elif [[ -n ${modified} ]]; then
     hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
-    hint+=$'\n'"If the edit was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+    hint+=$'\n'"If the edit was not intended, run the bundle again: $(print_bundle_command)"
     record_verdict files "${NEXT_START_VERDICT}" "modified since the install:${modified}" "${hint}"
   elif [[ -n ${drifted} ]]; then
     record_verdict files "${NEXT_START_VERDICT}" "these files have another mode or owner than the bundle's:${drifted}" \
-      "To reset them, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+      "To reset them, run the bundle again: $(print_bundle_command)"
   elif [[ -n ${linked} ]]; then
     record_verdict files warning "these files are symbolic links:${linked}" \
       "A Pod cannot follow a link out of its mounts. Replace each link with the file that it points to."
@@ -146,7 +146,7 @@ report_certificate_expiry() {
     if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) \
       || ! parse_openssl_time "${line#notAfter=}" expires_at; then
       record_verdict expiry failed "openssl cannot read ${path} as a certificate" \
-        "If the file is damaged, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+        "If the file is damaged, run the bundle again: $(print_bundle_command)"
       return 0
     fi
     if [[ -z ${earliest_expiry} ]] || ((expires_at < earliest_expiry)); then

@@ -20,7 +20,7 @@ create_private_dir() {
     fi
   done
   refuse "neither /dev/shm nor /run is a writable tmpfs with free space" \
-    "Temporary copies of private keys are kept only in memory. Mount a tmpfs: mount -t tmpfs tmpfs /dev/shm"
+    "Temporary copies of private keys are kept only in memory. Mount a tmpfs: ${SUDO}mount -t tmpfs tmpfs /dev/shm"
 }
 
 # Deletes this run's private directory and its contents, if it was created.

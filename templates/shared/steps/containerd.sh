@@ -43,7 +43,7 @@ is_containerd_active_and_enabled() {
 # Enables containerd at boot, without reloading systemd. Exits on failure.
 enable_containerd() {
   if ! control_unit containerd.service enable --no-reload; then
-    fail "cannot enable containerd" "To see the reason, run: systemctl enable containerd.service"
+    fail "cannot enable containerd" "To see the reason, run: ${SUDO}systemctl enable containerd.service"
   fi
 }
 
@@ -93,6 +93,6 @@ shut_down_unit() {
   control_unit "${unit}" disable || true
   control_unit "${unit}" reset-failed || true
   if [[ $(systemctl is-active "${unit}" 2> /dev/null) == active ]]; then
-    report_rollback_error "cannot stop ${unit}" "Stop it manually: systemctl stop ${unit}"
+    report_rollback_error "cannot stop ${unit}" "Stop it manually: ${SUDO}systemctl stop ${unit}"
   fi
 }

@@ -8,7 +8,7 @@ import_archives() {
   if ! discard_unfinished_import; then
     fail "cannot remove possibly damaged images that an interrupted import left in the container runtime" \
       "They are listed in ${HOST_STATE_DIR}/importing. Remove the containers that use them, then try again." \
-      "Check the container runtime's log: journalctl -u containerd -u crio -n 50"
+      "Check the container runtime's log: ${SUDO}journalctl -u containerd -u crio -n 50"
   fi
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     if has_archive_images "${archive}"; then
@@ -25,7 +25,7 @@ import_archives() {
 # Journals and imports the given image archive, then checks that the runtime has its images. Exits on failure.
 import_and_verify_archive() {
   local archive=$1 image_id name output status=0
-  local hint="Check the container runtime's log: journalctl -u containerd -u crio -n 50"
+  local hint="Check the container runtime's log: ${SUDO}journalctl -u containerd -u crio -n 50"
   while read -r image_id name; do
     journal_image_import "${image_id}" "${name}"
   done < <(list_bundled_images "${archive}")
@@ -50,7 +50,8 @@ import_and_verify_archive() {
     fail "the container runtime failed to import ${archive}: ${output##*$'\n'}" "${hint}"
   fi
   if ! flush_image_store || ! clear_import_mark; then
-    fail "cannot flush the images from ${archive} to disk" "Check the kernel log for disk errors: journalctl -k -n 50"
+    fail "cannot flush the images from ${archive} to disk" \
+      "Check the kernel log for disk errors: ${SUDO}journalctl -k -n 50"
   fi
   if ! has_archive_image_names "${archive}" && [[ -n $(list_bundled_images "${archive}") ]]; then
     fail "the container runtime imported ${archive} without an error, but its images are missing" "${hint}"
@@ -73,7 +74,7 @@ journal_image_import() {
     # If a failed query counted as a missing image, a rollback would remove an image that was there before.
     if ((status == 2)); then
       fail "the container runtime did not respond to a query for the image ${reference}" \
-        "Check the container runtime's log: journalctl -u containerd -u crio -n 50"
+        "Check the container runtime's log: ${SUDO}journalctl -u containerd -u crio -n 50"
     elif ((status == 1)); then
       journal_append image "${reference}"
     fi

@@ -14,7 +14,8 @@ repair_image_store() {
   find_store_damage kubelet_activity || return 0
   replace_image_store "${kubelet_activity}"
   if [[ ${kubelet_activity} != inactive* ]]; then
-    control_unit kubelet.service start || fail "kubelet did not start" "Check its log: journalctl -u kubelet -n 50"
+    control_unit kubelet.service start || fail "kubelet did not start" \
+      "Check its log: ${SUDO}journalctl -u kubelet -n 50"
     wait_for_pods_after_repair
   fi
   finish_store_replacement

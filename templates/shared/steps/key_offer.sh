@@ -55,7 +55,7 @@ offer_next_keys() {
   uses_host_keys || return 0
   if ! { save_installed_keys && prepare_key_offer "${PAYLOAD_DIGEST}" && sign_next_keys; }; then
     warn "the receipt offers no next keys: ${KEY_ERROR}" \
-      "The next renewal will keep the current keys. To offer new ones, run: ${RUN} ${CONF[HOST]}.run -- enroll"
+      "The next renewal will keep the current keys. To offer new ones, run: $(print_bundle_command enroll)"
   fi
 }
 
@@ -92,7 +92,7 @@ report_kept_host_keys() {
   fi
   if [[ -d ${HOST_STATE_DIR}/keys && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     log_info "This host's private keys were kept, because its bundles do not work without them."
-    log_info "If the host has left the cluster for good, delete them: rm -r ${HOST_STATE_DIR}/keys"
+    log_info "If the host has left the cluster for good, delete them: ${SUDO}rm -r ${HOST_STATE_DIR}/keys"
     if [[ -f ${ROOT}${APPLY_COMMAND_PATH} ]]; then
       log_info "${APPLY_COMMAND_PATH} and ${ALLOWED_SIGNERS} were kept too, because they preceded the first bundle."
     fi
