@@ -70,7 +70,8 @@ test-default-versions: ## download the default versions, and run the two targets
 	@.ci/setup test
 	.ci/default-versions
 
-test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (needs root)
+test-fresh: ## run make demo, make test and the workflows' steps in minimal Debian 12 and 13 systems (needs root)
+	@.ci/setup demo
 	@.ci/fresh
 
 e2e: ## run the end-to-end tests on real test hosts (needs root)

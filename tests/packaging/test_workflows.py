@@ -18,8 +18,8 @@ from tests.lint.tree import ROOT
 from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
 from tests.support.download_server import serve_downloads
 from tests.support.packaging import run_git
+from tests.support.workflow_jobs import WORKFLOWS, list_scripts
 
-WORKFLOWS = sorted((ROOT / ".github/workflows").glob("*.yml"))
 PINS = "alpha==1.0 \\\n    --hash=sha256:aa\nbeta==2.0 \\\n    --hash=sha256:bb\n"
 
 
@@ -51,6 +51,18 @@ def test_workflow_calls_only_scripts_and_targets_that_exist(workflow: Path) -> N
             assert f"\n{arguments[0]}: " in (ROOT / "Makefile").read_text()
         else:
             assert os.access(ROOT / program, os.X_OK), program
+
+
+def test_script_of_a_job_runs_its_steps_with_their_environment(tmp_path: Path) -> None:
+    scripts = dict(list_scripts())
+    assert [path for path, script in scripts.items() if "${{" in script] == []
+    for name in ("apt-get", "git", "chown"):
+        write_stub(tmp_path, name)
+    write_stub(tmp_path, "make", 'echo "$CI $SHARDS"; exit 7')
+    result = run_script(tmp_path, "sh", "-c", scripts[Path("bookworm/long-tests-shard.sh")])
+    assert (result.returncode, result.stdout) == (7, "true workstation\n")
+    programs = [line.split()[0] for line in read_calls(tmp_path).splitlines()]
+    assert programs == ["apt-get", "apt-get", "git", "chown", "git", "make"]
 
 
 def test_default_versions_are_downloaded_and_passed_to_the_tests(tmp_path: Path) -> None:
