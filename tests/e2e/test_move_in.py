@@ -18,6 +18,7 @@ from tests.e2e.rig.python import python_layer
 from tests.e2e.rig.session import Session
 from tests.support.e2e import control_planes
 from tests.support.e2e.bare_hosts import bare_layers, boot_bare_hosts
+from tests.support.e2e.clusters import USB_DIR
 from tests.support.e2e.control_planes import CONTROL_PLANE_ADDRESSES
 from tests.support.e2e.move import (
     ETCDCTL,
@@ -53,6 +54,17 @@ def test_preflight_accepts_a_specification_that_lacks_the_encryption(stacked: Mo
     stacked.write_spec({})
     stacked.build("restore")
     stacked.follow(stacked.read_commands("## Pre-change checks"))
+
+
+def test_control_plane_saves_a_large_database_with_etcdctl(stacked: Move) -> None:
+    """Depends on the previous test. The installer uses etcdctl from 8 MiB, and the later tests keep that size."""
+    stacked.old.on("cp0", "head -c 700000 /dev/urandom | base64 > /root/ballast")
+    for number in range(10):
+        stacked.kubectl(f"create configmap ballast-{number} --from-file /root/ballast")
+    host = stacked.hosts["cp0"]
+    result = host.exec(["sh", "cp0.run", "--", "snapshot", "/root/large.db"], cwd=USB_DIR, timeout=400)
+    assert "HTTP gateway" not in result.stderr
+    assert host.path("/root/large.db").stat().st_size > 8 << 20
 
 
 def test_rehearsal_leaves_production_alone(stacked: Move) -> None:
