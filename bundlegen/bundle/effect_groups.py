@@ -16,47 +16,13 @@ class EffectGroup(NamedTuple):
     Attributes:
         action: What they do, as the end of the sentence "A run can ...".
         functions: Their names, separated by white space.
-        is_bookkeeping: Whether they change only what bundlegen keeps for itself.
     """
 
     action: str
     functions: str
-    is_bookkeeping: bool = False
 
 
 EFFECT_GROUPS: Final[Mapping[str, EffectGroup]] = {
-    "lock": EffectGroup("take the host's lock", "take_lock release_lock release_lock_of_child", is_bookkeeping=True),
-    "leftovers": EffectGroup(
-        "delete bundlegen's temporary files and containers",
-        """remove_stale_unpack_dirs remove_state_leftovers remove_stale_restore_work_dir remove_restore_work_dir
-        remove_helper_container kill_temporary_etcd""",
-        is_bookkeeping=True,
-    ),
-    "unpack": EffectGroup(
-        "unpack binaries into a temporary directory",
-        "unpack_binaries activate_unpacked_binaries remove_unpacked_binaries",
-        is_bookkeeping=True,
-    ),
-    "records": EffectGroup(
-        "write receipts, metrics and bundlegen's records",
-        """write_state_file watch_run note_run_outcome resolve_failed_receipts note_restart forget_restart
-        save_prepared_checksums write_record discard_pending_edit discard_attempted_files""",
-        is_bookkeeping=True,
-    ),
-    "journal": EffectGroup(
-        "keep backups for a rollback",
-        """write_journal journal_append truncate_torn_journal_line create_journal back_up_files archive_journal
-        discard_journals remove_empty_state save_edited_copy save_previous_version undo_entry""",
-        is_bookkeeping=True,
-    ),
-    "drive": EffectGroup(
-        "write receipts or an enrollment file for the workstation",
-        "write_carried_file enter_carried_receipts_dir give_to_directory_owner",
-        is_bookkeeping=True,
-    ),
-    "report": EffectGroup(
-        "write a report", "write_support_report run_installed_health_check give_to_directory_owner", is_bookkeeping=True
-    ),
     "files": EffectGroup(
         "place certificates and bundlegen's own files",
         "create_directory write_files remove_files restore_original_file remove_empty_dir label_selinux_tree",
@@ -70,7 +36,7 @@ EFFECT_GROUPS: Final[Mapping[str, EffectGroup]] = {
         "control_bundlegen_unit run_systemctl reload_systemd apply_timer_settings disable_units",
     ),
     # The functions of `files` ask for this group too, depending on the path.
-    "configuration": EffectGroup("replace binaries and files that need a restart", ""),
+    "configuration": EffectGroup("replace binaries and configuration", ""),
     "profile": EffectGroup(
         "set accounts, owners and kernel parameters",
         "create_etcd_account set_kernel_parameters change_access undo_access_change set_access",
@@ -162,7 +128,34 @@ EFFECT_GROUPS: Final[Mapping[str, EffectGroup]] = {
     "kubeadm-config": EffectGroup("edit the kubeadm-config ConfigMap", "replace_stored_config"),
     "kubeadm-upgrade": EffectGroup("upgrade Kubernetes", "run_kubeadm_upgrade"),
     "join-token": EffectGroup("issue a join token", "upload_certificates create_join_token"),
+    # The remaining groups change only what bundlegen keeps for itself.
+    "lock": EffectGroup("take the host's lock", "take_lock release_lock release_lock_of_child"),
+    "leftovers": EffectGroup(
+        "delete bundlegen's temporary files and containers",
+        """remove_stale_unpack_dirs remove_state_leftovers remove_stale_restore_work_dir remove_restore_work_dir
+        remove_helper_container kill_temporary_etcd""",
+    ),
+    "unpack": EffectGroup(
+        "unpack and verify binaries in a temporary directory",
+        "unpack_binaries activate_unpacked_binaries remove_unpacked_binaries save_prepared_checksums",
+    ),
+    "records": EffectGroup(
+        "write receipts, metrics and bundlegen's records",
+        """write_state_file watch_run note_run_outcome resolve_failed_receipts note_restart forget_restart
+        write_record discard_pending_edit discard_attempted_files""",
+    ),
+    "journal": EffectGroup(
+        "keep backups for a rollback",
+        """write_journal journal_append truncate_torn_journal_line create_journal back_up_files archive_journal
+        discard_journals remove_empty_state save_edited_copy save_previous_version""",
+    ),
+    "drive": EffectGroup(
+        "write receipts or an enrollment file for the workstation",
+        "write_carried_file enter_carried_receipts_dir give_to_directory_owner",
+    ),
+    "report": EffectGroup("write a report", "write_support_report run_installed_health_check give_to_directory_owner"),
 }
+"""The groups, in the order in which an approver reads them."""
 
 UNGROUPED_HELPERS: Final = ("flush_paths", "restore_selinux_labels")
 """The functions that only complete a change that another function has made."""

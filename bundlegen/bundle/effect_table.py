@@ -22,7 +22,8 @@ class EffectRow(NamedTuple):
 
 
 _RENEWAL: Final = "leftovers records journal files keys timers"
-_RESTART: Final = f"{_RENEWAL} configuration profile images services runtime leadership stop-etcd pause-etcd snapshots"
+_RESTART: Final = f"""{_RENEWAL} unpack configuration profile images services runtime leadership stop-etcd pause-etcd
+    snapshots"""
 _NEW_MEMBER: Final = f"{_RESTART} new-data move-data temporary-etcd"
 
 _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
@@ -43,10 +44,10 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "snapshot": EffectRow("The verb", "lock leftovers records pause-etcd snapshots etcdctl temporary-etcd"),
     "etcdctl": EffectRow("The verb, which runs any command that the operator gives it", "etcdctl"),
     "shutdown": EffectRow("The shutdown of the host", "leadership stop-etcd pause-etcd snapshots"),
-    "install": EffectRow("Every install, until its task begins", "lock leftovers unpack records alarms"),
+    "install": EffectRow("Every install, until its task begins", "lock leftovers"),
     "resume": EffectRow("Finishing an interrupted run", "records journal keys timers services leadership"),
     "repair": EffectRow(
-        "Repairing lost images, or a damaged store of the bundled containerd",
+        "A repeated run, which repairs lost images or a damaged store of the bundled containerd",
         "records journal timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
     ),
     "renew": EffectRow("Installing the files that need no restart", _RENEWAL),
@@ -57,7 +58,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "trust": EffectRow("Trusting only the new CA", f"{_RESTART} etcdctl"),
     "trust_now": EffectRow("Replacing the CA with downtime", _RESTART),
     "adopt": EffectRow(
-        "Taking over a running member", f"{_RENEWAL} configuration profile services leadership stop-etcd"
+        "Taking over a running member", f"{_RENEWAL} unpack configuration profile services leadership stop-etcd"
     ),
     "create": EffectRow("Installing a new cluster, or reinstalling an uninstalled member", f"{_NEW_MEMBER} members"),
     "join": EffectRow("Adding a member", f"{_NEW_MEMBER} members"),
@@ -110,7 +111,8 @@ CONTROL_PLANE_ROWS: Final[Mapping[str, EffectRow]] = {
         kubeadm-config""",
     ),
     "link": EffectRow("The verb", "records journal manifests stop-kubernetes kubeadm-config"),
-    "apply-config": EffectRow("The verb", "records journal manifests stop-kubernetes kubeadm-config kubeadm-upgrade"),
+    "apply-config": EffectRow("The verb", "records journal manifests stop-kubernetes kubeadm-config"),
+    "upgrade": EffectRow("The part that apply-config --upgrade adds", "records journal kubeadm-upgrade"),
     "join": EffectRow("The verb", "join-token"),
     "snapshot": EffectRow("The verb", "snapshots etcdctl"),
     "stop": EffectRow(

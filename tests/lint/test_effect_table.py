@@ -46,7 +46,7 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
         "the call needs IS_RETURNING_MEMBER, for which decide_task selects create", only="create"
     ),
     ("has_reached_health_level", "handle_alarms_after_restore"): Condition(
-        "the call needs the verb install and the task restore", only="install repair restore"
+        "the call needs the verb install and the task restore", only="repair restore"
     ),
     ("remove_unreachable_members", "remove_other_leaving_members"): Condition(
         "the call needs REMOVES in bundle.conf, for which select_task_effects selects remove-lost", only="remove-lost"
@@ -61,7 +61,10 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ("remove_files", "require_effect_of_file"): Condition(
         "is_installed_by_task leaves out the same files that it asks about", never="renew remove-lost"
     ),
-    ("update_member_record", "back_up_files"): Condition("the call needs an open transaction", never="health install"),
+    ("update_member_record", "back_up_files"): Condition("the call needs an open transaction", never="health"),
+    ("run_preflight", "gather_payload"): Condition(
+        "the call needs the check binaries, which CHECKS does not list for renew", never="renew remove-lost"
+    ),
 }
 """The calls in a member's installer that the code under some rows cannot make. Read the path before you add one."""
 

@@ -1,8 +1,13 @@
 """Decision tables for the replacement of a control plane's manifests, and for `apply-config`."""
 
+import re
 from functools import partial
 
+import pytest
+
+from bundlegen.bundle.install_script import build_control_plane_script
 from tests.support.shell.decision_tables import assert_decisions, each_refuses
+from tests.support.shell.functions import run_with_functions
 
 assert_control_plane = partial(assert_decisions, control_plane=True)
 
@@ -134,7 +139,31 @@ def test_settings_are_not_compared_unless_the_live_and_the_wanted_ones_are_known
     PRIVATE_TMP_DIR=private; spy_programs rm
     """
     table = {"": "yes", "without list_live_settings": "no", "failing=wanted": "no", "failing=applied": "rm yes"}
-    assert_control_plane("ask collect_settings file", setup, table)
+    assert_control_plane("ask collect_settings file problem remedy", setup, table)
+
+
+@pytest.mark.parametrize(
+    ("versions", "expected"),
+    [
+        ({"live": "a=1 b=2", "wanted": "a=1", "applied": "a=1", "written": "a=1"}, "b=2"),
+        ({"live": "a=1 b=2 c=3", "wanted": "a=4", "applied": "a=1 b=2", "written": "a=1 c=3"}, ""),
+        ({"live": "a=1 b=2", "wanted": "a=1 b=3"}, "b=2"),
+        ({"live": "a=1", "wanted": "a=1 b=2", "applied": "a=1 b=2"}, "c.yaml: the removal of --b"),
+        ({"live": "a=1", "wanted": "a=1 b=2", "applied": "a=1"}, ""),
+        ({"live": "a=1", "wanted": "a=1 b=2", "applied": "a=1 b=2", "written": "a=1"}, ""),
+        ({"live": "a=1 b=2", "wanted": "a=1", "applied": "a=1", "written": ""}, "b=2"),
+    ],
+)
+def test_lost_settings_are_the_edits_that_no_version_of_kubeadm_explains(tmp_path, versions, expected):
+    def render(flags):
+        return [re.sub(r"(\w)=(\d)", r"apiServer.extraArgs[\1].value\t\2", flag) for flag in flags]
+
+    for version, flags in versions.items():
+        (tmp_path / version).mkdir()
+        (tmp_path / version / "c.settings").write_text("".join(f"{line}\n" for line in render(flags.split())))
+        (tmp_path / version / "stored.settings").write_text("same\t1\n")
+    script = "PRIVATE_TMP_DIR=$1; list_components() { echo c; }; has_unknown_defaults() { false; }; list_lost_settings"
+    assert run_with_functions(build_control_plane_script(), script, tmp_path) == render(filter(None, [expected]))
 
 
 def test_config_map_is_not_replaced_after_someone_else_has_changed_it():

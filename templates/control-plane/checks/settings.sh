@@ -57,15 +57,15 @@ check_settings() {
 # Arguments:
 #   The configuration file.
 report_lost_settings() {
-  local wanted=$1 names
+  local wanted=$1 names problem remedy
   if [[ -z $(print_stored_version) ]]; then
     fail_check "found no Kubernetes version in the kubeadm-config ConfigMap" "${UPLOAD_CONFIG_HINT}"
-  elif ! collect_settings "${wanted}"; then
+  elif ! collect_settings "${wanted}" problem remedy; then
     # The steps of an upgrade install the newer kubeadm only after this check.
     if has_check_problem kubeadm; then
-      warn_not_checked settings "${SETTINGS_ERROR}" "Run the preflight again when the kubeadm check passes."
+      warn_not_checked settings "${problem}" "Run the preflight again when the kubeadm check passes."
     else
-      fail_check "${SETTINGS_ERROR}" "${SETTINGS_HINT}"
+      fail_check "${problem}" "${remedy}"
     fi
   elif names=$(list_lost_setting_names) && [[ -n ${names} ]]; then
     fail_check "apply-config will refuse to drop or change these settings, which are not from the specification" \

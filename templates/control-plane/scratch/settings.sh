@@ -1,54 +1,40 @@
 # shellcheck shell=bash
-# The settings that this control plane would lose if kubeadm wrote its manifests and the ConfigMap again.
+# The collection of the versions of a control plane's settings, which facts/settings_comparison.sh compares.
 #
-# Four versions are compared in the private directory:
+# `apply-config` lets kubeadm write the manifests and the ConfigMap again, which drops whatever the site has edited by
+# hand. To find those edits, the live settings are compared with everything that kubeadm may have written itself.
 #
-#   live     The manifests and the ConfigMap as they are.
-#   wanted   What the installed kubeadm makes of the bundle's configuration.
-#   applied  What it makes of the configuration that was last applied.
-#   written  What kubeadm made of that at the time. Its defaults change with its version.
+# Each version is a directory in the private directory:
 #
-# A live setting that is in none of the others is the site's own.
+#   live       The manifests and the ConfigMap as they are.
+#   wanted     What the installed kubeadm makes of the bundle's configuration.
+#   applied    What it makes of the configuration that was last applied.
+#   written    What kubeadm made of that configuration at the time. Its defaults change with its version.
+#   attempted  What an unfinished `apply-config` was about to write. This is not compared; see adopt_attempted_files.
+#
+# A version has a list NAME.settings for each component, and stored.settings for the ConfigMap, in the format of
+# facts/settings_lists.sh. Except in `live`, each list is made from the file NAME.yaml next to it. Only `live` and
+# `wanted` are always complete.
 
-SETTINGS_ERROR='' # Why collect_settings has failed.
-SETTINGS_HINT=''  # The remedy.
-
-# Prints a kubeadm configuration with a given version, and with the port that the API server has now. The specification
-# has no field for the port, or for an advertised address other than the host's.
+# Writes all versions to the private directory. Call load_stored_config first.
 # Arguments:
-#   The configuration file; the version.
-print_config_for_host() {
-  local file=$1 version=$2 address applied_address
-  local -a edits=(-e "s/^kubernetesVersion: .*/kubernetesVersion: ${version}/"
-    -e "s/^  bindPort: .*/  bindPort: $(print_api_server_port)/")
-  address=$(read_api_server_flag advertise-address)
-  applied_address=$(read_yaml_field "$(print_applied_config_path)" localAPIEndpoint.advertiseAddress)
-  if [[ ${address} =~ ^[0-9a-fA-F.:]+$ && ${address} != "${applied_address}" ]]; then
-    edits+=(-e "s/^  advertiseAddress: .*/  advertiseAddress: '${address}'/")
+#   The bundle's configuration file; result variables for the problem and for its remedy.
+# Returns:
+#   1 if the live or the wanted settings are unknown.
+collect_settings() {
+  local _wanted=$1 _problem=$2 _remedy=$3 _errors
+  if ! _errors=$(list_live_settings "${_wanted}" 2>&1); then
+    printf -v "${_problem}" 'cannot read the current settings: %s' "${_errors}"
+    printf -v "${_remedy}" 'Correct that manifest or the ConfigMap.'
+    return 1
+  elif ! _errors=$(generate_settings wanted "${_wanted}" 2>&1); then
+    printf -v "${_problem}" "kubeadm cannot use the bundle's configuration: %s" "${_errors}"
+    printf -v "${_remedy}" 'Correct kubernetesVersion or controlPlane in the specification, and build the next change.'
+    return 1
   fi
-  sed "${edits[@]}" -- "${file}"
-}
-
-# Exports the proxy variables that the site has given a component, because kubeadm copies them from its own environment
-# into the manifests (kubernetes cmd/kubeadm/app/util/env.go). Call it in a subshell, after list_live_settings.
-export_proxy_variables() {
-  local live=${PRIVATE_TMP_DIR}/live/$1.settings path value applied='' applied_file
-  [[ -f ${live} ]] || return 0
-  applied_file=$(print_applied_config_path)
-  if [[ -f ${applied_file} ]]; then
-    applied=$(list_config_settings < "${applied_file}")
-  fi
-  while IFS=$'\t' read -r path value; do
-    if [[ ${applied} != *"${path}"* && ${path} =~ \.extraEnvs\[([A-Za-z]+_(proxy|PROXY))\]\.value$ ]]; then
-      export "${BASH_REMATCH[1]}=${value}"
-    fi
-  done < "${live}"
-}
-
-# Prints the ClusterConfiguration in a file as kubeadm stores it: with its defaults, and in its newest API version.
-print_complete_config() {
-  local file=$1
-  run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config migrate --old-config "${file}" | sed '1,/^---/d'
+  # Without these versions, more of the live settings count as the site's own.
+  generate_settings applied "$(print_applied_config_path)" 2> /dev/null || rm -rf -- "${PRIVATE_TMP_DIR}/applied"
+  collect_written_settings
 }
 
 # Writes the live settings to the directory `live`, with one file for each component and one for the ConfigMap.
@@ -69,52 +55,17 @@ list_live_settings() {
   print_complete_config "${PRIVATE_TMP_DIR}/live/config" | write_private_file live/stored.settings list_config_settings
 }
 
-# Writes what kubeadm makes of a configuration to a directory: the three manifests, and stored.yaml. Each component
-# keeps the version that it has.
+# Writes the version that the installed kubeadm makes of a configuration, for the ConfigMap's Kubernetes version.
 # Arguments:
-#   The directory's name in the private directory; the configuration file; the version for everything else.
-# Returns:
-#   1 on failure.
-generate_files() {
-  local name=$1 file=$2 default_version=$3 dir=${PRIVATE_TMP_DIR}/$1 component version
-  for component in "${COMPONENTS[@]}"; do
-    version=$(print_component_version "${component}")
-    write_private_file "${name}/config" print_config_for_host "${file}" "${version:-${default_version}}" || return 1
-    # kubeadm alone sees this directory in place of its own. Without the Kubernetes CA's key, it would otherwise insist
-    # on every certificate and kubeconfig of a first control plane (kubernetes cmd/kubeadm/app/cmd/init.go).
-    # shellcheck disable=SC2016 # The inner shell expands these arguments.
-    (
-      export_proxy_variables "${component}"
-      run_with_time_limit "${COMMAND_TIME_LIMIT}" unshare --mount --propagation private -- \
-        bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase control-plane "$3" --config "$1/config"' \
-        kubeadm "${dir}" "${STATIC_POD_DIR%/*}" "${component#kube-}" > /dev/null
-    ) || return 1
-    write_private_file "${name}/${component}.yaml" print_manifest_for_ca "${dir}/manifests/${component}.yaml" \
-      "${file}" || return 1
-  done
-  write_private_file "${name}/config" print_config_for_host "${file}" "${default_version}" || return 1
-  write_private_file "${name}/stored.yaml" print_complete_config "${dir}/config"
+#   The version's name; the configuration file.
+generate_settings() {
+  local name=$1 file=$2
+  generate_files "${name}" "${file}" "$(print_stored_version)" && list_generated_settings "${name}"
 }
 
-# Prints a generated manifest as kubeadm would write it if it saw this host's PKI directory. Without the CA's key, it
-# turns off the controller manager's signing (kubernetes cmd/kubeadm/app/phases/controlplane/manifests.go).
+# Writes the list NAME.settings for each file NAME.yaml that a version has.
 # Arguments:
-#   The manifest; the configuration file, whose own values of those flags stay.
-print_manifest_for_ca() {
-  local manifest=$1 config=$2 flag script=''
-  if [[ -f ${CONF[PKI_DIR]}/ca.crt && ! -e ${CONF[PKI_DIR]}/ca.key ]]; then
-    for flag in cluster-signing-cert-file cluster-signing-key-file; do
-      if ! grep -qF -e "${flag}" -- "${config}"; then
-        script+="s/(--${flag}=).*/\\1/;"
-      fi
-    done
-  fi
-  sed -E "${script}" -- "${manifest}"
-}
-
-# Writes the settings of the files that a directory has next to them.
-# Arguments:
-#   The directory's name in the private directory.
+#   The version's name.
 # Returns:
 #   1 on failure.
 list_generated_settings() {
@@ -130,10 +81,20 @@ list_generated_settings() {
   fi
 }
 
-# Does the same as generate_files with the ConfigMap's version, and lists the settings of the result.
-generate_settings() {
-  local name=$1 file=$2
-  generate_files "${name}" "${file}" "$(print_stored_version)" && list_generated_settings "${name}"
+# Writes the version `written`, as far as it is known. Each source overrides the one before it: a guess by the installed
+# kubeadm, the copies in the state directory, and the files of an unfinished `apply-config`.
+collect_written_settings() {
+  local name dir=${HOST_STATE_DIR}/${WRITTEN_DIR}
+  if ! has_written_manifest kube-apiserver; then
+    generate_written_files || rm -rf -- "${PRIVATE_TMP_DIR}/written"
+  fi
+  for name in $(list_components) stored; do
+    if has_written_manifest "${name}" || [[ ${name} == stored && -f ${dir}/stored.yaml ]]; then
+      write_private_file "written/${name}.yaml" cat -- "${dir}/${name}.yaml"
+    fi
+  done
+  adopt_attempted_files
+  list_generated_settings written 2> /dev/null || true
 }
 
 # Returns 0 if the state directory has a component's manifest as kubeadm wrote it for the minor version that runs now.
@@ -161,21 +122,6 @@ generate_written_files() {
   generate_files written "$(print_applied_config_path)" "${live}" 2> /dev/null
 }
 
-# Fills the directory `written` from the state directory, or else with the installed kubeadm. It may stay incomplete.
-collect_written_settings() {
-  local name dir=${HOST_STATE_DIR}/${WRITTEN_DIR}
-  if ! has_written_manifest kube-apiserver; then
-    generate_written_files || rm -rf -- "${PRIVATE_TMP_DIR}/written"
-  fi
-  for name in $(list_components) stored; do
-    if has_written_manifest "${name}" || [[ ${name} == stored && -f ${dir}/stored.yaml ]]; then
-      write_private_file "written/${name}.yaml" cat -- "${dir}/${name}.yaml"
-    fi
-  done
-  adopt_attempted_files
-  list_generated_settings written 2> /dev/null || true
-}
-
 # Copies to the directory `written` each file that an unfinished `apply-config` has put in place, because that run may
 # have ended before it could record that. Call list_live_settings first.
 adopt_attempted_files() {
@@ -191,97 +137,4 @@ adopt_attempted_files() {
       write_private_file "written/${name}.yaml" cat -- "${dir}/attempted/${name}.yaml"
     fi
   done
-}
-
-# Writes the four versions to the private directory. Call load_stored_config first.
-# Arguments:
-#   The bundle's configuration file.
-# Globals:
-#   Sets SETTINGS_ERROR and SETTINGS_HINT.
-# Returns:
-#   1 if the live or the wanted settings are unknown.
-collect_settings() {
-  local wanted=$1 errors
-  if ! errors=$(list_live_settings "${wanted}" 2>&1); then
-    SETTINGS_ERROR="cannot read the current settings: ${errors}"
-    SETTINGS_HINT="Correct that manifest or the ConfigMap."
-    return 1
-  elif ! errors=$(generate_settings wanted "${wanted}" 2>&1); then
-    SETTINGS_ERROR="kubeadm cannot use the bundle's configuration: ${errors}"
-    SETTINGS_HINT="Correct kubernetesVersion or controlPlane in the specification, and build the next change."
-    return 1
-  fi
-  # Without these versions, more of the live settings count as the site's own.
-  generate_settings applied "$(print_applied_config_path)" 2> /dev/null || rm -rf -- "${PRIVATE_TMP_DIR}/applied"
-  collect_written_settings
-}
-
-# Prints the path of a list of settings, or that of the first other version that has the list.
-# Arguments:
-#   A component or `stored`; the versions, in order of preference.
-print_settings_path() {
-  local name=$1 version
-  for version in "${@:2}"; do
-    [[ ! -f ${PRIVATE_TMP_DIR}/${version}/${name}.settings ]] || break
-  done
-  printf '%s/%s/%s.settings' "${PRIVATE_TMP_DIR}" "${version}" "${name}"
-}
-
-# Returns 0 if kubeadm has another minor version than a component whose original manifest is unknown. Its earlier
-# defaults then look like the site's settings.
-has_unknown_defaults() {
-  local component version live
-  kubeadm_version version
-  for component in $(list_components); do
-    live=$(print_component_version "${component}")
-    if [[ ! -f ${PRIVATE_TMP_DIR}/written/${component}.settings && ${version%.*} != "${live%.*}" ]]; then
-      return 0
-    fi
-  done
-  return 1
-}
-
-# Prints the site's own settings that the wanted version lacks. The removal of a flag is such a setting too.
-list_lost_settings() {
-  local name
-  for name in $(list_components) stored; do
-    awk -F '\t' -v name="${name}" '
-      FNR == 1 { version++ }
-      version == 1 { written[$0]; next }
-      version == 2 { applied[$0]; next }
-      version == 3 { wanted[$0]; if ($0 in written && $0 in applied && $1 ~ /\.extraArgs\[/) absent[$1]; next }
-      { delete absent[$1] }
-      !($0 in written) && !($0 in applied) && !($0 in wanted)
-      END {
-        for (flag in absent) {
-          gsub(/^.*\[|\].*$/, "", flag)
-          if (name != "stored") print name ".yaml: the removal of --" flag
-        }
-      }' "$(print_settings_path "${name}" written applied wanted)" "$(print_settings_path "${name}" applied wanted)" \
-      "${PRIVATE_TMP_DIR}"/{wanted,live}/"${name}.settings"
-  done | drop_known_defaults | sort -u
-}
-
-# Copies the settings on standard input. Release 0.7 kept no copies of the original manifests, so on its hosts, this
-# leaves out the probes that kubeadm has changed up to 1.34. Later versions need no entry here.
-drop_known_defaults() {
-  if has_unknown_defaults; then
-    sed -E '/: container\.(ports\[probe-port\]|.*Probe\.httpGet\.(port\t|path\t\/(healthz|livez|readyz)$))/d'
-  else
-    cat
-  fi
-}
-
-# Returns 0 if the wanted settings differ from the live ones.
-# Arguments:
-#   A component, or `stored` for the ConfigMap.
-has_other_settings() {
-  local name=$1
-  [[ $(< "${PRIVATE_TMP_DIR}/wanted/${name}.settings") != "$(< "${PRIVATE_TMP_DIR}/live/${name}.settings")" ]]
-}
-
-# Prints the names of the repeated flags whose order in the wanted configuration kubeadm does not keep in a manifest.
-list_reordered_flags() {
-  grep -F -e $'].order\t' -- "${PRIVATE_TMP_DIR}/wanted/stored.settings" \
-    | grep -vxF -f <(cat -- "${PRIVATE_TMP_DIR}"/wanted/kube-*.settings) | list_setting_names || true
 }

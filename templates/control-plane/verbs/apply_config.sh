@@ -5,7 +5,7 @@
 
 # Implements `apply-config`. It can be repeated after an interruption.
 do_apply_config() {
-  local FILES_IN_PLACE=yes wanted=${HOST_STATE_DIR}/${WANTED_CONFIG} version outcome=applied
+  local FILES_IN_PLACE=yes wanted=${HOST_STATE_DIR}/${WANTED_CONFIG} version outcome=applied problem='' remedy=''
   local result='The manifests and the kubeadm-config ConfigMap have the settings of the specification.'
   require_complete_install
   require_configurable_control_plane
@@ -26,7 +26,7 @@ do_apply_config() {
   load_members "$(installed_conf_value MEMBERS)"
   require_current_members "$(list_configured_etcd_urls)"
   require_current_members "$(list_config_endpoints <<< "${STORED_CONFIG}")"
-  collect_settings "${wanted}" || refuse "${SETTINGS_ERROR}" "${SETTINGS_HINT}"
+  collect_settings "${wanted}" problem remedy || refuse "${problem}" "${remedy}"
   require_accepted_loss
   if [[ ${UPGRADES_KUBERNETES} == yes ]] || has_other_settings kube-apiserver; then
     require_spare_api_server
@@ -40,7 +40,7 @@ do_apply_config() {
   update_serving_certificate
   store_settings
   if [[ ${UPGRADES_KUBERNETES} == yes ]]; then
-    upgrade_kubernetes "${version}"
+    EFFECT_ROW=upgrade upgrade_kubernetes "${version}"
   fi
   require_working_components
   if [[ ${IS_KUBEADM_FILE_EDITED} == yes ]]; then

@@ -21,10 +21,11 @@ do_install() {
   EFFECT_ROW=repair repair_member_image_store
   if is_already_installed; then
     EFFECT_ROW=repair reimport_missing_images
-    report_existing_install
+    EFFECT_ROW=repair report_existing_install
     return 0
   fi
 
+  select_task_effects
   begin_phase preflight
   require_preflight_pass
   # The preflight can still change the task.
