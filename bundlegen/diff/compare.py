@@ -84,7 +84,7 @@ def compare_paths(old: Path, new: Path) -> DiffResult:
         gone=tuple(host for host in old_bundles if host not in new_bundles),
         added=tuple(host for host in new_bundles if host not in old_bundles),
         hosts=tuple(diff_bundles(old_bundles[host], new_bundles[host]) for host in new_bundles if host in old_bundles),
-        installers=pair_installers([*old_bundles.values()], new_bundles.values()),
+        installers=pair_installers([*old_bundles.values()], [*new_bundles.values()]),
     )
 
 

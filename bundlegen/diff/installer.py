@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen import __version__, layout, releases
+from bundlegen.bundle import install_script
+from bundlegen.bundle.effect_gate import TABLE_PART
 from bundlegen.bundle.entry import sha256
 from bundlegen.diff.shell_script import PartKind, ScriptPart, split_script
+from bundlegen.errors import UsageError
 from bundlegen.system.files import read_small_file
 from bundlegen.verify import known_scripts
 from bundlegen.verify.reader import Bundle
@@ -21,16 +24,29 @@ PartStatus: TypeAlias = Literal["added", "changed", "removed", "moved", "comment
 EFFECTS_LAYER: Final = "effects"
 READ_ONLY_LAYERS: Final = ("health", "checks", "facts", "bundle", "core")
 _TOP_LAYER: Final = "main"
-_HOST_CHANGING_LAYERS: Final = (EFFECTS_LAYER, "steps", "operations", "verbs", _TOP_LAYER, "golden", "scratch")
+_HOST_CHANGING_LAYERS: Final = (
+    TABLE_PART,
+    EFFECTS_LAYER,
+    "steps",
+    "operations",
+    "verbs",
+    _TOP_LAYER,
+    "golden",
+    "scratch",
+)
 _INSTALLER_SCRIPTS: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
 _INSTALLER_START: Final = re.compile(rb"#!/bin/bash[^\n]*\n#[^\n]*bundlegen[^\n]*installer")
+_CONTROL_PLANE_MARK: Final = b"control plane"
 _MAX_INSTALLER_BYTES: Final = 16 << 20
 _MAX_MATCHED_LINES: Final = 1000
 """A longer part is shown as replaced, because the time for matching lines grows faster than their number."""
 
 
 class InstallerPair(NamedTuple):
-    """The scripts of two releases for one kind of host, by destination. An unrecognized version is empty."""
+    """The scripts of two releases for one kind of host, by destination.
+
+    An unrecognized version is empty. A side has no scripts if it has no bundle for that kind of host.
+    """
 
     role: str
     old_version: str
@@ -39,9 +55,14 @@ class InstallerPair(NamedTuple):
     new_scripts: Mapping[str, bytes]
 
     @property
-    def uncompared_scripts(self) -> list[str]:
+    def scripts_only_in_old(self) -> list[str]:
         """The scripts that only the old bundle has. Other bundles of the new release may still have them."""
         return [name for name in self.old_scripts if name not in self.new_scripts]
+
+    @property
+    def scripts_only_in_new(self) -> list[str]:
+        """The scripts that only the new bundle has. Other bundles of the old release may have had them."""
+        return [name for name in self.new_scripts if name not in self.old_scripts]
 
 
 class PartChange(NamedTuple):
@@ -69,28 +90,38 @@ class PartChange(NamedTuple):
         return sum(line.startswith(sign) for line in self.lines)
 
 
-def pair_installers(old_bundles: Sequence[Bundle], new_bundles: Iterable[Bundle]) -> tuple[InstallerPair, ...]:
-    """Return each distinct pair of differing installers. A new host is compared with another host of its kind."""
+def pair_installers(old_bundles: Sequence[Bundle], new_bundles: Sequence[Bundle]) -> tuple[InstallerPair, ...]:
+    """Return each distinct pair of differing installers. A new host is compared with another host of its kind.
+
+    If the releases differ, a kind of host that only one side has gets a pair too, so that it is not overlooked.
+    """
     by_kind = {bundle.is_control_plane: bundle for bundle in old_bundles}
-    by_owner = {bundle.owner: bundle for bundle in old_bundles}
+    by_owner = {(bundle.owner, bundle.is_control_plane): bundle for bundle in old_bundles}
+    candidates: list[tuple[Bundle | None, Bundle | None]] = [
+        (by_owner.get((new.owner, new.is_control_plane)) or by_kind.get(new.is_control_plane), new)
+        for new in new_bundles
+    ]
+    new_kinds = {bundle.is_control_plane for bundle in new_bundles}
+    candidates += [(old, None) for kind, old in by_kind.items() if kind not in new_kinds]
+    releases_differ = len({bundle.conf["BUNDLEGEN_VERSION"] for bundle in (*old_bundles, *new_bundles)}) > 1
     pairs = {}
-    for new in new_bundles:
-        old = by_owner.get(new.owner) or by_kind.get(new.is_control_plane)
-        if old is None:
-            continue
-        old_checksums, new_checksums = (
-            tuple(known_scripts.get_manifest_checksum(bundle, name) for name in _INSTALLER_SCRIPTS)
-            for bundle in (old, new)
-        )
-        if old_checksums != new_checksums and (old_checksums, new_checksums) not in pairs:
-            pairs[old_checksums, new_checksums] = InstallerPair(
-                "control planes" if new.is_control_plane else "members",
-                known_scripts.detect_installer_version(old),
-                known_scripts.detect_installer_version(new),
-                _list_scripts(old),
-                _list_scripts(new),
+    for old, new in candidates:
+        checksums = _list_checksums(old), _list_checksums(new)
+        differs = any(one and other and one != other for one, other in zip(*checksums, strict=True))
+        if checksums not in pairs and (differs if old and new else releases_differ):
+            is_control_plane = any(bundle and bundle.is_control_plane for bundle in (old, new))
+            pairs[checksums] = InstallerPair(
+                "control planes" if is_control_plane else "members",
+                known_scripts.detect_installer_version(old) if old else "",
+                known_scripts.detect_installer_version(new) if new else "",
+                _list_scripts(old) if old else {},
+                _list_scripts(new) if new else {},
             )
     return tuple(pairs.values())
+
+
+def _list_checksums(bundle: Bundle | None) -> tuple[str, ...]:
+    return tuple(known_scripts.get_manifest_checksum(bundle, name) if bundle else "" for name in _INSTALLER_SCRIPTS)
 
 
 def _list_scripts(bundle: Bundle) -> dict[str, bytes]:
@@ -99,10 +130,19 @@ def _list_scripts(bundle: Bundle) -> dict[str, bytes]:
 
 
 def pair_extracted_installers(old: Path, new: Path) -> InstallerPair | None:
-    """Return the pair of two ``install.sh`` files, or None unless both paths are such files."""
+    """Return the pair of two ``install.sh`` files, or None unless both paths are such files.
+
+    Raises:
+        UsageError: They are for different kinds of host.
+    """
     with suppress(OSError):
         old_script, new_script = (read_small_file(path, _MAX_INSTALLER_BYTES) for path in (old, new))
         if _INSTALLER_START.match(old_script) and _INSTALLER_START.match(new_script):
+            if len({_CONTROL_PLANE_MARK in script.split(b"\n", 2)[1] for script in (old_script, new_script)}) > 1:
+                raise UsageError(
+                    f"one of {old} and {new} is the installer of a member, and the other that of a control plane",
+                    hint="extract both from bundles of the same kind of host",
+                )
             versions = _detect_version(old_script), _detect_version(new_script)
             return InstallerPair("", *versions, {layout.INSTALLER: old_script}, {layout.INSTALLER: new_script})
     return None
@@ -116,11 +156,30 @@ def _detect_version(script: bytes) -> str:
 
 
 def compare_installers(pair: InstallerPair) -> list[PartChange]:
-    """Return the parts that differ, starting with the layers that can change a host."""
-    old_parts, new_parts = _index_parts(pair.old_scripts), _index_parts(pair.new_scripts)
-    shared_parts = _index_parts({name: text for name, text in pair.old_scripts.items() if name in pair.new_scripts})
-    changes = (_compare_parts(old_parts.get(key), new_parts.get(key)) for key in shared_parts.keys() | new_parts.keys())
+    """Return the parts that differ in the scripts that both sides have. The table of allowed effects comes first."""
+    shared = pair.old_scripts.keys() & pair.new_scripts.keys()
+    keys = {
+        key
+        for scripts in (pair.old_scripts, pair.new_scripts)
+        for key in _index_parts({name: scripts[name] for name in shared})
+    }
+    old_parts = _index_parts(_add_image_script(pair.old_scripts))
+    new_parts = _index_parts(_add_image_script(pair.new_scripts))
+    changes = (_compare_parts(old_parts.get(key), new_parts.get(key)) for key in keys)
     return sorted(filter(None, changes), key=lambda change: (_rank_layer(change.layer), change))
+
+
+def _add_image_script(scripts: Mapping[str, bytes]) -> Mapping[str, bytes]:
+    """Complete this release's installer for members, so that what has moved into image.sh does not look removed."""
+    if scripts.get(layout.INSTALLER) == install_script.build_install_script():
+        return {layout.IMAGE_SCRIPT: install_script.build_image_script(), **scripts}
+    return scripts
+
+
+def split_installer(scripts: Mapping[str, bytes]) -> list[ScriptPart]:
+    """Return the parts of install.sh and image.sh, as far as they are among ``scripts``."""
+    texts = (scripts.get(name, b"").decode("utf-8", "backslashreplace") for name in _INSTALLER_SCRIPTS)
+    return [part for text in texts for part in split_script(text, _TOP_LAYER)]
 
 
 def _index_parts(scripts: Mapping[str, bytes]) -> dict[tuple[str, PartKind, str], ScriptPart]:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, Literal, TypeAlias
 
+from bundlegen.bundle.effect_gate import TABLE_PART
 from bundlegen.bundle.install_script import GENERATED_TABLES
 from bundlegen.bundle.script_layout import LAYERS
 
@@ -29,6 +30,7 @@ class ScriptPart:
     Attributes:
         name: The name of the function or the variable, or else of the source file.
         comments: The comment lines that precede the code.
+        file: Its source file. A part that has only moved to another file stays equal.
     """
 
     kind: PartKind
@@ -36,12 +38,13 @@ class ScriptPart:
     layer: str
     comments: list[str] = field(default_factory=list)
     code: list[str] = field(default_factory=list)
+    file: str = field(default="", compare=False)
 
 
 def split_script(script: str, top_layer: str) -> Iterator[ScriptPart]:
     """Yield the parts of a script in order. What is in no directory of the sources belongs to ``top_layer``."""
     file, layer = top_layer, top_layer
-    part = ScriptPart("other", file, layer)
+    part = ScriptPart("other", file, layer, file=file)
     comments: list[str] = []
     closing_line = ""
     for line in script.split("\n"):
@@ -55,18 +58,19 @@ def split_script(script: str, top_layer: str) -> Iterator[ScriptPart]:
                 comments.append(line)
         elif not line:
             if comments:
-                yield ScriptPart("other", file, layer, comments)
+                yield ScriptPart("other", file, layer, comments, file=file)
                 comments = []
         else:
             is_continuation = line.startswith((" ", "\t", ")")) and part.code
             if not is_continuation:
                 yield part
                 part, closing_line = _start_part(line, file, layer)
+                part.file = file
             part.comments += comments
             part.code.append(line)
             comments = []
     yield part
-    yield ScriptPart("other", file, layer, comments)
+    yield ScriptPart("other", file, layer, comments, file=file)
 
 
 def _start_part(line: str, file: str, layer: str) -> tuple[ScriptPart, str]:
@@ -81,5 +85,7 @@ def _start_part(line: str, file: str, layer: str) -> tuple[ScriptPart, str]:
 
 def _get_layer(file: str, top_layer: str) -> str:
     """Return the directory of a source file that names its layer. Early releases had other layers."""
+    if file == TABLE_PART:
+        return file
     *directories, _ = file.split("/")
     return next((name for name in directories if name in LAYERS), directories[-1] if directories else top_layer)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from bundlegen import layout
-from bundlegen.bundle import conf, file_table
+from bundlegen import __version__, layout
+from bundlegen.bundle import conf, effect_scope, file_table
+from bundlegen.bundle.effect_table import CONTROL_PLANE_ROWS, MEMBER_ROWS, EffectRow
 from bundlegen.bundle.render import Renderer
 from bundlegen.record.formatting import join_with_and, make_verbatim
 from bundlegen.record.schema import ChangeRecord, RecordUnit, UnitState
@@ -29,6 +30,21 @@ _TIMER_PURPOSES: Final = {
     "bundlegen-maintain.timer": "defragmentation",
     "bundlegen-snapshot.timer": "snapshots",
 }
+_CONTROL_PLANE_ROWS_BY_WORD: Final = {"link": "link", "apply-config": "apply-config", "--upgrade": "upgrade"}
+_MAJOR_GROUPS: Final = {
+    "files": "place certificates",
+    "configuration": "reconfigure",
+    "services": "stop kubelet",
+    "stop-etcd": "stop etcd",
+    "move-data": "move data",
+    "members": "change members",
+    "restore": "restore data",
+    "manifests": "edit manifests",
+    "stop-kubernetes": "stop API servers",
+    "stop-old-etcd": "stop a stacked etcd",
+    "kubeadm-upgrade": "upgrade Kubernetes",
+}
+"""The groups of effects that the summary names, in few words, because it has to fit on one page."""
 _DEFRAGMENTATION_COST: Final = (
     "A defragmentation stops no member, but holds its requests and watches for 10 s or more per GiB."
 )
@@ -89,6 +105,7 @@ def extend_risk(change: ChangeRecord, risk: str) -> str:
 
 def list_summary_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
     """Yield the rows of the approval summary. A row that does not apply is empty."""
+    yield "Able to", _summarize_abilities(change)
     yield "New installer", _summarize_installer(change)
     if len(change.leaving_hosts) < len(change.hosts) and _may_change_units(change):
         yield "Runs as root afterward", _summarize_units(change)
@@ -99,6 +116,63 @@ def _may_change_units(change: ChangeRecord) -> bool:
     """Return whether a host may run other services, timers or programs after the change than before it."""
     has_new_code = change.sets_up_hosts or change.base is not None or bool(_find_replaced_installers(change))
     return has_new_code or change.edits_any("backup", "health", "maintenance", "binaries")
+
+
+def _summarize_abilities(change: ChangeRecord) -> str:
+    """Say what the table of allowed effects lets the bundles do. The table is known only for this release."""
+    if change.versions["bundlegen"] != __version__:
+        return ""
+    roles = []
+    if change.member_hosts:
+        scopes = [effect_scope.get_member_scope(_select_task(change, host.name)) for host in change.member_hosts]
+        roles.append(("Members", *_list_major_groups(MEMBER_ROWS, scopes)))
+    if change.control_plane_hosts:
+        scope = effect_scope.get_control_plane_scope(moves_in=change.moves_in)
+        scope = scope._replace(planned=(*scope.planned, *_list_control_plane_verbs(change)))
+        roles.append(("Control planes", *_list_major_groups(CONTROL_PLANE_ROWS, [scope])))
+    sentences = [f"{role}: {_name_actions(planned)}." for role, planned, _, _ in roles]
+    if exceptional := [group for _, _, groups, _ in roles for group in groups]:
+        sentences.append(f"If a host is down, damaged or was interrupted, also: {_name_actions(exceptional)}.")
+    never = _name_actions([group for _, _, _, groups in roles for group in groups])
+    # No group has a function that deletes the data (effects/data.sh).
+    sentences.append(f"Never: {', '.join(filter(None, (never, 'delete data')))}.")
+    return " ".join((*sentences, "Full list: `bundlegen inspect BUNDLE --effects`."))
+
+
+def _select_task(change: ChangeRecord, host: str) -> str:
+    removed = change.removed_members
+    # The record does not say which host is replaced. That task allows everything that the other hosts' task does.
+    is_changed = change.operation == "replace" or host in (*change.added_members, *removed)
+    removes_members = len(removed) > len(change.leaving_hosts)
+    return effect_scope.select_member_task(
+        change.operation, change.ca_round, is_changed_member=is_changed, removes_members=removes_members
+    )
+
+
+def _list_control_plane_verbs(change: ChangeRecord) -> set[str]:
+    """Return the rows for the further verbs that the steps run on the control planes."""
+    commands = (action.command or "" for step in change.procedure.steps for action in step.actions)
+    words = {word for command in commands for word in command.split()}
+    return {row for word, row in _CONTROL_PLANE_ROWS_BY_WORD.items() if word in words}
+
+
+def _list_major_groups(
+    rows: Mapping[str, EffectRow], scopes: Sequence[effect_scope.EffectScope]
+) -> tuple[set[str], set[str], set[str]]:
+    """Return the groups that are planned, those that are exceptional, and the installer's remaining ones."""
+
+    def list_groups(names: Iterable[str]) -> set[str]:
+        return {
+            group for name in names if name in rows for group in rows[name].groups.split() if group in _MAJOR_GROUPS
+        }
+
+    planned = list_groups(row for scope in scopes for row in scope.planned)
+    exceptional = list_groups(row for scope in scopes for row in scope.exceptional) - planned
+    return planned, exceptional, list_groups(rows) - planned - exceptional
+
+
+def _name_actions(groups: Collection[str]) -> str:
+    return ", ".join(action for group, action in _MAJOR_GROUPS.items() if group in groups)
 
 
 def _find_replaced_installers(change: ChangeRecord) -> dict[str, list[str]]:

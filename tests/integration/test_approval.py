@@ -16,6 +16,7 @@ from tests.support.builds import run_cli_in_process as run
 from tests.support.manual import read_code_blocks
 
 OLD = "0.8.0"
+CONTROL_PLANE = {"endpoint": "k8s.example.net", "hosts": [{"name": "cp0", "address": "10.0.1.1"}]}
 
 
 def succeed(directory, *args):
@@ -103,6 +104,52 @@ def test_diff_lists_the_functions_of_a_new_release_for_changes_bundles_and_scrip
     for line in block.text.replace("prod-etcd", "prod").splitlines():
         assert f"from bundlegen {OLD} to" in run(site, *shlex.split(line, comments=True)[1:]).stdout
     assert run(site, "diff", "create/install.sh", "create/install.sh").returncode == 0
+
+
+def test_diff_names_an_installer_that_only_one_side_has(site, tmp_path_factory):
+    other = tmp_path_factory.mktemp("other")
+    write_spec(other, make_spec_data(1) | {"controlPlane": CONTROL_PLANE})
+    succeed(other, "build")
+    text = run(site, "diff", "out/prod/create", f"{other}/out/prod/create").stdout
+    assert "Installer of the control planes: not compared, because only the new side has one" in text
+    for host in ("infra0", "cp0"):
+        succeed(other, "extract", f"out/prod/create/{host}.run", host)
+    assert run(other, "diff", "infra0/install.sh", "cp0/install.sh").returncode == 2
+
+
+def test_renewal_is_approved_from_its_record_and_a_short_extract_of_its_bundle(site):
+    succeed(site, "renew")
+    planned, exceptional = read_rows(site, "2-renew")["Able to"].split(" If a host is down")
+    assert planned == "Members: place certificates."
+    assert re.search(r"stop etcd, .* Never: restore data, delete data\.", exceptional)
+
+    bundle = "out/prod/2-renew/infra0.run"
+    extract = succeed(site, "inspect", bundle, "--effects")
+    functions = set(re.findall(r"^(\w+)\(\) \{$", extract, re.MULTILINE))
+    assert {"write_files", "is_allowed_destination", "restore_original_file"} <= functions
+    assert not functions & {"terminate_etcd_process", "control_unit", "move_data", "etcd_write_json"}
+    assert len(extract.splitlines()) < 1100
+    succeed(site, "extract", bundle, "unpacked")
+    code = extract.partition("\n\n")[2].splitlines()
+    assert set(code) <= set((site / "unpacked/install.sh").read_text().splitlines())
+    assert "\nterminate_etcd_process() {" in succeed(site, "inspect", bundle, "--effects", "--task", "revive")
+
+    refusals = {
+        (bundle, "--effects", "--task", "nothing"): "has no task or verb nothing",
+        (bundle, "--effects", "--json"): "cannot be combined",
+        (bundle, "--task", "renew"): "requires --effects",
+        ("out/prod/create/infra0.run", "--effects"): "has no table",
+    }
+    for arguments, message in refusals.items():
+        result = run(site, "inspect", *arguments)
+        assert (result.returncode, message in result.stderr) == (2, True), result.stderr
+
+
+def test_installers_of_one_release_do_not_differ_by_their_image_script(tmp_path):
+    write_spec(tmp_path, make_spec_data(1))
+    succeed(tmp_path, "build")
+    succeed(tmp_path, "renew")
+    assert "Installer" not in run(tmp_path, "diff", "out/prod/create", "out/prod/2-renew").stdout
 
 
 @pytest.mark.parametrize("options", [(), ("--seal",)], ids=["plain keys", "sealed"])

@@ -3,6 +3,7 @@
 from fnmatch import fnmatch
 from itertools import product
 
+from bundlegen.bundle.effect_scope import get_bundle_scope
 from bundlegen.bundle.install_script import build_install_script
 from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.functions import run_with_functions
@@ -31,6 +32,50 @@ def test_task_follows_from_the_bundle_and_the_member():
     }
     arguments = (TASKS, "returning installed moved down as-planned", "same other", "kept lost")
     assert_rules("decide_task", arguments, rules)
+
+
+def test_workstation_forecasts_the_row_that_each_bundle_selects():
+    """The change record and the extract of `inspect --effects` rest on that forecast."""
+    default = {"KIND": "host", "HOST": "m1", "ADDRESS": "a", "MEMBERS_BEFORE": "m1=a m2=b", "INITIAL_STATE": "existing"}
+    default |= dict.fromkeys(("CA_ROUND", "REPLACED", "REMOVES"), "")
+    variants = {
+        **{operation: [{}] for operation in ("create", "configure", "upgrade", "adopt", "renew", "restore")},
+        "add": [{}, {"MEMBERS_BEFORE": "m2=b"}],
+        "replace": [{"REPLACED": "m1"}, {"REPLACED": "m2"}],
+        "remove": [{}, {"REMOVES": "m1"}, {"REMOVES": "m2"}],
+        "rotate-ca": [{"CA_ROUND": name} for name in ("1", "2", "now", "renewal")],
+    }
+    confs = [default | {"OPERATION": operation} | edit for operation, edits in variants.items() for edit in edits]
+    script = """
+    show_row() { select_task; select_task_effects; printf '%s ' "${EFFECT_ROW}"; }
+    for conf; do (
+      eval "CONF=(${conf})"
+      parse_host_list "${CONF[MEMBERS_BEFORE]}" names PREVIOUS_ADDRESS
+      is_live_system() { true; }
+      # The host has no data at first. Then each combination of the facts that the choice asks about is tried.
+      for ((bits = 0; bits < 128; bits++)); do
+        can_reinstate_member() { ((bits & 1)) && [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave ]]; }
+        has_wal() { ((bits)); }
+        is_change_complete() { ((bits & 2)); }
+        can_move_member() { ((bits & 4)); }
+        has_managed_binaries() { ((bits & 8)); }
+        has_runtime_to_restore() { ((bits & 8)); }
+        probe_local_member() { return "$((bits & 16 ? 3 : 0))"; }
+        has_skipped_minor_upgrade() { ((bits & 32)); }
+        DOWNTIME=no && ((bits & 64)) && DOWNTIME=yes
+        show_row
+      done
+      echo
+    ) done
+    """
+    stubs = "is_same_host_installed() { :; }; is_same_member_installed() { :; }; is_own_wal() { :; }; "
+    stubs += "has_members_to_remove() { false; }; is_journal_of_this_bundle() { false; }; HOST_STATE_DIR=none\n"
+    words = (" ".join(f"[{key}]='{value}'" for key, value in conf.items()) for conf in confs)
+    for conf, line in zip(confs, run_with_functions(build_install_script(), stubs + script, *words), strict=True):
+        planned, *others = line.split()
+        scope = get_bundle_scope(conf)
+        assert planned == scope.planned[0], conf
+        assert set(others) <= {planned, *scope.exceptional}, conf
 
 
 def test_restart_follows_from_the_pod_the_runtime_and_the_files():

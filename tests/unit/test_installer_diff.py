@@ -99,8 +99,38 @@ def test_script_that_the_new_bundle_lacks_is_named_and_not_called_removed():
     pair = InstallerPair("members", "0.1.0", "0.2.0", with_image, plain)
     assert compare_installers(pair) == []
     assert "only the old bundle has them: image.sh" in installer_report.format_installer_diff(pair, with_lines=False)
-    added = compare_installers(pair._replace(old_scripts=plain, new_scripts=with_image))
-    assert [(change.name, change.status) for change in added] == [("first_boot", "added")]
+
+
+def test_script_that_the_old_bundle_lacks_is_named_and_printed_but_not_called_added():
+    plain = {"install.sh": OLD.encode()}
+    pair = InstallerPair("members", "0.1.0", "0.2.0", plain, {**plain, "image.sh": b"first_boot() {\n  true\n}\n"})
+    assert compare_installers(pair) == []
+    assert "only the new bundle has them: image.sh" in installer_report.format_installer_diff(pair, with_lines=False)
+    assert "\n first_boot() {\n" in installer_report.format_installer_diff(pair, with_lines=True)
+
+
+def test_function_that_may_be_in_an_absent_image_script_is_not_simply_called_removed():
+    current = install_script.build_install_script().decode()
+    assert list_changes(current, old=current + "do_bake() {\n  true\n}\n") == [("golden", "do_bake", "changed")]
+    text = installer_report.format_installer_diff(make_pair(OLD.replace("dropped", "added")), with_lines=False)
+    assert "listed as removed may only have moved into image.sh" in text
+
+
+def test_changes_to_the_allowed_effects_come_first_and_in_words():
+    old = install_script.build_install_script().decode()
+    new = old.replace("['maintain']='", "['maintain']='stop-etcd ").replace("['health']='records ", "['health']='")
+    new = new.replace("move_data() {\n  require_effect move-data", "move_data() {\n  require_effect files")
+    pair = make_pair(new, old)
+    assert installer_report.format_installer_diff(pair, with_lines=False).splitlines()[1:6] == [
+        "  Allowed effects:",
+        "    health can no longer write receipts, metrics and bundlegen's records (records)",
+        "    maintain can now stop etcd (stop-etcd)",
+        "    move_data() joins the group files",
+        "    move_data() leaves the group move-data",
+    ]
+    output = installer_report.installer_diff_to_json(pair, with_lines=False)
+    assert {"name": "maintain", "added": ["stop-etcd"], "removed": []} in output["allowedEffects"]
+    assert [change["layer"] for change in output["changes"]] == ["allowed-effects", "effects"]
 
 
 def test_new_order_is_reported():
