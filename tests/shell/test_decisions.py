@@ -97,6 +97,7 @@ def test_control_plane_quotes_the_runtime_only_while_the_api_server_fails():
         journalctl() { echo 'containerd: failed to get listener'; }
         record_verdict() { echo "$3"; }
         has_check_problem() { "${IS_FAILING}"; }
+        may_runtime_respond() { :; }
         for IS_FAILING in false true; do report_runtime_failure; done
     """
     output = run_with_functions(build_control_plane_script(), script)

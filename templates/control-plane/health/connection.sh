@@ -15,15 +15,37 @@ report_etcd_connectivity() {
   done
   if ((METRIC_VALUES[members_healthy] == 0)); then
     PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd failed \
-      "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
-      "If no other check shows a cause on this host, run this on one of the members: ${SUDO}${CONF[HEALTH_COMMAND]}
-If they are healthy, check that no route or firewall blocks TCP port ${CONF[CLIENT_PORT]} from this host to them."
+      "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" "$(print_etcd_failure_hint)"
   elif [[ -n ${failures} ]]; then
     PROBLEM_CODE=$(classify_connection_failure "${failures}") record_verdict etcd warning \
-      "no response from${failures%;}" \
-      "Run this on each of these members: ${SUDO}${CONF[HEALTH_COMMAND]}"
+      "no response from${failures%;}" "$(print_etcd_failure_hint)"
   fi
   pass_check_by_default etcd "every member accepts this host's client certificate"
+}
+
+# Prints the remedy for MEMBER_ERRORS. It names the network only for a failure whose cause this host cannot observe.
+print_etcd_failure_hint() {
+  local error is_explained=yes
+  if has_duplicate_address; then
+    print_duplicate_address_hint
+    return 0
+  fi
+  if print_certificate_refusal_hint "${MEMBER_ERRORS[*]}"; then
+    printf '\n'
+  fi
+  for error in "${MEMBER_ERRORS[@]}"; do
+    print_certificate_refusal_hint "${error}" > /dev/null || is_explained=no
+  done
+  if [[ ${is_explained} == yes ]]; then
+    print_diagnose_hint 'If the problem remains'
+  elif ((${#MEMBER_ERRORS[@]} < ${#MEMBERS[@]})); then
+    printf 'Run this on each of these members: %s' "${SUDO}${CONF[HEALTH_COMMAND]}"
+  else
+    printf 'If no other check shows a cause on this host, run this on one of the members: %s\n' \
+      "${SUDO}${CONF[HEALTH_COMMAND]}"
+    printf 'If they are healthy, check that no route or firewall blocks TCP port %s from this host to them.' \
+      "${CONF[CLIENT_PORT]}"
+  fi
 }
 
 # Records the `api-server` verdict: whether the API server is ready, reaches etcd, and uses the installed files.
@@ -172,17 +194,23 @@ report_managed_containers() {
   fi
 }
 
-# Records the "runtime" verdict, which appears if the API server fails and the container runtime may be the cause.
+# Records the "runtime" verdict, which appears if the container runtime is stopped, or may be why the API server fails.
 report_runtime_failure() {
   local error socket=${CONF[RUNTIME_ENDPOINT]#unix://}
-  has_check_problem api-server || return 0
-  if error=$(find_runtime_start_error); then
+  if has_check_problem api-server && error=$(find_runtime_start_error); then
     record_verdict runtime warning "the container runtime has logged: ${error}" \
       "Remove the cause of that error, and run: ${SUDO}systemctl restart $(print_runtime_unit)"
-  elif [[ ! -S ${socket} ]]; then
-    record_verdict runtime warning "there is no container runtime socket at ${socket}" \
-      "Start the runtime: ${SUDO}systemctl restart $(print_runtime_unit)"
+  elif ! may_runtime_respond; then
+    record_verdict runtime warning "the container runtime does not respond on ${socket}" "$(print_stopped_runtime_hint)"
   fi
+}
+
+# Tests whether the container runtime responds, or has a socket that no tool on this host can ask.
+may_runtime_respond() {
+  local status=0
+  [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]] || return 1
+  probe_runtime "${CONF[RUNTIME_ENDPOINT]}" || status=$?
+  ((status == 0 || status == NOT_ASKED_STATUS))
 }
 
 # Records the "diagnosis" verdict, which appears if no API server runs and a log shows why.

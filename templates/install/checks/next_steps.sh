@@ -36,9 +36,16 @@ has_cluster_served() {
 }
 
 # Prints what to do if this member has lost its leader.
+# Arguments: optionally, an observed cause with its remedy, which takes the place of the advice on ports.
 print_outage_hint() {
+  local cause=${1-} has_quorum=no
   if ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
+    has_quorum=yes
     printf 'The cluster still has a quorum. Do not restore it, and do not replace this member.\n'
+  fi
+  if [[ -n ${cause} ]]; then
+    printf '%s\n' "${cause}"
+  elif [[ ${has_quorum} == yes ]]; then
     printf 'Open TCP port %d between this host and the other members, in both directions. ' "${CONF[PEER_PORT]}"
     printf 'If it is open, look for rejected certificates in %s/kube-system_etcd-*/etcd/.\n' "${POD_LOGS}"
   else

@@ -156,7 +156,9 @@ print_crash_remedy() {
         "${SUDO}ss -ltnp; ${SUDO}lslocks" "${restart}"
       ;;
     address)
-      if has_address "${CONF[ADDRESS]}"; then
+      if has_duplicate_address; then
+        printf '%s\n%s' "$(print_duplicate_address_hint)" "${restart}"
+      elif has_address "${CONF[ADDRESS]}"; then
         printf 'This host has the address of the member. Check that the container runtime shares its network, without '
         printf 'a setting such as PrivateNetwork (systemctl cat %s), and that lo is up (ip address).\n' \
           "$(print_runtime_unit)"

@@ -1,11 +1,38 @@
 # shellcheck shell=bash
 # Diagnosis of the other members. A host sees only its own connections, so the verdicts name a cause as a possibility.
 
+OBSERVED_CAUSE='' # The output of describe_observed_cause in the current health report.
+
+# Prints a fault that looks like one of the network, with its remedy, if this host can observe one.
+# Call run_host_health_checks and probe_cluster_health first.
+# Returns: 1 if it observes none.
+describe_observed_cause() {
+  if has_duplicate_address; then
+    print_duplicate_address_hint
+  elif [[ ${FAILED_PROBE} == client ]] && print_certificate_refusal_hint "${HEALTH_REASON}"; then
+    return 0
+  elif [[ ${HEALTH_LEVEL} == outage ]] && print_certificate_refusal_hint "$(describe_peer_handshakes)"; then
+    return 0
+  elif has_check_problem runtime && ((${#ETCD_PIDS[@]} > 0)); then
+    print_stopped_runtime_hint
+  else
+    return 1
+  fi
+}
+
+# Connects to the peer ports of the other members in parallel, and prints one line on how each connection has ended.
+describe_peer_handshakes() {
+  local member REQUEST_TIMEOUT_SECONDS=2
+  for member in "${OTHER_MEMBERS[@]}"; do
+    printf '%s\n' "$(describe_connection_failure "${MEMBER_ADDRESS[${member}]}" "${CONF[PEER_PORT]}")" &
+  done
+}
+
 # Records the "network" verdict, which reports how each unhealthy member reacts to connections from this host. It fails
 # if no other member has connected to this one.
-# Call probe_cluster_health first.
+# Call report_member_health first.
 report_reachability() {
-  local member line fd connected_ids code findings='' hint=''
+  local member line fd connected_ids code findings='' hint is_network_suspected=no
   local -a fds=()
   if [[ ${HEALTH_LEVEL} != down ]] && stays_unreached_by_peers; then
     PROBLEM_CODE=unreached record_verdict network failed "${UNREACHED_REASON}" "$(print_firewall_hint)"
@@ -13,7 +40,7 @@ report_reachability() {
   fi
   if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
     record_verdict network failed "this member has no leader, but a majority of the members is serving" \
-      "$(print_network_hint)"
+      "${OBSERVED_CAUSE:-$(print_network_hint)}"
     return 0
   fi
   if [[ ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]] && ((${#OTHER_MEMBERS[@]} > 0)); then
@@ -36,16 +63,21 @@ report_reachability() {
   for fd in "${fds[@]}"; do
     if IFS= read -r -u "${fd}" line; then
       findings+="${line}; "
+      if ! print_certificate_refusal_hint "${line}" > /dev/null; then
+        is_network_suspected=yes
+      fi
     fi
     exec {fd}<&-
   done
   code=$(classify_connection_failure "${findings}")
-  if [[ ${code} == tls-error ]]; then
-    hint="For a TLS error, check the certificates and the clocks of both hosts."$'\n'
-  fi
-  if [[ -n ${findings} ]]; then
+  hint=$(print_certificate_refusal_hint "${findings}") || true
+  if [[ ${is_network_suspected} == yes ]]; then
+    hint+=${hint:+$'\n'}
+    hint+="A host can see more of its own faults, so run this there first: ${SUDO}${CONF[HEALTH_COMMAND]}"$'\n'
     hint+="If etcd is running there, check the firewalls on both sides. $(print_firewall_hint)"
     hint+=$'\n'"$(print_network_hint)"
+  fi
+  if [[ -n ${findings} ]]; then
     PROBLEM_CODE=${code} record_verdict network warning "${findings%; }" "${hint}"
   fi
 }
@@ -61,6 +93,10 @@ print_network_hint() {
 
 # Prints where to look if a running member does not complete its requests in time.
 print_timeout_hint() {
+  if [[ -n ${OBSERVED_CAUSE} ]]; then
+    printf '%s' "${OBSERVED_CAUSE}"
+    return 0
+  fi
   printf '%s\n' "$(print_network_hint)"
   printf 'If the network is intact, look on every member for a stalled disk or a lack of CPU time: '
   printf '%s' "${SUDO}journalctl -k -n 50; vmstat 1 5"
@@ -87,7 +123,7 @@ list_connected_peer_ids() {
 # Prints one line on how a member reacts to connections, or nothing if it responds and reports another problem.
 # Arguments: one of OTHER_MEMBERS; the output of list_connected_peer_ids, with a space at both ends.
 describe_member_reachability() {
-  local name=$1 address=${MEMBER_ADDRESS[$1]} connected_ids=$2 member_id hex_id=unknown port_status=0
+  local name=$1 address=${MEMBER_ADDRESS[$1]} connected_ids=$2 member_id hex_id=unknown port_status=0 failure
   if [[ ${MEMBER_STATE[${name}]} == unhealthy ]]; then
     if [[ ${HEALTH_LEVEL} == member ]] && etcd_request "${address}" GET /health \
       && [[ ${HTTP_BODY} == *'NO LEADER'* ]]; then
@@ -104,8 +140,9 @@ describe_member_reachability() {
     printf -v hex_id '%x' "${member_id}"
   fi
   if [[ ${connected_ids} == *" ${hex_id} "* ]]; then
-    printf '%s is running and connected to the cluster, but requests from this host to its port %s fail\n' \
-      "${name}" "${CONF[CLIENT_PORT]}"
+    failure=$(describe_connection_failure "${address}")
+    printf '%s is running and connected to the cluster, but requests from this host to its port %s fail: %s\n' \
+      "${name}" "${CONF[CLIENT_PORT]}" "${failure}"
     return 0
   fi
   is_peer_port_open "${address}" || port_status=$?

@@ -47,9 +47,10 @@ To cancel the restore, run: $(print_bundle_command rollback)"
 
 # Records the "member" verdict: whether the local member is serving requests.
 # Records the "members" verdict: whether the other members are serving requests. Call probe_cluster_health first.
-# Globals: NEXT_STEP_HINT (cleared if this member has failed, so that it is printed only once)
+# Globals: NEXT_STEP_HINT (cleared if this member has failed, so that it is printed only once), OBSERVED_CAUSE
 report_member_health() {
   local endpoint summary severity=warning code=''
+  OBSERVED_CAUSE=$(describe_observed_cause) || OBSERVED_CAUSE=''
   format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
   if [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != outage ]]; then
     severity=failed
@@ -61,9 +62,15 @@ report_member_health() {
       if [[ ${FAILED_PROBE} == metrics ]]; then
         code=not-responding
       elif [[ ${FAILED_PROBE} == client ]]; then
+        code=$(classify_connection_failure "${HEALTH_REASON}")
+      fi
+      if [[ ${HEALTH_LEVEL} == outage ]]; then
+        NEXT_STEP_HINT=$(print_outage_hint "${OBSERVED_CAUSE}")
+      elif [[ -n ${OBSERVED_CAUSE} ]]; then
+        NEXT_STEP_HINT=${OBSERVED_CAUSE}$'\n'${NEXT_STEP_HINT}
+      elif [[ ${FAILED_PROBE} == client ]]; then
         # etcd serves on the loopback address, so the fault may be on the way to the member's own address.
         NEXT_STEP_HINT+=$'\n'$(print_network_hint)
-        code=$(classify_connection_failure "${HEALTH_REASON}")
       fi
       PROBLEM_CODE=${code} record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
       NEXT_STEP_HINT=''

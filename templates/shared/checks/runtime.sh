@@ -19,6 +19,9 @@ needs_cgroup_driver_from_runtime() {
 check_runtime() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint error logged_code other_endpoint
   hint="Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
+  if [[ ${VERB} == health ]]; then
+    hint=$(print_stopped_runtime_hint)
+  fi
   if has_managed_binaries; then
     if [[ ${VERB} != health ]]; then
       record_not_applicable runtime "the bundle provides containerd and starts it"
@@ -27,7 +30,6 @@ check_runtime() {
     if report_noexec_mount "${BINARY_DIR}/ctr"; then
       return 0
     fi
-    hint="Start it: ${SUDO}systemctl restart containerd"
     find_database_damage
     if [[ ${IS_STORE_DAMAGED} == yes ]]; then
       hint="See the containers check."

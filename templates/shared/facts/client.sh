@@ -164,12 +164,12 @@ etcd_request_all() {
   done
 }
 
-# Connects to a member's client port and prints the reason that openssl gives for the failure.
-# Arguments: address.
+# Connects to a member and prints the reason that openssl gives for the failure.
+# Arguments: address; optionally the port, which defaults to the client port.
 describe_connection_failure() {
-  local address=$1 errors status=0
+  local address=$1 port=${2:-${CONF[CLIENT_PORT]}} errors status=0
   local pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
-  errors=$(connect_tls "${address}" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "${address}" \
+  errors=$(connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" \
     2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || status=$?
   if [[ ${errors} =~ ${pattern} ]]; then
     printf '%s' "${BASH_REMATCH[1]}"

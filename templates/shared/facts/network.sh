@@ -12,6 +12,11 @@ has_address() {
   [[ -n $(exec ip -oneline address show to "${address}" 2> /dev/null) ]]
 }
 
+# Tests whether the kernel has found this host's address on another machine. It detects that only for IPv6.
+has_duplicate_address() {
+  [[ $(ip -oneline address show to "${CONF[ADDRESS]}" 2> /dev/null) == *' dadfailed '* ]]
+}
+
 SOCKETS=()   # "ADDRESS PORT PID" for each listening TCP socket; PID is `-` if the process is unknown
 LISTENERS=() # the process IDs that find_listeners found
 

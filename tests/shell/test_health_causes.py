@@ -1,0 +1,90 @@
+"""Health names a refused certificate, a stopped runtime or a duplicate address, instead of blaming the network."""
+
+import re
+
+import pytest
+
+from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
+from tests.support.shell.functions import run_with_functions
+from tests.support.shell.health_report import read_health_report
+from tests.support.shell.members import PEER_NAMES
+from tests.support.shell.payload import encode_cert_pem, get_test_ca
+
+NETWORK_ADVICE = re.compile(r"firewall|nft list|[Oo]pen TCP|MTU")
+UNKNOWN_CA = "alert unknown ca:../ssl/record/rec_layer_s3.c:1605:SSL alert number 48"
+CAUSES = {
+    "refused": "refuses this host's certificate",
+    "untrusted": "does not accept etcd's certificate",
+    "runtime": "systemctl restart containerd",
+    "duplicate": "Another machine has this host's address",
+}
+SETUP = f"""
+    VERB=health HEALTH_LEVEL=down ALERT='{UNKNOWN_CA}' MEMBERS=(a b c) OTHER_MEMBERS=(b c) VOTERS=(a b c)
+    CONF+=([HOST]=a [CLUSTER]=prod [ADDRESS]=fd00::6 [CLIENT_PORT]=2379 [PEER_PORT]=2380 [HEALTH_COMMAND]=health)
+    CONF[RUNTIME_ENDPOINT]=unix:///nonexistent/containerd.sock MEMBER_ADDRESS=([a]=fd00::6 [b]=fd00::7 [c]=fd00::8)
+    record_verdict() {{ printf '%s\\n' "$3" "${{4-}}"; }}
+    say() {{ eval "$1() {{ echo ${{2@Q}}; }}"; }}
+    for name in print_diagnose_hint query_member_versions probe_runtime describe_unhealthy_members; do
+      eval "${{name}}() {{ :; }}"
+    done
+    for name in stays_unreached_by_peers has_managed_binaries find_runtime_start_error; do
+      eval "${{name}}() {{ false; }}"
+    done
+    say ip 'inet6 fd00::6/64 scope global'
+    say describe_connection_failure 'no response within 2 seconds'
+    duplicate() {{ say ip 'inet6 fd00::6/64 scope global dadfailed tentative'; }}
+    stopped_runtime() {{ CHECKS_WITH_PROBLEMS=' runtime ' ETCD_PIDS=(100); }}
+    cut_off() {{ HEALTH_LEVEL=outage HEALTHY_MEMBER_COUNT=2; }}
+    member() {{ report_member_health; report_reachability; }}
+"""
+
+
+def name_causes(script, build):
+    """Return the causes that the verdicts name, with `network` for advice on the network."""
+    text = " ".join(run_with_functions(build(), SETUP + script))
+    causes = [name for name, words in CAUSES.items() if words in text]
+    return " ".join([*causes, "network"] if NETWORK_ADVICE.search(text) else causes)
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("cut_off; member", "network"),
+        ('cut_off; say describe_connection_failure "${ALERT}"; member', "refused"),
+        ("cut_off; say describe_connection_failure 'alert protocol version:SSL alert number 70'; member", "network"),
+        ("cut_off; stopped_runtime; member", "runtime"),
+        ("FAILED_PROBE=client HEALTH_REASON='verify error:num=10:certificate has expired'; member", "untrusted"),
+        ("FAILED_PROBE=client; duplicate; member", "duplicate"),
+        ("FAILED_PROBE=metrics; stopped_runtime; member", "runtime"),
+        ("ETCD_REPORTED_FAULT=${READ_TIMEOUT_FAULT}; stopped_runtime; member", "runtime"),
+        ("duplicate; print_crash_remedy address", "duplicate"),
+        ("check_runtime", "runtime"),
+    ],
+)
+def test_member_names_the_cause_that_it_can_observe(script, expected):
+    assert name_causes(script, build_install_script) == expected
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("MEMBER_ERRORS=([a]=timeout [b]=timeout [c]=timeout); report_etcd_connectivity", "network"),
+        ("MEMBER_ERRORS=([a]=${ALERT} [b]=${ALERT} [c]=${ALERT}); report_etcd_connectivity", "refused"),
+        ("MEMBER_ERRORS=([a]=${ALERT} [b]=timeout [c]=timeout); report_etcd_connectivity", "refused network"),
+        ("MEMBER_ERRORS=([a]='verify error:num=20'); report_etcd_connectivity", "untrusted"),
+        ("MEMBER_ERRORS=([a]=timeout [b]=timeout [c]=timeout); duplicate; report_etcd_connectivity", "duplicate"),
+        ("report_runtime_failure", "runtime"),
+    ],
+)
+def test_control_plane_names_the_cause_that_it_can_observe(script, expected):
+    assert name_causes(script, build_control_plane_script) == expected
+
+
+def test_member_whose_peers_trust_another_ca_is_not_sent_to_the_firewall(three):
+    for name in PEER_NAMES:
+        three.path(f"/var/stub/{name}/ca.crt").write_bytes(encode_cert_pem(get_test_ca("two").certificate))
+    three.set_stub("etcd-mode", "waiting")
+    messages = read_health_report(three).messages
+    for check in ("member", "network"):
+        assert CAUSES["refused"] in messages[check]
+        assert not NETWORK_ADVICE.search(messages[check])
