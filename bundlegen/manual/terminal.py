@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 import textwrap
 from collections.abc import Iterable, Iterator
@@ -73,8 +74,8 @@ def _render_link(text: str, target: str, page: str) -> str:
     path, _, anchor = target.partition("#")
     if path.startswith("../examples/"):
         return f"{text} [help {path.removeprefix('../examples/')}]"
-    if path.startswith("../"):
-        return f"{text} ({path.removeprefix('../')} in the source repository)"
+    if path.startswith("../") or (path and not path.endswith(".md")):
+        return f"{text} ({posixpath.normpath(f'docs/{path}')} in the source repository)"
     topic = "/".join(filter(None, (path.removesuffix(".md") or page, anchor)))
     return f"{text} [help {topic}]"
 

@@ -154,7 +154,7 @@ def test_topic_shows_only_its_part_of_the_manual(
         ("replace a dead host", "operations/replace", "[help control-plane/after-each-operation]"),
         ("upgrade etcd", "operations/upgrade", "etcd 3.7 etcd 3.6.11 or later"),
         ("upgrade etcd", "operations/upgrade", "run the bundles, one host at a time"),
-        ("downgrade", "operations/roll-back-an-upgrade", "install.sh rollback"),
+        ("downgrade", "operations/roll-back-an-upgrade", "bundlegen-apply rollback"),
     ],
 )
 def test_search_starts_with_the_section_that_answers(
