@@ -24,13 +24,17 @@ CALLERS = {
     ),
     "stop": ("VERB=stop; given is_same_host_installed; stops stop_member_processes", "stop_locally"),
     "restore": (
-        "VERB=stop CONF[OPERATION]=restore; given take_lock finish_interrupted_run gather_payload run_checks\n"
-        "without has_restored_data; stub warn :; stops begin_transaction",
+        """
+        VERB=stop CONF[OPERATION]=restore; given take_lock finish_interrupted_run gather_payload run_checks
+        without has_restored_data; stub warn :; stops begin_transaction
+        """,
         "stop_for_restore",
     ),
     "rejoin": (
-        "VERB=rejoin DATA_POSITION[term]=1; given require_capable_peers require_admission require_peers_up_to_date\n"
-        "given require_rejoin_space survey_peers choose_retired_suffix begin_rejoin; stops remove_own_member",
+        """
+        VERB=rejoin DATA_POSITION[term]=1; given require_capable_peers require_admission require_peers_up_to_date
+        given require_rejoin_space survey_peers choose_retired_suffix begin_rejoin; stops remove_own_member
+        """,
         "recreate_member",
     ),
     "removal": (
@@ -38,9 +42,10 @@ CALLERS = {
         "pass_gate_for_removal; fetch_member_list; send_clients_away",
     ),
     "reboot": (
-        "VERB=health; without is_run_in_progress\n"
-        "stub probe_members_after_election 'for name; do MEMBER_STATE[${name}]=${states[${name}]-healthy}; done'\n"
-        "declare -gA states=(); down() { states[$1]=silent; }",
+        """
+        VERB=health; without is_run_in_progress; declare -gA states=(); down() { states[$1]=silent; }
+        stub probe_members_after_election 'for name; do MEMBER_STATE[${name}]=${states[${name}]-healthy}; done'
+        """,
         "report_stop_for_reboot; ((FAILED_CHECK_COUNT == 0)) || refuse stub; show stopped",
     ),
 }

@@ -89,3 +89,11 @@ def test_unit_is_untried_if_one_of_its_files_is_newer_than_its_process():
         "written tomorrow": "no",
     }
     assert_decisions("ask has_untried_unit_files kubelet.service", setup, table)
+
+
+def test_preflight_refuses_an_address_that_another_machine_has():
+    setup = """
+    given report_blocked_overlay_module get_mount_info print_runtime_unit is_address_in_network_config
+    without is_active_only_until_reboot; CONF[ADDRESS]=fd00::6; ip() { echo "inet6 fd00::6/64 scope ${flags} x"; }
+    """
+    assert_decisions("check boot", setup, {"flags=global": "ok", "flags='global dadfailed'": "refused"})

@@ -17,7 +17,10 @@ from tests.lint.tree import project_files, text_of
 from tests.support.builds import ROOT
 
 PAGES = {
-    page.name: page for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
+    page.name: page
+    for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
+    # A symbolic link keeps the path of a merged page working.
+    if not page.is_symlink()
 }
 BLOCK_KINDS = {
     *("sh", "sh host", "sh printed", "sh online", "sh checkout", "sh script"),

@@ -191,6 +191,8 @@ If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
     fail_check "${clone}" "$(print_clone_hint)"
   elif [[ -z ${address_info} ]]; then
     fail_check "no network interface has this member's address, ${address}" "To fix this, $(print_address_change_hint)"
+  elif [[ ${address} == *:* ]] && has_duplicate_address; then
+    fail_check "this member's address, ${address}, is a duplicate" "$(print_duplicate_address_hint)"
   elif [[ ${address} != *:* ]]; then
     if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then
       report_transient_address
