@@ -1,60 +1,78 @@
-"""A production cluster, its renewal and an outage, by a user who follows only the printed steps and carries a drive.
+"""The README and the production page in one shell, and then a renewal, a restore test and a lost machine.
 
-The hosts have sudo-rs, and XFS for /var.
+The operator types the manual's commands and those that they print, and carries a drive. The hosts are bare and
+hardened, and have sudo-rs, and XFS for /var.
 """
 
 from __future__ import annotations
 
 import json
 import re
-import shlex
 import shutil
-import subprocess
 from collections import Counter
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
 import pytest
 import yaml
 
 from bundlegen import layout
-from bundlegen.commands.drive import MOUNT_POINT
+from bundlegen.commands.drive import MOUNT_POINT, TYPED_DIGITS
+from bundlegen.spec.starter import KUBERNETES_VERSION
 from tests.e2e.rig.hardening import OPERATOR, Hardening
-from tests.e2e.rig.host import Host
+from tests.e2e.rig.host import Host, HostSpec
+from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
-from tests.support.builds import BUNDLEGEN_ARGV, make_environment
+from tests.support.builds import read_tree
+from tests.support.download_server import list_release_pages, serve_downloads
+from tests.support.e2e.bare_hosts import bare_layers, containerd_archive
 from tests.support.e2e.host_keys import only_write_spec
 from tests.support.e2e.package_layers import make_package_layer
 from tests.support.e2e.site_preparation import prepare_site
+from tests.support.manual import list_production_steps, read_first_command
+from tests.support.reader_shell import ReaderShell, open_reader_shell
 
-pytestmark = pytest.mark.long("shell/test_drive.py and shell/test_host_keys_page.py run these steps on one host")
+pytestmark = pytest.mark.long("integration/test_first_year.py and shell/test_host_keys_page.py cover each side")
 
 SUDO_RS = "/usr/lib/cargo/bin/sudo"
-# These steps state conditions that do not apply: the hosts have packages, and Kubernetes does not use the cluster.
-NEEDLESS = re.compile(r"download\.sh|etcd-client\.tar")
+CONTAINERD_VERSION = "1.7.24"
+MEMBERS = ("infra0", "infra1", "infra2")
+SPARE, SPARE_ADDRESS = "spare", "10.0.0.50"
+STORAGE = "/mnt/offsite"
+NEEDLESS = "etcd-client.tar"  # These steps apply only if Kubernetes uses the cluster.
 
 
 @dataclass
 class Operator:
-    """Someone who types each printed command, and then those that it prints."""
+    """Someone who types commands, and counts them. Consecutive commands on one host are one visit."""
 
-    workstation: Path
+    shell: ReaderShell
     session: Session
     hosts: dict[str, Host]
-    exports: str = ""
-    command_count: int = 0
-    visits: Counter[str] = field(default_factory=Counter)
-    characters: Counter[str] = field(default_factory=Counter)
+    commands: list[tuple[str, str]] = field(default_factory=list)
+
+    @property
+    def visits(self) -> Counter[str]:
+        places = [place for place, _ in self.commands]
+        return Counter(
+            place for previous, place in zip(["", *places], places, strict=False) if place not in ("", previous)
+        )
+
+    def count_characters(self, name: str) -> int:
+        return sum(len(command) for place, command in self.commands if place == name)
 
     def follow(self, output: str) -> None:
-        for command in re.findall(r"^  (?!renew )(\S.*)$", output, re.MULTILINE):
-            if NEEDLESS.search(command):
+        """Do the printed steps of a change. A heading names the hosts of the commands below it."""
+        names: list[str] = []
+        for line in output.partition("\n1. ")[2].splitlines():
+            if not line.startswith("  "):
+                names = [name for name in self.hosts if line.startswith("On ") and name in line]
+            elif NEEDLESS in line:
                 continue
-            if command.startswith(("sudo ", "sh -c 'sudo ")):
-                for name in [name for name in self.hosts if f"/{name}.run" in command] or self.hosts:
-                    self.visit(self.hosts[name], command)
+            elif names:
+                for name in names:
+                    self.visit(name, line.strip())
             else:
-                self.follow(self.type(command))
+                self.type(line.strip())
 
     def follow_diagnosis(self, output: str) -> None:
         """Do the steps of a diagnosis that are not optional, and those of each further diagnosis."""
@@ -62,46 +80,95 @@ class Operator:
         for step in re.split(r"^\d+\. ", output.partition("\nSteps.")[2], flags=re.MULTILINE)[1:]:
             commands = [] if step.startswith("Optional") else re.findall(r"^    (.*)$", step, re.MULTILINE)
             for name in re.findall(r"(\w+) \([\d.]+\)", step) or [""]:
+                selected = commands
                 if name and "On a host that has bundlegen-apply" in step:
-                    has_verifier = self.hosts[name].path(layout.APPLY_COMMAND).exists()
-                    self.visit(self.hosts[name], commands[not has_verifier].replace("CHECKSUM", checksum))
-                    continue
-                for command in commands:
+                    selected = commands[:1] if self.hosts[name].path(layout.APPLY_COMMAND).exists() else commands[1:]
+                for command in selected:
                     if name:
-                        self.visit(self.hosts[name], command)
+                        self.visit(name, command.replace("CHECKSUM", checksum))
                     elif command.startswith("bundlegen diagnose"):
                         self.follow_diagnosis(self.type(command, expect=6))
                     else:
-                        checksum = "".join(re.findall(r"SHA-256: (\w{32})", self.type(command))) or checksum
+                        checksum = find_checksum(self.type(command)) or checksum
 
-    def type(self, command: str, expect: int = 0) -> str:
-        """Run a command on the workstation. The passphrases are given without a prompt."""
-        self.command_count += 1
-        if command.startswith("export "):
-            self.exports += f"{command}\n"
-        command = command.replace(MOUNT_POINT, "drive").replace("ssh-keygen ", "ssh-keygen -N '' ")
-        script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{self.exports}{command}'
-        env = make_environment(HOME=str(self.workstation), BUNDLEGEN_CA_PASSPHRASE_FILE="passphrase")
-        result = subprocess.run(
-            ["bash", "-ec", script], cwd=self.workstation, env=env, capture_output=True, text=True, check=False
-        )
-        assert result.returncode == expect, f"{command}\n{result.stdout}{result.stderr}"
-        print(f"$ {command}\n{result.stdout}")
+    def type(self, commands: str, expect: int = 0) -> str:
+        """Run commands on the workstation."""
+        self.commands += [("", command) for command in commands.replace("\\\n", "").splitlines()]
+        return self.shell.type(commands, expect)
+
+    def visit(self, name: str, command: str) -> str:
+        """Take the drive to a host, run one command in a login shell, and take the drive away again."""
+        self.commands.append((name, command))
+        host = self.hosts[name]
+        for record in self.shell.drive.glob("*/change.json"):
+            if record.parent.name in command and name != SPARE:
+                prepare_site(self.session, record.parent)
+        shutil.move(self.shell.drive, host.path(MOUNT_POINT))
+        result = host.exec(["runuser", "--login", OPERATOR, "--command", command], check=False, timeout=400)
+        assert result.returncode == 0, f"{name}: {command}\n{result.stdout}{result.stderr}"
+        print(f"{name}$ {command}\n{result.stdout}")
+        shutil.move(host.path(MOUNT_POINT), self.shell.drive)
         return result.stdout
 
-    def visit(self, host: Host, command: str) -> None:
-        """Take the drive to a host, run one command in a login shell, and take the drive away again."""
-        self.command_count += 1
-        self.visits[host.name] += 1
-        self.characters[host.name] += len(command)
-        for record in (self.workstation / "drive").glob("*/change.json"):
-            if record.parent.name in command:
-                prepare_site(self.session, record.parent)
-        shutil.move(self.workstation / "drive", host.path(MOUNT_POINT))
-        result = host.exec(["runuser", "--login", OPERATOR, "--command", command], check=False, timeout=400)
-        assert result.returncode == 0, f"{host.name}: {command}\n{result.stdout}{result.stderr}"
-        print(f"{host.name}$ {command}\n{result.stdout}")
-        shutil.move(host.path(MOUNT_POINT), self.workstation / "drive")
+    def start_task(self) -> None:
+        """Print the figures of the previous task, and start counting again."""
+        longest = max(len(command) for place, command in self.commands if place)
+        print(f"{len(self.commands)} commands, {dict(self.visits)}, at most {longest} characters on a host")
+        self.commands.clear()
+
+
+def find_checksum(output):
+    return "".join(re.findall(rf"SHA-256: (\w{{{TYPED_DIGITS}}})", output))
+
+
+def prepare_machine(host):
+    """Switch to sudo-rs, and provide the backup storage and the page's program that copies snapshots to it."""
+    host.exec(["sh", "-ec", f"chmod 4755 {SUDO_RS}; ln -sf {SUDO_RS} /usr/bin/sudo; sudo -V 2>&1 | grep sudo-rs"])
+    host.exec(["sh", "-ec", f"mkdir -p {STORAGE}; mount -t tmpfs storage {STORAGE}"])
+    [program] = (text for kind, text in list_production_steps() if kind == "sh script")
+    host.write("/usr/local/sbin/copy-snapshot", program, 0o755)
+
+
+@pytest.fixture
+def operator(session, binaries, archives, tmp_path):
+    """Boot the members and a spare machine, and open a shell whose downloads are those that the hosts can run."""
+    addresses = [f"10.0.0.{6 + index}" for index in range(len(MEMBERS))]
+    specs = [
+        HostSpec(name, (f"{address}/24",))
+        for name, address in zip((*MEMBERS, SPARE), (*addresses, SPARE_ADDRESS), strict=True)
+    ]
+    layers = (make_package_layer("sudo-rs", "sudo-rs", ()), *bare_layers())
+    hosts = session.boot(specs, layers, hardening=Hardening(has_xfs=True))
+    for host in hosts:
+        prepare_machine(host)
+    paths = {"kubelet": binaries.kubelet, "kubeadm": binaries.kubeadm, "runc": rootfs() / "usr/sbin/runc"}
+    files = {name: path.read_bytes() for name, path in (paths | {"containerd": containerd_archive()}).items()}
+    with (
+        serve_downloads(tmp_path) as server,
+        open_reader_shell(tmp_path, CONTAINERD_VERSION=CONTAINERD_VERSION, **server.environment) as shell,
+    ):
+        server.files |= list_release_pages(files, binaries.version, CONTAINERD_VERSION)
+        for image, archive in zip((binaries.etcd_image, binaries.pause_image), archives, strict=True):
+            name, tag = image.partition("/")[2].split(":")
+            server.publish_archive(name, tag, archive)
+        yield Operator(shell, session, {host.name: host for host in hosts})
+    session.discard(hosts)
+
+
+def follow_production_page(operator, rig_spec):
+    output = ""
+    for kind, text in list_production_steps():
+        if kind == "sh":
+            output += operator.type(text.replace(KUBERNETES_VERSION[1:], rig_spec["kubernetesVersion"]))
+        elif kind == "sh host":
+            for name in MEMBERS[-1:] if "bundlegen-snapshot" in text else MEMBERS:
+                for command in text.splitlines():
+                    operator.visit(name, command.replace("CHECKSUM", find_checksum(output)))
+        if text.startswith("bundlegen init"):
+            # The test hosts have only kubeadm's default etcd image, and may need kubelet settings.
+            file = operator.shell.directory / "cluster.yaml"
+            spec = yaml.safe_load(file.read_text().replace("#  afterSnapshot:", "  afterSnapshot:"))
+            file.write_text(yaml.safe_dump(spec | rig_spec | {"etcd": {}}))
 
 
 def read_public_keys(hosts):
@@ -109,62 +176,51 @@ def read_public_keys(hosts):
     return {host.exec(command).stdout for host in hosts}
 
 
-def switch_to_sudo_rs(host):
-    host.exec(["sh", "-ec", f"chmod 4755 {SUDO_RS}; ln -sf {SUDO_RS} /usr/bin/sudo; sudo -V 2>&1 | grep sudo-rs"])
-
-
-def read_installed_changes(operator):
-    status = json.loads(operator.type("bundlegen status cluster.yaml --json"))
+def read_installed_changes(shell):
+    status = json.loads(shell.type("bundlegen status cluster.yaml --json"))
     return [host["ran"] for host in status["clusters"][0]["hosts"]]
 
 
-def test_printed_steps_create_renew_and_recover_a_production_cluster(
-    make_cluster, boot, session, kubernetes_version, tmp_path
-):
-    machines = make_cluster("prod-etcd", built_by=only_write_spec)
-    hosts = boot(machines, over=[make_package_layer("sudo-rs", "sudo-rs", ())], hardening=Hardening(has_xfs=True))
-    for host in hosts:
-        switch_to_sudo_rs(host)
-    (tmp_path / "drive").mkdir()
-    (tmp_path / "passphrase").touch(0o600)
-    (tmp_path / "passphrase").write_text("correct horse battery staple\n")
-    operator = Operator(tmp_path, session, {host.name: host for host in hosts})
-
-    operands = " ".join(f"{host.name}={host.address}" for host in machines.hosts)
-    steps = operator.type(
-        f"bundlegen init {operands} --name prod-etcd --kubernetes-version {kubernetes_version} --production "
-        "--file cluster.yaml"
+def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, make_cluster):
+    shell, members = operator.shell, [operator.hosts[name] for name in MEMBERS]
+    rig_spec = yaml.safe_load(
+        (make_cluster("prod-etcd", built_by=only_write_spec).directory / "cluster.yaml").read_text()
     )
-    # The test hosts have only kubeadm's default etcd image, and may need kubelet settings.
-    spec, rig_spec = (yaml.safe_load((path / "cluster.yaml").read_text()) for path in (tmp_path, machines.directory))
-    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec | rig_spec | {"etcd": {}}))
-    operator.follow(steps)
-    assert (list(operator.visits.values()), operator.command_count) == ([2, 2, 2], 17)
-    [ca_key] = tmp_path.glob("pki/**/*.key")
-    pem_labels = re.findall("BEGIN ([A-Z ]+)", ca_key.read_text())
-    assert pem_labels == ["ENCRYPTED PRIVATE KEY"]
-    assert hosts[0].exec(["stat", "--file-system", "--format=%T", "/var/lib/etcd"]).stdout == "xfs\n"
+    shell.follow_readme()
+    follow_production_page(operator, rig_spec)
+    assert (operator.visits, len(operator.commands)) == (dict.fromkeys(MEMBERS, 2), 20)
+    [snapshot] = members[-1].path(STORAGE).iterdir()
+    [ca_key] = shell.directory.glob("pki/**/*.key")
+    assert re.findall("BEGIN ([A-Z ]+)", ca_key.read_text()) == ["ENCRYPTED PRIVATE KEY"]
+    assert members[0].exec(["stat", "--file-system", "--format=%T", "/var/lib/etcd"]).stdout == "xfs\n"
     for timer in ("health", "maintain", "snapshot"):
-        hosts[0].exec(["systemctl", "is-active", f"bundlegen-{timer}.timer"])
+        members[0].exec(["systemctl", "is-active", f"bundlegen-{timer}.timer"])
 
-    first_keys = read_public_keys(hosts)
-    operator.follow(operator.type("bundlegen renew"))
-    assert list(operator.visits.values()) == [3, 3, 3]
-    assert len(first_keys | read_public_keys(hosts)) == 6
-    hosts[0].exec([layout.HEALTH_COMMAND, "--cluster"])
-    assert read_installed_changes(operator) == ["2-renew"] * 3
-    assert "pki/prod-etcd/ca/ca.key" in operator.type("tar -tzf prod-etcd-2-renew-backup.tar.gz")
+    operator.start_task()
+    first_keys = read_public_keys(members)
+    operator.follow(operator.type(read_first_command("operations.md", "Renew")))
+    assert operator.visits == dict.fromkeys(MEMBERS, 1)
+    assert len(first_keys | read_public_keys(members)) == 6
+    members[0].exec([layout.HEALTH_COMMAND, "--cluster"])
+    assert read_installed_changes(shell) == ["2-renew"] * 3
+    assert "pki/prod-etcd/ca/ca.key" in shell.type("tar -tzf ~/prod-etcd-2-renew-backup.tar.gz")
 
-    reinstalled = hosts[1]
+    operator.start_task()
+    store = read_tree(shell.directory / "pki")
+    shutil.copy(snapshot, shell.directory / "snapshot.db")
+    operator.follow(operator.type(read_first_command("backups.md", "Test a restore")))
+    assert (operator.visits, read_tree(shell.directory / "pki")) == ({SPARE: 1}, store)
+
+    operator.start_task()
+    reinstalled = members[1]
     reinstalled.spec = replace(reinstalled.spec, machine="reinstalled")
     reinstalled.reset()
-    switch_to_sudo_rs(reinstalled)
-    operator = Operator(tmp_path, session, operator.hosts, operator.exports)
+    prepare_machine(reinstalled)
     operator.follow_diagnosis(operator.type("bundlegen diagnose cluster.yaml", expect=6))
-    print(f"{operator.command_count} commands, visits: {operator.visits}, characters: {operator.characters}")
     assert operator.visits == {"infra0": 1, "infra1": 2, "infra2": 1}
-    assert (operator.characters["infra0"] <= 100, operator.characters["infra1"] <= 300) == (True, True)
+    assert (operator.count_characters("infra0") <= 100, operator.count_characters("infra1") <= 300) == (True, True)
+    operator.start_task()
     reinstalled.exec([layout.HEALTH_COMMAND, "--cluster"])
-    assert read_installed_changes(operator) == ["2-renew", "3-replace", "2-renew"]
-    assert "pki/prod-etcd/ca/ca.key" in operator.type("tar -tzf prod-etcd-3-replace-backup.tar.gz")
-    operator.type("! bundlegen withdraw cluster.yaml")
+    assert read_installed_changes(shell) == ["2-renew", "3-replace", "2-renew"]
+    assert "pki/prod-etcd/ca/ca.key" in shell.type("tar -tzf ~/prod-etcd-3-replace-backup.tar.gz")
+    shell.type("bundlegen withdraw cluster.yaml", expect=4)
