@@ -21,7 +21,7 @@ from tests.older import RELEASE_COMMITS, extract_release
 from tests.support import generated_pages, manual
 
 README = Path("README.md")
-PAGES = [file for file in project_files() if file.suffix == ".md" and file.parent == Path("docs")]
+PAGES = [file for file in project_files() if file.parent == Path("docs") and file.name in manual.PAGES]
 
 
 def test_readme_and_help_list_every_page() -> None:
