@@ -22,6 +22,10 @@ _WORD: Final = re.compile(r"\w+")
 _ASSIGNED_NAME: Final = re.compile(r"\b([A-Z][A-Z_]*)=")
 _RESTART_TABLE: Final = "EFFECTS"
 _PATH_KEYS: Final = ("STATE_DIR", "PKI_DIR", "DATA_DIR")
+_TERMS: Final = (
+    "An effect is a function that changes the host or the cluster, and belongs to a group. A table has one row of "
+    "allowed groups for each task, each verb, and each phase that all runs share, such as start."
+)
 _LIMITS: Final = (
     "The rest of the installer decides when to call these functions, and with which arguments. It also creates "
     "temporary files and containers that end with the run (scratch/). A rollback is never refused: it reverses what "
@@ -74,18 +78,23 @@ def _format_introduction(bundle: Bundle, table: ScriptTable, scope: EffectScope)
     )
     yield f"# SHA-256: {known_scripts.get_manifest_checksum(bundle, layout.INSTALLER)}"
     yield "#"
+    yield from _format_comment(_TERMS)
+    yield "#"
     yield f"# These rows of the table ALLOWED_EFFECTS apply: {', '.join(scope.planned)}. They allow a run to:"
     yield from (f"#   {group:16} {table.actions.get(group, '')}" for group in groups)
-    yield "# The installer refuses every other effect." if groups else "#   change nothing"
+    yield "# The installer refuses every other effect, except in a rollback." if groups else "#   change nothing"
     if scope.exceptional:
         yield "#"
         yield from _format_comment(
-            "On a host that is down, damaged or uninstalled, or after an interrupted run, other rows can apply. Their "
-            "further groups are not printed here. To print such a row, or that of any verb, add --task NAME."
+            "On a host that is down, damaged or uninstalled, after an interrupted run, or in a rollback, other rows "
+            "apply without a confirmation. To print the code of such a row, or that of any verb, add --task NAME."
         )
         for row in scope.exceptional:
             further = [group for group in _list_groups(table, [row]) if group not in groups]
             yield from _format_comment(" ".join(further) or "no further group", label=f"  {row:16} ")
+        yield "# These further groups allow a run to:"
+        further = [group for group in _list_groups(table, scope.exceptional) if group not in groups]
+        yield from (f"#   {group:16} {table.actions.get(group, '')}" for group in further)
         if bundle.is_control_plane:
             yield "# The steps of the change can also run these rows: link, apply-config, upgrade."
     yield "#"

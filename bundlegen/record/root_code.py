@@ -132,7 +132,9 @@ def _summarize_abilities(change: ChangeRecord) -> str:
         roles.append(("Control planes", *_list_major_groups(CONTROL_PLANE_ROWS, [scope])))
     sentences = [f"{role}: {_name_actions(planned)}." for role, planned, _, _ in roles]
     if exceptional := [group for _, _, groups, _ in roles for group in groups]:
-        sentences.append(f"If a host is down, damaged or was interrupted, also: {_name_actions(exceptional)}.")
+        sentences.append(
+            f"In a rollback, or on a host that is down, damaged or interrupted, also: {_name_actions(exceptional)}."
+        )
     never = _name_actions([group for _, _, _, groups in roles for group in groups])
     # No group has a function that deletes the data (effects/data.sh).
     sentences.append(f"Never: {', '.join(filter(None, (never, 'delete data')))}.")

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # The paths that the installer may change, and the log of its changes.
 #
-# All code that changes the host or the cluster is in effects/. These functions check their targets against the lists
-# below, whatever the bundle specifies.
+# All code that makes a lasting change to the host or the cluster is in effects/. These functions check their targets
+# against the lists below, whatever the bundle specifies.
 
 EFFECTS_DONE=() # The changes that this run has made, in order. The receipt lists them.
 

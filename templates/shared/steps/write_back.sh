@@ -58,8 +58,8 @@ write_back_receipts() {
   fi
   # Many hints only say to run the bundle again.
   if ((RUN_EXIT_STATUS != 0)) && [[ -z ${BUNDLEGEN_DIRECTORY-} ]] && ! is_report_script; then
-    log_info "$(printf 'To run this bundle again, add the verb and options to: %s %q -- --write-back' \
-      "${SUDO}${RUN}" "${BUNDLE_FILE}")"
+    log_info "$(printf 'To run this bundle again, add the verb and options to: sudo %s %q -- --write-back' \
+      "${RUN}" "${BUNDLE_FILE}")"
   fi
 }
 
