@@ -119,7 +119,7 @@ def test_diff_names_an_installer_that_only_one_side_has(site, tmp_path_factory):
 
 def test_renewal_is_approved_from_its_record_and_a_short_extract_of_its_bundle(site):
     succeed(site, "renew")
-    planned, exceptional = read_rows(site, "2-renew")["Able to"].split(" If a host is down")
+    planned, exceptional = read_rows(site, "2-renew")["Able to"].split(" In a rollback, or on a host")
     assert planned == "Members: place certificates."
     assert re.search(r"stop etcd, .* Never: restore data, delete data\.", exceptional)
 

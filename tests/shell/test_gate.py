@@ -10,7 +10,7 @@ given take_restart_lock release_restart_lock_at hand_over_leadership describe_co
 given load_rollback_state detect_expected_restart prepare_rollback_wait keep_open_database watch_run kubelet_log
 given report_disk_space report_missing_etcd_files report_duplicate_manifests check_drop_ins check_runtime
 given check_kept_images report_data_dir check_kubelet_host check_kubelet_files report_containers health_data
-given check_source report_new_peer_connections request_kubelet_restart
+given report_missing_kubelet check_kubelet_flags check_source report_new_peer_connections request_kubelet_restart
 without has_managed_binaries describe_data_loss has_diverged_data has_unloaded_unit_files is_expected_etcd_running
 files etcd.yaml
 broken() { stub "$1" 'fail_check broken remedy'; }
@@ -62,6 +62,8 @@ OBSTACLES = {
     "broken check_kept_images": "restart restore",
     "broken check_kubelet_host": "restart restore",
     "broken check_kubelet_files": "restart restore",
+    "broken report_missing_kubelet": "restart restore",
+    "broken check_kubelet_flags": "restart restore",
     "broken report_data_dir": "restart restore rejoin",
     "broken health_data": "restart restore rejoin",
     "broken check_source": "restore",

@@ -78,6 +78,9 @@ report_start_obstacles() {
     NEXT_START_VERDICT=warning ask_unless_waived "${waived}" data-dir report_data_dir data
     NEXT_START_VERDICT=warning ask_unless_waived "${waived}" kubelet-host check_kubelet_host kubelet
     ask_unless_waived "${waived}" kubelet-files check_kubelet_files kubelet
+    # The trial would find these too, but a failed trial ends the kubelet that is running.
+    ask_unless_waived "${waived}" kubelet report_missing_kubelet
+    ask_unless_waived "${waived}" kubelet-flags check_kubelet_flags kubelet
   fi
   ask_unless_waived "${waived}" containers report_containers
   ask_unless_waived "${waived}" data health_data
@@ -105,6 +108,14 @@ report_missing_etcd_files() {
   if [[ -n ${missing} ]]; then
     fail_check "missing files:${missing}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
+  fi
+}
+
+# Fails the running check if kubelet's binary cannot be executed.
+report_missing_kubelet() {
+  if [[ ! -x ${CONF[KUBELET_BINARY]} ]] && ! report_noexec_mount "${CONF[KUBELET_BINARY]}"; then
+    fail_check "${CONF[KUBELET_BINARY]} is missing or is not executable" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or run the bundle again if it provides kubelet."
   fi
 }
 

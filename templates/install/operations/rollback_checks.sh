@@ -69,6 +69,11 @@ require_safe_stop_for_rollback() {
   local -a waived=()
   load_restart_decision "${!#}"
   would_rollback_stop_etcd || return 0
+  # A bundle that finishes the rollback of another one has other files than this host. For lack of a quorum, it exits
+  # with EXIT_FAILED in roll_back_journals.
+  if [[ ${VERB} != @(rollback|uninstall) ]]; then
+    downtime=any waived=(host)
+  fi
   if ! needs_rollback_quorum_check; then
     downtime=outage
   fi
@@ -78,10 +83,6 @@ require_safe_stop_for_rollback() {
   # The present files may be the reason for the rollback. try_restored_kubelet tries the previous ones.
   if [[ ${RUNTIME_CHANGES} == yes ]] || has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
     waived+=(kubelet)
-  fi
-  # A bundle that finishes the rollback of another one has other files than this host.
-  if [[ ${VERB} != @(rollback|uninstall) ]]; then
-    waived+=(host)
   fi
   require_safe_stop "${downtime}" "${waived[@]}"
 }
