@@ -12,6 +12,7 @@ from pydantic import AfterValidator, AwareDatetime, BeforeValidator, Field
 
 from bundlegen.recovery.inputs import legacy
 from bundlegen.system.json_model import JsonModel
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import sanitize_line
 
 REPORT_FORMAT: Final = 1
@@ -308,6 +309,9 @@ class FailedRun(JsonModel):
 
 
 def _quote(text: str, hint: str) -> str:
+    # A report joins the lines of a hint, each of which may end in a command. A wrong match only prevents a line break.
+    for command in re.findall(r"(?<=: )[a-z/].*?(?= [A-Z][a-z]+\b|$)", hint):
+        mark_command(command)
     return f'"{text}". The host advises: "{hint}"' if hint else f'"{text}".'
 
 
