@@ -73,7 +73,7 @@ def _is_carried_file(word: str) -> bool:
 def _add_sudo(command: str) -> str:
     """Return the line with which an ordinary user runs a command of root. An ``ssh`` that it pipes to is the user's."""
     sender, pipe, receiver = command.partition(" | ssh ")
-    if re.fullmatch(r"[\w ./:=,@+-]+", sender):
+    if re.fullmatch(r"(?:[\w ./:=,@+-]|'')+", sender):
         if pipe:
             # sudo can record what passes through its own output, which here is a private key. So tar opens the pipe.
             return f"sh -c 'sudo {sender.replace(' -cf - ', ' -cf /proc/$$/fd/1 ')}'{pipe}{receiver}"
