@@ -68,6 +68,7 @@ OBSTACLES = {
     "broken health_data": "restart restore rejoin",
     "broken check_source": "restore",
     "broken report_new_peer_connections": "restore",
+    "broken report_disk_space; returns probe_local_member 3 0": "",
     "down m2": "restore",
     "stub hand_over_leadership 'down m2'": "restore reboot",
 }
@@ -78,6 +79,9 @@ def test_no_caller_stops_a_healthy_member_that_meets_an_obstacle(caller):
     setup, call = CALLERS[caller]
     refusal = REFUSALS.get(caller, "refused")
     table = {obstacle: "stopped" if caller in passing.split() else refusal for obstacle, passing in OBSTACLES.items()}
+    if caller == "removal":
+        # leave_cluster refuses for the quorum.
+        table |= {obstacle: "ok" for obstacle in table if "down m2" in obstacle}
     # Only a restart of kubelet shows these, and the check before a reboot restarts nothing.
     after_trial = {"reboot": "stopped", "removal": "warning"}.get(caller, "failed")
     table |= {"without request_kubelet_restart": after_trial, "without is_kubelet_active": after_trial}

@@ -98,7 +98,8 @@ def test_rejoin_gives_up_the_data_only_after_every_guard():
         "given is_local_member_serving; stub remove_own_member 'show $1; exit'": "take_restart_lock yes",
         "ABSENT_PEERS=m5; refusing add_own_learner": "remove_own_member refused",
         "given has_rejoined_wal": "ok",
-        **each_refuses("require_rejoinable_host require_capable_peers require_peers_up_to_date require_rejoin_space"),
+        **each_refuses("require_tools require_rejoinable_host"),
+        **each_refuses("require_capable_peers require_peers_up_to_date require_rejoin_space"),
         **each_refuses("require_admission read_data_position begin_rejoin"),
     }
     assert_decisions("do_rejoin", setup, table)

@@ -222,7 +222,8 @@ def test_adopted_manifest_cannot_bootstrap_while_the_data_is_away(by_hand):
     by_hand.set_stub("members", member_list_json(LOCAL_MEMBER, cluster=cluster))
     set_peer_statuses(by_hand, cluster=cluster)
     manifest = by_hand.path(POD_MANIFEST).read_text()
-    assert by_hand.run_with_fault(COPY_DIR, "rejoin", at=" run --rm ", strike=fault_injection.kill_run).fault_injected
+    first_start = "--initial-cluster-state=existing"
+    assert by_hand.run_with_fault(COPY_DIR, "rejoin", at=first_start, strike=fault_injection.kill_run).fault_injected
     assert not by_hand.path(WAL_FILE).exists()
     reboot_and_assert_no_impostor(by_hand)
     assert "a rejoin is in progress or was interrupted" in by_hand.execute(HEALTH, "--wait", "0").stdout

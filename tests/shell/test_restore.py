@@ -120,7 +120,7 @@ def test_rollback_starts_kubelet_that_stop_had_to_shut_down(three):
     """A crash-looping kubelet does not stop containers, so the installer stops both kubelet and etcd."""
     three.set_stub("active", "activating\n")
     three.set_stub("kubelet-pace", "3 0")
-    run_restore(three, "stop")
+    run_restore(three, "stop", "--ignore", "restart")
     assert three.read_stub("active") == "inactive\n"
     run_restore(three, "rollback")
     assert three.read_stub("active") == "active\n"

@@ -28,12 +28,17 @@ STOP_HINT=''
 # Globals: sets the same variables as assess_quorum, unless the downtime is `outage`.
 judge_stop() {
   local downtime=$1 waived=" ${*:2} " FAILURE_VERDICT=failed NEXT_START_VERDICT=failed
-  if [[ ${waived} != *' restart '* ]] && probe_local_member; then
+  if [[ ${waived} != *' restart '* ]] && is_local_member_healthy; then
     report_start_obstacles "${waived}"
   fi
   if [[ ${downtime} != outage ]]; then
     CURRENT_CHECK=quorum report_quorum_without_member "${downtime}"
   fi
+}
+
+# Tests whether the local member is healthy. A running one is asked twice, so that a single slow answer skips no check.
+is_local_member_healthy() {
+  probe_local_member || { [[ -n $(list_etcd_pids) ]] && probe_local_member; }
 }
 
 # Tests whether judge_stop refuses. The verdicts of the preflight are kept, because the receipt lists them.
@@ -173,7 +178,7 @@ check_restart() {
   fi
   if [[ ${VERB} != stop ]] && ! is_etcd_restart_needed; then
     record_not_applicable restart "this run does not restart etcd"
-  elif ! probe_local_member; then
+  elif ! is_local_member_healthy; then
     record_not_applicable restart "this member is not healthy now"
   elif find_stop_obstacle outage "${waived[@]}"; then
     fail_check "${STOP_ERROR}" "${STOP_HINT}"

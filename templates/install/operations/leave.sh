@@ -57,8 +57,8 @@ pass_gate_for_removal() {
   is_live_system && is_local_member_serving || return 0
   if can_stop_member none; then
     MAY_SEND_CLIENTS_AWAY=yes
-  elif [[ ${QUORUM_STATE} != small || ${STOP_CHECK} != quorum ]]; then
-    warn "etcd keeps running until its member is removed, so some requests may fail: ${STOP_ERROR}" "${STOP_HINT}"
+  elif [[ ${STOP_CHECK} != quorum ]]; then
+    warn "etcd might not return if the removal fails, so it runs until it is removed, and some requests may fail"
   fi
 }
 

@@ -29,7 +29,7 @@ require_safe_rollback() {
   if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
     require_previous_etcd_image
   fi
-  require_rollback_tools
+  require_tools
   require_safe_stop_for_rollback "$@"
   previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
   if [[ -f ${previous_certificate} ]] \
@@ -48,17 +48,6 @@ require_previous_etcd_image() {
   has_runtime_image "${image}" || status=$?
   if ((status == 1)); then
     refuse "the previous etcd image, ${image}, is no longer in the container runtime" "Import it: $(import_command)"
-  fi
-}
-
-# Exits if a tool is missing, without which the rollback would fail halfway.
-require_rollback_tools() {
-  local -a IMAGE_ARCHIVES=()
-  clear_verdicts
-  run_checks tools
-  if ((FAILED_CHECK_COUNT > 0)); then
-    print_check_problems
-    refuse "the ${VERB} cannot run"
   fi
 }
 

@@ -70,7 +70,7 @@ require_safe_restart() {
 # Tests whether a trial of kubelet is harmless and can prove anything. Without a manifest, kubelet would end the running
 # etcd, and the guard blocks kubelet on purpose while the data is unusable.
 can_try_kubelet() {
-  [[ -e ${POD_MANIFEST} ]] && probe_local_member && ! describe_data_loss > /dev/null && ! has_diverged_data
+  [[ -e ${POD_MANIFEST} ]] && is_local_member_healthy && ! describe_data_loss > /dev/null && ! has_diverged_data
 }
 
 # Restarts kubelet with its present files, and tests whether it keeps running. etcd is not affected.

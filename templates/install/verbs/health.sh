@@ -4,7 +4,10 @@
 # Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
 do_health() {
   local exit_code=0
-  if [[ ${NEXT_START_VERDICT} == failed || ${COMPARE_HASHES} == full ]]; then
+  # With `--ignore members`, the gate alone decides whether the others can spare this one during a reboot.
+  if [[ ${NEXT_START_VERDICT} == failed && " ${IGNORED_CHECKS[*]-} " != *' members '* ]]; then
+    REQUIRE_ALL_MEMBERS=yes
+  elif [[ ${COMPARE_HASHES} == full ]]; then
     REQUIRE_ALL_MEMBERS=yes
   fi
   if [[ -n ${REPORT_FILE} ]]; then

@@ -5,6 +5,7 @@ ACCEPTS_LOSS=no # --accept-loss
 
 # Implements the `rejoin` verb.
 do_rejoin() {
+  require_tools
   require_rejoinable_host
   read_rejoin_state || true
   if has_rejoined_wal; then

@@ -8,8 +8,8 @@ require_ignorable_check() {
   if [[ ${VERB} == hygiene ]]; then
     prefix=hygiene
   fi
-  # These report what may or may not stop the next start, and have no preflight check.
-  if [[ ${VERB} == health && ${name} == @(address|containers|files|units) ]]; then
+  # These report what may or may not forbid a reboot, and have no preflight check.
+  if [[ ${VERB} == health && ${name} == @(address|containers|files|members|units) ]]; then
     return 0
   fi
   if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
@@ -53,4 +53,15 @@ require_preflight_pass() {
       "$(print_amend_hint)"
   fi
   print_unchecked_summary
+}
+
+# Exits if a tool is missing, without which a verb that has no preflight would fail halfway.
+require_tools() {
+  local -a IMAGE_ARCHIVES=()
+  clear_verdicts
+  run_checks tools
+  if ((FAILED_CHECK_COUNT > 0)); then
+    print_check_problems
+    refuse "the ${VERB} cannot run"
+  fi
 }
