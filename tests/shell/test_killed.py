@@ -243,7 +243,8 @@ def test_rollback_is_deferred_while_it_would_lose_quorum(three, fault):
         result = three.run(directory)
         assert result.returncode == 13, result.stderr
     else:
-        result = three.run_with_fault(directory, at="restart kubelet.service", strike=fail_peer)
+        # The record is moved into place right after the manifest.
+        result = three.run_with_fault(directory, at="/.manifest.record.bundlegen /", strike=fail_peer)
         assert result.returncode == 13, result.output
     assert b"--snapshot-count=2000" in three.path(POD_MANIFEST).read_bytes()
     assert "--snapshot-count=2000" in three.execute("/usr/bin/pgrep", "-af", "name=infra0").stdout
