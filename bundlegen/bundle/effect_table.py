@@ -110,8 +110,8 @@ CONTROL_PLANE_ROWS: Final[Mapping[str, EffectRow]] = {
         """unpack records journal files keys timers configuration images services stop-kubernetes stop-old-etcd
         kubeadm-config""",
     ),
-    "link": EffectRow("The verb", "records journal manifests stop-kubernetes kubeadm-config"),
-    "apply-config": EffectRow("The verb", "records journal manifests stop-kubernetes kubeadm-config"),
+    "link": EffectRow("The verb", "records journal services manifests stop-kubernetes kubeadm-config"),
+    "apply-config": EffectRow("The verb", "records journal services manifests stop-kubernetes kubeadm-config"),
     "upgrade": EffectRow("The part that apply-config --upgrade adds", "records journal kubeadm-upgrade"),
     "join": EffectRow("The verb", "join-token"),
     "snapshot": EffectRow("The verb", "snapshots etcdctl"),

@@ -59,7 +59,10 @@ def summarize_downtime(change: ChangeRecord, narrative: Narrative) -> str:
     outage = f"is unavailable {'while' if _name_restarting_hosts(change, 'always') else 'if'} the API server restarts"
     if not change.control_planes:
         return f"{for_etcd} If there is only one control plane, the Kubernetes API {outage}."
-    return f"The Kubernetes API {outage}, because there is only one control plane. Allow a minute. {for_etcd}"
+    return (
+        f"The Kubernetes API {outage}, because there is only one control plane. Allow a minute. To shorten that, "
+        f"kubelet restarts there too, so that host's Pods may be unready for a moment. {for_etcd}"
+    )
 
 
 def summarize_ownership(change: ChangeRecord) -> str:

@@ -21,14 +21,16 @@ from tests.support.e2e.shutdown import shut_down
 
 DATABASE_MIB = int(os.environ.get("BUNDLEGEN_BENCH_DEFRAGMENTATION_MIB", "1024"))
 SETTLE_SECONDS = 3  # Long enough for an election, so that the client sees the end of a stall.
-REBOOT_GOAL, OPERATION_GOAL, HEALTH_GOAL = 0.05, 1.0, 0.1
+REBOOT_GOAL, OPERATION_GOAL, HEALTH_GOAL, API_RESTART_GOAL = 0.05, 1.0, 0.1, 1.5
 
 POWER_CUT = "The leader loses power"
 REBOOTS = ("The leader reboots", "A follower reboots")
 DEFRAGMENTATION = f"A defragmentation of {DATABASE_MIB} MiB"
 HEALTH_CHECK = f"A routine health check of {DATABASE_MIB} MiB"
 FULL_HASH = "The same with --full-hash"
-API_RESTART = "The only API server restarts for a new CA or other members"
+RESTART_FOR_CA = "The only API server restarts for a new CA"
+RESTART_FOR_MEMBERS = "The only API server restarts for other members"
+API_RESTARTS = (RESTART_FOR_CA, RESTART_FOR_MEMBERS)
 
 Steps = Iterator[tuple[str, Callable[[], object]]]
 """The measured parts of an operation, each with its row of the table. The code between them is not measured."""
@@ -66,7 +68,7 @@ def rotate_ca(site: Site) -> Steps:
     yield "A CA rotation, round 1", partial(site.install_certificates, site.cluster.rotate_ca())
     change = site.cluster.rotate_ca()
     yield "A CA rotation, round 2", partial(site.install_new_ca, change)
-    yield API_RESTART, partial(site.link_api_server, change)
+    yield RESTART_FOR_CA, partial(site.link_api_server, change)
 
 
 def upgrade(site: Site) -> Steps:
@@ -79,11 +81,11 @@ def add_and_remove(site: Site) -> Steps:
     new_member = site.members["infra3"] = site.boot_member("infra3", "10.0.0.9")
     change = site.build_with_members()
     yield "A fourth member is added", partial(site.add_member, change, new_member)
-    yield API_RESTART, partial(site.link_api_server, change)
+    yield RESTART_FOR_MEMBERS, partial(site.link_api_server, change)
     leader = site.members.pop(site.list_leader_last()[-1].name)
     change = site.build_with_members()
     yield "The leader is removed", partial(site.remove_member, change, leader)
-    yield API_RESTART, partial(site.link_api_server, change)
+    yield RESTART_FOR_MEMBERS, partial(site.link_api_server, change)
     site.session.discard([leader])
 
 
@@ -130,6 +132,7 @@ def main(work: Path, *selection: str) -> None:
                 if name != "power-cut" or POWER_CUT not in results["bundlegen"]:
                     measure_operation(site, OPERATIONS[name](site), results[side])
     print_table(*results.values())
+    print_restart_ratios(*results.values())
     print_ratios(results["bundlegen"])
 
 
@@ -151,11 +154,18 @@ def run_and_settle(step: Callable[[], object]) -> None:
 def print_table(ours: dict[str, Delays], by_hand: dict[str, Delays]) -> None:
     """Print the longest delays in Markdown."""
     print("\n| Operation | Write | Watch event | Write, by hand | Watch event, by hand |\n|---|---|---|---|---|")
-    for row in sorted(ours | by_hand, key=lambda row: row == API_RESTART):
+    for row in sorted(ours | by_hand, key=lambda row: row in API_RESTARTS):
         cells = [
             f"{rows[row].write:.2f} s | {rows[row].event:.2f} s" if row in rows else " | " for rows in (ours, by_hand)
         ]
         print(f"| {row} | {' | '.join(cells)} |")
+
+
+def print_restart_ratios(ours: dict[str, Delays], by_hand: dict[str, Delays]) -> None:
+    """Print how the outages of the API compare with those by hand."""
+    for row in API_RESTARTS:
+        if row in ours and row in by_hand:
+            print(f"  {row}: {ours[row].stall / by_hand[row].stall:.2f} of that by hand (goal {API_RESTART_GOAL})")
 
 
 def print_ratios(rows: dict[str, Delays]) -> None:
@@ -169,6 +179,6 @@ def print_ratios(rows: dict[str, Delays]) -> None:
             print(f"  {row}: event delay {delays.event / cut.event:.3f} of the power cut's (goal {REBOOT_GOAL})")
         if row == HEALTH_CHECK:
             print(f"  {row}: longest write {delays.write / cut.stall:.3f} of that stall (goal {HEALTH_GOAL})")
-        elif row not in (POWER_CUT, DEFRAGMENTATION, FULL_HASH, API_RESTART):
+        elif row not in (POWER_CUT, DEFRAGMENTATION, FULL_HASH, *API_RESTARTS):
             ratio = max(delays.write, delays.event) / cut.stall
             print(f"  {row}: longest delay {ratio:.2f} of that stall (goal {OPERATION_GOAL})", flush=True)

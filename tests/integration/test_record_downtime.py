@@ -22,7 +22,7 @@ def build_and_read_downtime(directory: Path, members: int, control_planes: int, 
     ("control_planes", "expected"),
     [
         (0, r"None for etcd\. If there is only one control plane, the Kubernetes API is unavailable .*"),
-        (1, r"The Kubernetes API is unavailable while the API server restarts.* None for etcd\."),
+        (1, r"The Kubernetes API is unavailable while the API server restarts.* kubelet restarts .* None for etcd\."),
         (2, r"None\."),
     ],
 )

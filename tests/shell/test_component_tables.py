@@ -82,23 +82,11 @@ def test_component_works_only_if_it_runs_passes_its_probes_and_follows_a_lease_t
     assert_control_plane(call, setup, table)
 
 
-def test_previous_api_server_is_killed_only_after_it_has_closed_its_port():
-    setup = "given is_api_server_port_closed; prints list_host_processes 7; name=kube-apiserver"
-    table = {
-        "": "signal_host_processes no",
-        "without is_api_server_port_closed": "no",
-        "prints list_host_processes 8": "yes",
-        "returns has_process_ended 1 0": "yes",
-        "name=kube-scheduler": "no",
-    }
-    assert_decisions('ask end_previous_process "${name}" 7', setup, table, control_plane=True)
-
-
 def test_new_pod_works_only_if_the_previous_process_has_ended_and_the_new_one_lasts():
     setup = """
     given is_component_working; without has_crashed_twice_since is_component_up is_admin_locked_out
     prints print_component_pid 8; prints list_host_processes 8; files state/pending-kube-scheduler; name=kube-scheduler
-    stub retry 'RETRY_ELAPSED_SECONDS=${elapsed-0}; "${@:3}" || { show $?; return 1; }'
+    stub retry 'RETRY_ELAPSED_SECONDS=${elapsed-0}; "${@:3}" || { show $?; return 1; }'; given cache_api_server_flags
     """
     failing = "without is_component_working"
     table = {

@@ -44,12 +44,14 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
 def test_link_restarts_an_api_server_that_has_not_loaded_the_ca_and_waits_for_the_new_one():
     setup = """
     isolate link_running_api_server is_linked_api_server_ready; given is_api_server_ready has_outdated_ca
-    spy journal_link end_previous_process; spy_arguments signal_host_processes
+    spy prepare_api_server_restart journal_link end_closed_api_server; spy_arguments signal_host_processes
     """
-    restart = "journal_link TERM kube-apiserver end_previous_process"
+    restart = "prepare_api_server_restart journal_link TERM kube-apiserver end_closed_api_server"
     table = {
         "": restart,
         "without has_outdated_ca": "ok",
+        "refusing prepare_api_server_restart": "refused",
+        "without wait_for_api_server_to_close": restart.removesuffix(" end_closed_api_server"),
         "prints get_api_server_pid $$": f"{restart} unhealthy",
         "without is_api_server_ready": f"{restart} unhealthy",
         "given has_unlinked_process": "unhealthy",

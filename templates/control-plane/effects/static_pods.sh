@@ -3,11 +3,11 @@
 
 # Sends a signal to the processes that list_host_processes finds.
 # Arguments:
-#   The signal's name; the processes' name.
+#   The signal's name; the processes' name; optionally, the ID of the only one of them to signal.
 signal_host_processes() {
-  local signal=$1 name=$2 pid
+  local signal=$1 name=$2 only_pid=${3-} pid
   for pid in $(list_host_processes "${name}"); do
-    if kill -s "${signal}" "${pid}" 2> /dev/null; then
+    if [[ -z ${only_pid} || ${pid} == "${only_pid}" ]] && kill -s "${signal}" "${pid}" 2> /dev/null; then
       log_effect "sent SIG${signal} to ${name} (process ${pid})"
     fi
   done

@@ -74,3 +74,24 @@ print_kubeconfig_hint() {
   printf 'Check the server and the certificate in %s, and restart its client after an edit. ' "${kubeconfig}"
   printf 'The API server on this host is at https://%s.' "${endpoint}"
 }
+
+# Prints when a certificate, or the client certificate of a kubeconfig, expires. Prints nothing if there is none.
+# Arguments:
+#   The file.
+print_kubernetes_cert_expiry() {
+  local file=$1 field value
+  [[ -f ${file} ]] || return 0
+  if [[ ${file} != *.conf ]]; then
+    print_certificate_expiry "${file}" 2> /dev/null
+    return 0
+  fi
+  while IFS=$'\t' read -r field value; do
+    if [[ ${field} == users.*.client-certificate-data ]]; then
+      print_certificate_expiry <(base64 -d <<< "${value}") 2> /dev/null
+      return 0
+    elif [[ ${field} == users.*.client-certificate ]]; then
+      print_certificate_expiry "${value}" 2> /dev/null
+      return 0
+    fi
+  done < <(flatten_yaml < "${file}")
+}

@@ -93,11 +93,14 @@ link_running_api_server() {
   local stopped_pid=''
   # kubelet itself restarts an API server whose manifest has changed.
   if has_outdated_ca && ! has_unlinked_process; then
+    prepare_api_server_restart
     journal_link
     stopped_pid=$(get_api_server_pid)
     signal_host_processes TERM kube-apiserver
     HEALTH_REASON='waiting for the API server to stop'
-    retry "${API_SERVER_STOP_SECONDS}" 1 end_previous_process kube-apiserver "${stopped_pid}" || true
+    if wait_for_api_server_to_close "${stopped_pid:-none}"; then
+      end_closed_api_server "${stopped_pid:-none}"
+    fi
   fi
   HEALTH_REASON='waiting for the API server to become ready with the current members and CA'
   if ! retry "${API_SERVER_START_SECONDS}" 1 is_linked_api_server_ready "${stopped_pid}"; then

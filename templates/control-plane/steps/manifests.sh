@@ -6,7 +6,6 @@
 readonly KUBELET_RESTART_SECONDS=30 # systemd restarts a failed kubelet after 10 seconds.
 readonly INTERRUPTED_POD_SECONDS=60 # The Pod of an earlier run has had time to start already.
 readonly SETTLE_SECONDS=5           # Some settings make a component exit just after it has begun to serve.
-readonly DRAIN_SECONDS=2            # How long the requests in flight have to finish.
 readonly PENDING_EDIT_SECONDS=86400 # After that, the failure of a Pod is no evidence against the edit.
 
 COMPONENT_IN_PROGRESS='' # The component whose manifest this run has replaced, until its Pod works.
@@ -43,6 +42,9 @@ replace_manifest() {
     WAS_ADMIN_LOCKED_OUT=yes
   fi
   save_previous_version "${manifest}"
+  if [[ ${component} == kube-apiserver && -n ${pid} ]]; then
+    prepare_api_server_restart
+  fi
   checksum=$(sha256sum < "${source}") copies=$(print_previous_versions_dir)
   write_record "$(print_pending_edit_path "${component}")" "${pid:-none} ${checksum%% *} ${copies##*/}"
   COMPONENT_IN_PROGRESS=${component}
@@ -73,24 +75,14 @@ replace_manifest() {
 wait_for_new_pod() {
   local component=$1 previous_pid=$2 seconds=$3
   HEALTH_REASON="waiting for kubelet to stop ${component}" COMPONENT_FAULT=''
-  retry "${API_SERVER_STOP_SECONDS}" 1 end_previous_process "${component}" "${previous_pid}" || return 1
-  wait_for_component "${component}" "${seconds}"
-}
-
-# Kills a previous API server once it has closed its port. It would otherwise wait up to a minute for its watches, and
-# the new one cannot start before that.
-# Arguments:
-#   The component; the ID of the previous process.
-# Returns:
-#   0 if that process has ended.
-end_previous_process() {
-  local component=$1 pid=$2
-  if [[ ${component} == kube-apiserver ]] && ! has_process_ended "${component}" "${pid}" \
-    && is_api_server_port_closed; then
-    sleep "${DRAIN_SECONDS}"
-    has_process_ended "${component}" "${pid}" || signal_host_processes KILL "${component}"
+  if [[ ${component} == kube-apiserver ]]; then
+    wait_for_api_server_to_close "${previous_pid}" || return 1
+    # The new API server starts while the previous one finishes its requests.
+    skip_pod_back_off
+    end_closed_api_server "${previous_pid}"
   fi
-  has_process_ended "${component}" "${pid}"
+  retry "${API_SERVER_STOP_SECONDS}" 1 has_process_ended "${component}" "${previous_pid}" || return 1
+  wait_for_component "${component}" "${seconds}"
 }
 
 # Waits until a component works.

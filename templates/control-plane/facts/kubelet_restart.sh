@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# Whether the running kubelet can be restarted without changing or breaking it.
+
+readonly DEFAULT_KUBELET_HEALTH_PORT=10248
+readonly KUBELET_CERT_RESERVE_SECONDS=3600 # Longer than a restart of the API server and its rollback can take.
+
+# Prints the ID of the main process of kubelet.service, which is 0 if it is not running.
+print_kubelet_service_pid() {
+  systemctl show --value -p MainPID kubelet.service 2> /dev/null || true
+}
+
+# Returns 0 if kubelet passes its health check.
+is_kubelet_healthy() {
+  local port
+  get_kubelet_setting healthzPort "${DEFAULT_KUBELET_HEALTH_PORT}" port
+  passes_probe HTTP 127.0.0.1 "${port}" /healthz ''
+}
+
+# Returns 0 if kubelet is healthy, and a restart would bring back the same kubelet. It does not start with an expired
+# client certificate or with swap, although it keeps running with both.
+can_restart_kubelet() {
+  local pid expiry now
+  parse_number pid "$(print_kubelet_service_pid)" || return 1
+  [[ /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]] || return 1
+  parse_number expiry "$(print_kubernetes_cert_expiry "${KUBELET_KUBECONFIG}")" || return 1
+  get_epoch_seconds now
+  if ((expiry - now < KUBELET_CERT_RESERVE_SECONDS)) || has_changed_kubelet_files "${pid}"; then
+    return 1
+  elif is_swap_active && ! is_swap_tolerated; then
+    return 1
+  fi
+  is_kubelet_healthy
+}
+
+# Returns 0 if this host uses swap. /proc/swaps has a header line, followed by one line for each active swap area.
+is_swap_active() {
+  [[ $(< /proc/swaps) == *$'\n'* ]]
+}
+
+# Returns 0 if a file that kubelet starts with has changed since it started, or if that is unknown.
+# Arguments:
+#   The ID of kubelet's process.
+has_changed_kubelet_files() {
+  local pid=$1 started_at file changed_at
+  parse_number started_at "$(print_process_start_time "${pid}")" || return 0
+  while IFS= read -r file; do
+    # Unlike the modification time, this time also changes when an older file is moved into place.
+    parse_number changed_at "$(stat -L -c %Z -- "${file}" 2> /dev/null)" || return 0
+    ((changed_at <= started_at)) || return 0
+  done <<< "$(list_kubelet_start_files "${pid}")"
+  return 1
+}
+
+# Prints kubelet's configuration files, unit files and existing environment files, one per line.
+# Arguments:
+#   The ID of kubelet's process.
+list_kubelet_start_files() {
+  local pid=$1 flags file
+  local -a files=()
+  flags=$(list_process_flags "${pid}")
+  sed -nE 's/^--config(-dir)?=//p' <<< "${flags}"
+  read -r -d '' -a files < <(
+    systemctl show --value -p FragmentPath -p DropInPaths -p EnvironmentFiles kubelet.service 2> /dev/null
+  ) || true
+  file=$(select_flag_value config-dir <<< "${flags}")
+  if [[ -n ${file} ]]; then
+    files+=("${file}"/*.conf)
+  fi
+  for file in "${files[@]}"; do
+    if [[ ${file} == /* && -e ${file} ]]; then
+      printf '%s\n' "${file}"
+    fi
+  done
+}

@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# The steps that keep a restart of the API server short.
+#
+# kubelet waits 10 to 15 seconds before it starts the Pod of a changed manifest (kubernetes pkg/kubelet/pod_workers.go,
+# backOffPeriod), and 10 to 300 seconds before it starts a container that has recently exited. A restart of kubelet ends
+# both waits. It also makes the host's Pods unready for a moment, so it is done only if no other API server can serve.
+
+readonly DRAIN_SECONDS=2         # How long the requests in flight have to finish.
+readonly KUBELET_TRIAL_SECONDS=5 # kubelet checks the container runtime and the cgroups after it has begun to serve.
+
+HAS_RESTARTED_KUBELET=no # Whether this run has seen kubelet come back from a restart.
+
+# Restarts kubelet on the only control plane while the API server still serves. That resets the back-off of its
+# container, and shows that kubelet starts. Exits with EXIT_UNHEALTHY if it does not.
+# Globals:
+#   Sets HAS_RESTARTED_KUBELET.
+prepare_api_server_restart() {
+  local pid
+  if ((${#CONTROL_PLANES[@]} > 1)) || [[ ${VERB} != @(link|apply-config) ]]; then
+    return 0
+  elif ! can_restart_kubelet; then
+    log_info "A restart of kubelet might fail or change it, so the API server takes longer to return without one."
+    return 0
+  fi
+  log_info "Restarting kubelet first, so that it starts the API server without delay."
+  if control_unit kubelet.service restart; then
+    pid=$(print_kubelet_service_pid)
+    sleep "${KUBELET_TRIAL_SECONDS}"
+    HEALTH_REASON='waiting for kubelet to become healthy'
+    if retry "${KUBELET_RESTART_SECONDS}" 1 is_kubelet_healthy && [[ $(print_kubelet_service_pid) == "${pid}" ]]; then
+      HAS_RESTARTED_KUBELET=yes
+      return 0
+    fi
+  fi
+  die "${EXIT_UNHEALTHY}" "kubelet has failed after a restart, so the API server was left running as it is" \
+    "For the cause, run: ${SUDO}journalctl -u kubelet -n 50" "Repair kubelet, and then run this command again."
+}
+
+# Makes kubelet start the Pod of a changed manifest at once, if prepare_api_server_restart has shown that to be safe.
+# A restarted kubelet does not wait for the previous Pod, so that Pod must have closed its port.
+skip_pod_back_off() {
+  if [[ ${HAS_RESTARTED_KUBELET} == yes ]]; then
+    control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: ${SUDO}systemctl restart kubelet"
+  fi
+}
+
+# Waits until an API server that was told to stop accepts no more connections.
+# Arguments:
+#   The ID of its process, or `none`.
+# Returns:
+#   1 if that does not happen in time.
+wait_for_api_server_to_close() {
+  local pid=$1
+  cache_api_server_flags
+  retry "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_closed "${pid}"
+}
+
+# Returns 0 if the API server with a given process ID has ended or closed its port.
+has_api_server_closed() {
+  local pid=$1
+  has_process_ended kube-apiserver "${pid}" || is_api_server_port_closed
+}
+
+# Lets the requests in flight finish, and kills an API server that has closed its port. It would otherwise wait up to a
+# minute for its watches.
+# Arguments:
+#   The ID of its process, or `none`. Its successor may already be running.
+end_closed_api_server() {
+  local pid=$1
+  if ! has_process_ended kube-apiserver "${pid}"; then
+    sleep "${DRAIN_SECONDS}"
+    signal_host_processes KILL kube-apiserver "${pid}"
+  fi
+}
