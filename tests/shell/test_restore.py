@@ -1,5 +1,7 @@
 """Restore from a snapshot: the old cluster must be stopped, its data is kept, and failed runs are recoverable."""
 
+import re
+
 import pytest
 
 from bundlegen.bundle.install_script import build_install_script
@@ -9,7 +11,7 @@ from tests.support.shell.change_payloads import THREE_MEMBERS, restore_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
 from tests.support.shell.functions import run_with_functions
 from tests.support.shell.members import PEER_NAMES, kill_peers, restart_peer, stop_local_member
-from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, POD_MANIFEST
 from tests.support.shell.restore import MEMBER_DIR, put_snapshot, restore_local_member, run_restore, snapshot_host_files
 
 
@@ -124,6 +126,12 @@ def test_rollback_starts_kubelet_that_stop_had_to_shut_down(three):
     assert three.read_stub("active") == "inactive\n"
     run_restore(three, "rollback")
     assert three.read_stub("active") == "active\n"
+
+
+def test_health_of_a_stopped_member_names_the_bundle_of_the_restore(three):
+    run_restore(three, "stop")
+    output = three.execute(HEALTH).stdout
+    assert set(re.findall(r"/test-([\w-]+)/infra0\.run", output)) == {"2-restore"}, output
 
 
 def test_rollback_names_the_remedy_if_kubelet_was_stopped_before(three):

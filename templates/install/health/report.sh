@@ -29,13 +29,15 @@ report_kubelet() {
 
 # Records the "container" verdict: whether this member's etcd process is running.
 report_etcd_process() {
+  local command
   find_etcd_processes
   if ((${#ETCD_PIDS[@]} > 0)); then
     record_verdict container ok "etcd is running (process ${ETCD_PIDS[*]})"
   elif is_stopped_for_restore; then
+    # This script may be the installed copy, which belongs to the change before the restore.
+    command=$(print_other_bundle_command "$(print_unfinished_change)")
     record_verdict container failed "etcd was stopped on this host for a restore" \
-      "When all members are stopped, run: $(print_bundle_command)
-To cancel the restore, run: $(print_bundle_command rollback)"
+      "When all members are stopped, run: ${command}"$'\n'"To cancel the restore, run: ${command} -- rollback"
   elif read_rejoin_state && [[ ! -e ${POD_MANIFEST} ]]; then
     record_verdict container failed "etcd is not running, because a rejoin is in progress or was interrupted" \
       "Starting kubelet does not help. Unless the rejoin is still running, finish it: $(print_verb_command rejoin)"

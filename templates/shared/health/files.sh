@@ -62,6 +62,10 @@ report_installed_files() {
   elif [[ "${missing} " == *" ${ALLOWED_SIGNERS} "* ]]; then
     # Without that file, bundlegen-apply refuses every bundle.
     record_verdict files failed "missing files:${missing}${edits}" "$(print_diagnose_hint)"
+  elif [[ -n ${missing} ]] && has_interrupted_transaction; then
+    change=$(print_unfinished_change)
+    record_verdict files failed "missing files:${missing}" \
+      "Change ${change} is unfinished. To finish it, run: $(print_other_bundle_command "${change}")"
   elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}${edits}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
@@ -72,10 +76,10 @@ report_installed_files() {
     record_verdict files failed "--force-new-cluster makes etcd drop all other members at every start${edits}" \
       "Remove that flag from ${POD_MANIFEST}. $(print_diagnose_hint 'If etcd has already started with it')"
   elif [[ -n ${modified} ]] && has_interrupted_transaction; then
-    read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
+    change=$(print_unfinished_change)
     record_verdict files "${NEXT_START_VERDICT}" \
-      "the install of ${change:-create} was interrupted after it modified:${modified}" \
-      "Run that bundle again, or use it to roll back: $(print_other_bundle_command "${change:-create}") -- rollback"
+      "the install of ${change} was interrupted after it modified:${modified}" \
+      "Run that bundle again, or use it to roll back: $(print_other_bundle_command "${change}") -- rollback"
   elif [[ -n ${modified} ]] && is_installed_copy_in_transition; then
     record_verdict files "${NEXT_START_VERDICT}" "an unfinished rollback or uninstall has changed:${modified}" \
       "Repair what has stopped it, and run the same command again, such as: ${INSTALLED_COMMAND} rollback"
@@ -166,4 +170,11 @@ report_certificate_expiry() {
       "Renew the certificates before then: bundlegen renew cluster.yaml"
   fi
   pass_check_by_default expiry "the earliest certificate expiry is ${expiry_date}"
+}
+
+# Prints the name of the change whose transaction is open. Release 0.1 had only one change, and did not record it.
+print_unfinished_change() {
+  local change
+  read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
+  printf '%s' "${change:-create}"
 }
