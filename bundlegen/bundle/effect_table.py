@@ -1,6 +1,7 @@
 """The effects that each task and verb may use. The installers refuse all others.
 
 ``tests/lint/test_effect_table.py`` compares every row with the call graph, in both directions.
+``tests/shell/test_effect_use.py`` compares it with what real runs use.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "resume": EffectRow("Finishing an interrupted run", "records journal keys timers services leadership"),
     "repair": EffectRow(
         "A repeated run, which repairs lost images or a damaged store of the bundled containerd",
-        "records journal timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
+        "records timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
     ),
     "renew": EffectRow("Installing the files that need no restart", _RENEWAL),
     "remove-lost": EffectRow("The same, and removing lost members", f"{_RENEWAL} members"),
@@ -67,10 +68,10 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "restore": EffectRow("Restoring a snapshot", f"{_NEW_MEMBER} restore alarms"),
     "leave": EffectRow(
         "Removing this host's member, which a rollback then uninstalls",
-        "unpack records journal timers services leadership stop-etcd pause-etcd new-data members snapshots etcdctl",
+        "records journal timers services leadership stop-etcd pause-etcd new-data members snapshots etcdctl",
     ),
     "prepare": EffectRow(
-        "The verb", "leftovers unpack records journal files timers configuration profile images services leadership"
+        "The verb", "leftovers unpack records journal files timers configuration profile images services"
     ),
     "stop": EffectRow(
         "The verb",
@@ -82,7 +83,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
         """leftovers records journal timers profile services leadership stop-etcd pause-etcd new-data move-data rejoin
         members alarms snapshots temporary-etcd""",
     ),
-    "bake": EffectRow("The verb", "leftovers unpack records journal files timers configuration golden-image"),
+    "bake": EffectRow("The verb", "leftovers unpack journal files timers configuration golden-image"),
     "hygiene": EffectRow("The verb", ""),
     "firstboot": EffectRow(
         "The first boot of a golden image, around its install", "leftovers journal timers first-boot"
@@ -103,7 +104,7 @@ CONTROL_PLANE_ROWS: Final[Mapping[str, EffectRow]] = {
         "Finishing an interrupted run", "records journal keys timers images services manifests stop-kubernetes"
     ),
     "repair": EffectRow(
-        "Repairing a damaged store of the bundled containerd", "records journal timers images services runtime"
+        "Repairing a damaged store of the bundled containerd", "records timers images services runtime"
     ),
     "switch": EffectRow(
         "Switching the API server from another etcd cluster",
@@ -115,9 +116,7 @@ CONTROL_PLANE_ROWS: Final[Mapping[str, EffectRow]] = {
     "upgrade": EffectRow("The part that apply-config --upgrade adds", "records journal kubeadm-upgrade"),
     "join": EffectRow("The verb", "join-token"),
     "snapshot": EffectRow("The verb", "snapshots etcdctl"),
-    "stop": EffectRow(
-        "The verb", "unpack records journal keys timers images services snapshots etcdctl stop-kubernetes"
-    ),
+    "stop": EffectRow("The verb", "unpack records journal snapshots etcdctl stop-kubernetes"),
     "rollback": EffectRow(
         "Every rollback and uninstall. This row only informs, because a rollback is never refused",
         """lock leftovers unpack records journal files timers images services runtime manifests stop-kubernetes

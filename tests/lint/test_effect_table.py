@@ -61,12 +61,17 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ("remove_files", "require_effect_of_file"): Condition(
         "is_installed_by_task leaves out the same files that it asks about", never="renew remove-lost"
     ),
-    ("update_member_record", "back_up_files"): Condition("the call needs an open transaction", never="health"),
+    ("update_member_record", "back_up_files"): Condition("the call needs an open transaction", never="health repair"),
+    ("journal_image_import", "journal_append"): Condition("the call needs an open transaction", never="repair"),
+    ("begin_transaction", "record_running_etcd"): Condition("the call needs a running system", never="bake"),
+    ("prepare_for_binaries", "require_quorum_for_restart"): Condition(
+        "the call needs the task property swaps-runtime, and the task of prepare is restore", never="prepare"
+    ),
     ("run_preflight", "gather_payload"): Condition(
-        "the call needs the check binaries, which CHECKS does not list for renew", never="renew remove-lost"
+        "the call needs the check binaries, which CHECKS does not list for these tasks", never="renew remove-lost leave"
     ),
 }
-"""The calls in a member's installer that the code under some rows cannot make. Read the path before you add one."""
+"""The calls that the code under some rows cannot make. Read the path before you add one."""
 
 UNATTENDED_ROWS = ("checks", "preflight", "plan", "health", "report", "maintain", "scheduled-snapshot")
 HARMLESS_GROUPS = "lock leftovers unpack records journal drive report keys verifier"
@@ -106,14 +111,14 @@ def list_first_calls(graph: CallGraph, script: bytes) -> dict[str, list[tuple[st
 @cache
 def load_installer(role: str) -> Installer:
     if role == "member":
-        rows, conditions = MEMBER_ROWS, CONDITIONAL_CALLS
+        rows = MEMBER_ROWS
         parts, script = install_script.load_script_parts(), install_script.build_install_script()
     else:
-        rows, conditions = CONTROL_PLANE_ROWS, {}
+        rows = CONTROL_PLANE_ROWS
         parts, script = install_script.load_control_plane_parts(), install_script.build_control_plane_script()
     graph = CallGraph(parts)
     reaches = {
-        row: graph.follow(calls, {call for call, condition in conditions.items() if condition.excludes(row)})
+        row: graph.follow(calls, {call for call, condition in CONDITIONAL_CALLS.items() if condition.excludes(row)})
         for row, calls in list_first_calls(graph, script).items()
     }
     return Installer(rows, parts, graph, reaches)

@@ -4,7 +4,7 @@
 # Implements `stop`: stops the API server, before the final snapshot or before the rollback of a switch.
 # With --snapshot, it then takes the final snapshot.
 do_stop() {
-  recover_interrupted_run
+  EFFECT_ROW=resume recover_interrupted_run
   if ! is_moving_in || ! { is_switch_needed || is_switched; }; then
     refuse "stop precedes a switch from another etcd cluster, and this bundle has none to make on this host" \
       "To stop the API server for another reason, run: ${SUDO}mv ${API_SERVER_MANIFEST} ${PARKED_API_SERVER_MANIFEST}"
