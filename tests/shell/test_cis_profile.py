@@ -5,21 +5,14 @@ import json
 import pytest
 
 from bundlegen.layout import PROFILE_SYSCTL_FILE
-from bundlegen.system.resources import read_template
 from tests.support.shell.change_payloads import configure_payload
-from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, Payload
+from tests.support.shell.cis_profile import prepare_for_profile, with_profile
+from tests.support.shell.payload import HEALTH, Payload
 
-SYSCTL_TEXT = read_template("kubelet/sysctl.conf.j2")
 UNIT = "/etc/systemd/system/kubelet.service"
 PATHS = ("/var/lib/etcd", "/var/lib/etcd/member", UNIT)
 DEFAULT_ACCESS = ["root:root 700", "root:root 700", "root:root 644"]
 PROFILE_ACCESS = ["etcd:etcd 700", "etcd:etcd 700", "root:root 600"]
-
-
-def with_profile(payload):
-    payload.files[PROFILE_SYSCTL_FILE] = ("0644", SYSCTL_TEXT.encode())
-    payload.files[KUBELET_CONFIG] = ("0600", payload.files[KUBELET_CONFIG][1] + b"protectKernelDefaults: true\n")
-    return payload
 
 
 def read_access(host):
@@ -32,13 +25,8 @@ def read_profile_verdicts(result):
 
 @pytest.fixture(autouse=True)
 def prepare_host(host):
-    """Give the host a kubelet unit, no etcd account, and kernel parameters that are not those of this machine."""
-    for line in SYSCTL_TEXT.splitlines()[2:]:
-        name = line.partition("=")[0]
-        host.set_stub(name, "0\n")
-        mount = host.execute("/bin/mount", "--bind", f"/var/stub/{name}", f"/proc/sys/{name.replace('.', '/')}")
-        assert mount.returncode == 0
-    host.execute("/bin/sed", "-i", "/^etcd:/d", "/etc/passwd", "/etc/group")
+    """Prepare the host for the profile, and give it a kubelet unit."""
+    prepare_for_profile(host)
     host.write(UNIT, "[Service]\n").chmod(0o644)
     host.set_stub("FragmentPath", f"{UNIT}\n")
 

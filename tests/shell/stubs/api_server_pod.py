@@ -6,6 +6,8 @@ scheduler only answer health checks. A component is started again when it ends o
 kubelet sends the manifest's startup probe and then its liveness probe, ten times as often as the real one. It ends a
 Pod that fails them, and appends the component to /var/stub/probe-kills.
 
+If /var/stub/api-drains exists, a terminated API server closes its port, and waits a minute for its watches.
+
 The components answer with status 200, except as these flags specify:
 
     --anonymous-auth=false   401 without credentials. The file /var/stub/api-needs-login has the same effect.
@@ -46,11 +48,20 @@ def serve(component, address, *etcd_flags):
     context.load_verify_locations(CA_FILE)
     context.verify_mode = ssl.CERT_OPTIONAL
     listener = socket.create_server((address, int(flags.get("secure-port", PORTS[component]))))
+    if component == "kube-apiserver" and pathlib.Path("/var/stub/api-drains").exists():
+        signal.signal(signal.SIGTERM, lambda *_: drain(listener))
     while True:
         with contextlib.suppress(OSError), context.wrap_socket(listener.accept()[0], server_side=True) as connection:
             has_credentials = b"Authorization:" in connection.recv(4096) or connection.getpeercert()
             status = choose_status(flags, has_credentials) if component == "kube-apiserver" else "200 OK"
             connection.sendall(f"HTTP/1.0 {status}\r\nAudit-Id: 1\r\n\r\nok".encode())
+
+
+def drain(listener):
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    listener.close()
+    time.sleep(60)
+    os._exit(0)
 
 
 def choose_status(flags, has_credentials):

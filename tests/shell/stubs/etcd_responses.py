@@ -23,6 +23,8 @@ REASONS = {200: "OK", 400: "Bad Request", 404: "Not Found", 503: "Service Unavai
 DEFAULT_RESPONSES = {
     "/v3/maintenance/status": ("status", DEFAULT_STATUS),
     "/v3/maintenance/hashkv": ("hash", '{"header":{"revision":"42"},"hash":111,"compact_revision":"5"}'),
+    "/v3/maintenance/defragment": ("defragment", "404"),
+    "/v3/kv/compaction": ("compaction", "404"),
 }
 
 

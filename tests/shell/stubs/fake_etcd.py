@@ -2,6 +2,7 @@
 
 Like etcd, it reads its certificates at every handshake. With --stub-folder=DIR, it acts as a peer on another host:
 its certificates and its `mode` file are in DIR, and it serves no metrics.
+On SIGUSR1, it opens its database and its WAL and keeps them open, as etcd does from its start.
 
 Files in /var/stub:
     etcd-mode: One of the following.
@@ -31,6 +32,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import socket
 import socketserver
 import ssl
@@ -337,6 +339,12 @@ def write_published():
                 file.write(b'PUT {"clientURLs":[]}')
 
 
+def open_data_files(*_):
+    for file in (*member_dir().glob("wal/*.wal"), member_dir() / "snap/db"):
+        os.open(file, os.O_RDONLY)
+
+
+signal.signal(signal.SIGUSR1, open_data_files)
 if mode() == "broken":
     sys.exit("stub: broken on purpose")
 if (STUB / "breaks-for-ever").exists() and ARGUMENTS.get("broken"):

@@ -11,7 +11,7 @@ import stat
 import subprocess
 from pathlib import Path
 
-TRACKED_DIRS = ("etc", "run", "usr/local/bin", "usr/local/lib/bundlegen", "var")
+TRACKED_DIRS = ("etc", "opt", "run", "usr/local/bin", "usr/local/lib/bundlegen", "var")
 # Paths that describe the processes of one sandbox, and so cannot be copied to another.
 PROCESS_STATE_PATHS = ("var/log/pods", "var/stub/cgroup-", "var/stub/etcd-pid", "var/stub/etcd-pod")
 STUB_LOGS = ("calls", "ctr-calls", "guard.log", "kubelet.log")
@@ -23,7 +23,8 @@ pkill -9 --session "$(< pid)"
 rm -rf /var/log/pods pid etcd-pid etcd-pod cgroup-*
 """
 START_SCRIPT = """
-setsid env --default-signal=HUP,INT,QUIT,TERM /usr/local/sbin/kubelet --run > /var/stub/kubelet.log 2>&1 < /dev/null &
+kubelet=$(PATH=/opt/bundlegen/bin:/usr/local/sbin command -v kubelet)
+setsid env --default-signal=HUP,INT,QUIT,TERM "${kubelet}" --run > /var/stub/kubelet.log 2>&1 < /dev/null &
 echo $! > /var/stub/pid
 """
 
