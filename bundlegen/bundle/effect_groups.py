@@ -54,7 +54,7 @@ EFFECT_GROUPS: Final[Mapping[str, EffectGroup]] = {
     "leadership": EffectGroup(
         "take etcd's restart lock and move the leadership",
         """take_restart_lock renew_restart_lock request_restart_lock release_restart_lock release_restart_lock_at
-        transfer_leadership etcd_write_json send_write_request""",
+        release_restart_lock_anywhere transfer_leadership etcd_write_json send_write_request""",
     ),
     "stop-etcd": EffectGroup("stop etcd", "terminate_etcd_process stop_etcd_sandbox"),
     "pause-etcd": EffectGroup("suspend etcd while its database is copied", "copy_database_while_paused"),

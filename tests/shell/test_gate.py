@@ -69,6 +69,7 @@ OBSTACLES = {
     "broken check_source": "restore",
     "broken report_new_peer_connections": "restore",
     "broken report_disk_space; returns probe_local_member 3 0": "",
+    "broken report_disk_space; is_local_member_healthy; without probe_local_member": "",
     "down m2": "restore",
     "stub hand_over_leadership 'down m2'": "restore reboot",
 }
@@ -98,6 +99,7 @@ def test_no_caller_refuses_without_a_reason(caller):
         "stub report_data_dir 'warn_about_next_start unmounted remedy'": "stopped",
         "stub check_kubelet_host 'warn_about_next_start transient remedy'": "stopped",
         "broken report_disk_space; without probe_local_member request_kubelet_restart": "stopped",
+        "broken report_disk_space; is_local_member_healthy; without probe_local_member list_etcd_pids": "stopped",
         "given describe_data_loss; without request_kubelet_restart": "stopped",
         "given has_diverged_data; without request_kubelet_restart": "stopped",
         "POD_MANIFEST=missing; without request_kubelet_restart": "stopped",
@@ -198,3 +200,16 @@ def test_file_of_etcd_is_missing_unless_the_rollback_restores_it():
         "CA_FILE=missing ORIGINAL_FILES[missing]=pki/etcd/ca.crt": "no",
     }
     assert_decisions("CURRENT_CHECK=files report_missing_etcd_files; ask has_check_problem files", setup, table)
+
+
+def test_restart_lock_is_released_through_another_member_if_the_run_has_stopped_this_one():
+    setup = """
+    RESTART_LEASE_ID=1; stub etcd_write_json 'show $1; HTTP_STATUS=200; [[ ${silent} != *$1* ]] || HTTP_STATUS='
+    """
+    table = {
+        "silent=": "10.0.0.1",
+        "silent=10.0.0.1": "10.0.0.1 10.0.0.2",
+        "silent='10.0.0.1 10.0.0.2'": "10.0.0.1 10.0.0.2 10.0.0.3",
+        "RESTART_LEASE_ID=": "ok",
+    }
+    assert_decisions("release_restart_lock_anywhere", setup, table, real_effects=True)

@@ -22,6 +22,8 @@ STOP_CHECK='' # The name of the check.
 STOP_ERROR=''
 STOP_HINT=''
 
+WAS_MEMBER_HEALTHY=no # Whether the gate has found this member healthy in this run.
+
 # Records the verdicts on whether this member may stop. It skips a check that already has a verdict.
 # A member that is not healthy is asked only about the quorum, so that nothing holds back its repair.
 # Arguments: the accepted downtime; the questions that do not apply.
@@ -36,9 +38,15 @@ judge_stop() {
   fi
 }
 
-# Tests whether the local member is healthy. A running one is asked twice, so that a single slow answer skips no check.
+# Tests whether the local member counts as healthy. One that is running does if it was healthy earlier in this run, or
+# at a second attempt. Otherwise, a slow answer or the stop of other members would skip every check.
+# Globals: sets WAS_MEMBER_HEALTHY.
 is_local_member_healthy() {
-  probe_local_member || { [[ -n $(list_etcd_pids) ]] && probe_local_member; }
+  if ! probe_local_member; then
+    [[ -n $(list_etcd_pids) ]] || return 1
+    [[ ${WAS_MEMBER_HEALTHY} == yes ]] || probe_local_member || return 1
+  fi
+  WAS_MEMBER_HEALTHY=yes
 }
 
 # Tests whether judge_stop refuses. The verdicts of the preflight are kept, because the receipt lists them.

@@ -100,7 +100,7 @@ take_restart_lock() {
   fi
   request="{\"ID\":\"${RESTART_LEASE_ID}\",\"TTL\":\"${RESTART_LEASE_TTL_SECONDS}\"}"
   etcd_write_json "${CONF[ADDRESS]}" /v3/lease/grant "${request}" || return 0
-  at_exit release_restart_lock
+  at_exit release_restart_lock_anywhere
   # While another host holds the lock, the request blocks and times out without a response.
   if request_restart_lock || [[ -n ${HTTP_STATUS} ]]; then
     return 0
@@ -127,6 +127,17 @@ release_restart_lock() {
   if [[ -n ${RESTART_LEASE_ID} ]]; then
     etcd_write_json "${CONF[ADDRESS]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
   fi
+}
+
+# Releases the restart lock through the first member that answers, because this run may have stopped the local one.
+release_restart_lock_anywhere() {
+  local member
+  [[ -n ${RESTART_LEASE_ID} ]] || return 0
+  release_restart_lock
+  for member in "${OTHER_MEMBERS[@]}"; do
+    [[ -z ${HTTP_STATUS} ]] || return 0
+    etcd_write_json "${MEMBER_ADDRESS[${member}]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
+  done
 }
 
 # Releases the restart lock through another member, because the local one has stopped.
