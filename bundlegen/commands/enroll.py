@@ -255,10 +255,7 @@ def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], histo
     if missing:
         return [*lines, "", f"These hosts still have to enroll: {', '.join(truncate_list(missing, 7))}"]
     if history.latest is not None and history.latest.public_keys and (again := [n for n in enrolled if n in existing]):
-        lines += ["", "To certify the new keys of control planes, and of members that still have their data, run:"]
-        lines.append(f"  {Command('renew', SPEC, *again)}")
-        if members := [name for name in again if name in history.latest.members_by_name]:
-            lines += _list_recovery_steps(members, history.latest, history)
+        lines += ["", *_list_certification_steps(again, history.latest, history)]
         if history.latest.operation == "create" and not history.hosts_that_ran(history.latest):
             lines.append("If the cluster is not installed yet, withdraw its change and build again instead:")
             lines += [f"  {Command('withdraw', SPEC, without=('--sign-key',))}", f"  {Command('build', SPEC)}"]
@@ -281,16 +278,21 @@ def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], histo
     return lines
 
 
-def _list_recovery_steps(members: Sequence[str], latest: HistoryEntry, history: History) -> list[str]:
-    """Return the alternatives to a renewal for members that have enrolled again."""
-    lines = []
+def _list_certification_steps(hosts: Sequence[str], latest: HistoryEntry, history: History) -> list[str]:
+    """Return the commands that certify the keys of hosts that have enrolled again, the likeliest first."""
+    members = [name for name in hosts if name in latest.members_by_name]
     finished = history.hosts_that_ran(latest)
-    if latest.operation == "restore" and not set(members) <= set(finished):
+    lines = []
+    if members and latest.operation == "restore" and not set(members) <= set(finished):
         # A rebuild keeps the cluster token, which spares the hosts that ran the restore. A receipt rules it out.
         option = "--new" if finished else "--replace"
-        lines.append(f"If the cluster of {latest.name} has no quorum yet, build the restore again instead:")
+        lines.append(f"If the cluster of {latest.name} has no quorum yet, build the restore again:")
         lines.append(f"  {Command('restore', SPEC, '--snapshot', f'sha256:{latest.request.snapshot}', option)}")
     elif len(members) == 1 and len(latest.members_by_name) > 1:
-        lines.append(f"If {members[0]} has a new machine or address, and all other members are healthy, run instead:")
+        lines.append(f"If {members[0]} has a new machine or address, and all other members are healthy, run:")
         lines.append(f"  {Command('replace', SPEC, members[0])}")
-    return [*lines, "After any other failure, find out what to build:", f"  {Command('diagnose', SPEC)}"]
+    lines.append("To certify the new keys of control planes, and of members that still have their data, run:")
+    lines.append(f"  {Command('renew', SPEC, *hosts)}")
+    if members:
+        lines += ["After any other failure, find out what to build:", f"  {Command('diagnose', SPEC)}"]
+    return lines

@@ -38,14 +38,8 @@ def list_create_steps(change: Outline) -> Procedure:
     quorum = quorum_size(len(change.members))
     note = f"etcd starts to serve when {quorum} members run." if quorum > 1 else ""
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
-    if change.after_snapshot:
-        # Only the last member has a quorum while the operator is still there.
-        steps += do_on_hosts(
-            change.member_hosts[-1:],
-            "Take a snapshot, and check that its copy has reached the backup storage.",
-            f"{layout.SNAPSHOT_COMMAND} --scheduled",
-            kind="take-snapshot",
-        )
+    # Only the last member has a quorum while the operator is still there.
+    steps += _prove_backup(change, change.member_hosts[-1:])
     if change.control_planes:
         steps += make_optional(wait_for_members(change, change.member_hosts[-1:], "Check that the members are ready."))
         return _assemble(change, steps, new_machines=change.member_hosts)
@@ -134,6 +128,7 @@ def list_add_steps(change: Outline) -> Procedure:
     existing = [host for host in change.member_hosts if change.was_member(host)]
     steps = [
         *run_bundles(change, joining, "Add the new members, which copy the data from the others."),
+        *_prove_backup(change, joining),
         *_update_member_lists(change, existing),
         *unlisted_control_planes.set_endpoints(change),
     ]
@@ -181,6 +176,7 @@ def list_replace_steps(change: Outline) -> Procedure:
     )
     steps = [
         *run_bundles(change, [replaced], "Replace the member, which copies any data that it lacks from the others."),
+        *_prove_backup(change, [replaced]),
         *_update_member_lists(change, others),
         *unlisted_control_planes.set_endpoints(change),
     ]
@@ -192,6 +188,16 @@ def list_replace_steps(change: Outline) -> Procedure:
     rollback = [*unlisted_control_planes.revert_endpoints(change), *roll_back_with_bundles(change), *restart]
     procedure = _assemble(change, steps, new_machines=[replaced], rollback=rollback)
     return procedure.model_copy(update={"preparation": (*confirmation, *procedure.preparation)})
+
+
+def _prove_backup(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
+    """Return the step that shows that the snapshots of new machines leave them, if the site has a program for that."""
+    return do_on_hosts(
+        hosts if change.after_snapshot else (),
+        "Take a snapshot, and check that its copy has reached the backup storage.",
+        f"{layout.SNAPSHOT_COMMAND} --scheduled",
+        kind="take-snapshot",
+    )
 
 
 def _update_member_lists(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:

@@ -157,7 +157,7 @@ def test_installer_messages_name_only_existing_commands_and_verbs() -> None:
     text = "\n".join(read_template(str(path.relative_to(templates))) for path in files)
     commands = set(re.findall(r"\bbundlegen ([a-z-]+) (?:--|[A-Z]{3}|cluster\.yaml)", text))
     assert {"renew", "replace"} <= commands <= {*COMMAND_DEFINITIONS}
-    verbs = set(re.findall(r"(?:\.run|\$\{MS_name\}) -- ([a-z]+)", text))
+    verbs = set(re.findall(r"(?:(?:\.run|\$\{MS_name\}) --|\$\(print_bundle_command(?:_of \S+)?) ([a-z]+)", text))
     assert {"preflight", "rollback", "stop"} <= verbs
     assert {verb for verb in verbs if f"\n  {verb} " not in text} == set()
 

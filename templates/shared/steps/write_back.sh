@@ -52,7 +52,7 @@ write_back_receipts() {
     return 0
   fi
   if run_detached "${PATH_WRITE_TIME_LIMIT}" copy_receipts_to_drive 2> /dev/null; then
-    log_info "Copied the receipts to ${dir}. Take them to the workstation."
+    log_info "Copied the receipts to ${dir}."
   else
     warn "cannot write the receipts to ${dir}; the drive may be read-only, full, disconnected or hanging" "${hint}"
   fi

@@ -47,10 +47,10 @@ do_enroll() {
     log_info "Write it down. You need it only if a step of the recovery names this host's fingerprint."
   fi
   if [[ ${has_earlier_keys} == yes ]]; then
-    log_info "It replaces the fingerprint of any earlier run, which does not match this file."
+    log_info "If you wrote down a fingerprint of this host before, use this one instead."
   fi
   if is_enrolling_by_name; then
-    log_info "Before this machine runs its bundle, give it the address ${CONF[ADDRESS]}. No other may have it then."
+    log_info "Before this machine runs its bundle, move the address ${CONF[ADDRESS]} to it from any other machine."
   fi
 }
 
