@@ -55,6 +55,8 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
         "it returns if there is a WAL, which the mandatory check member-data and the choice of move require",
         never="configure upgrade trust trust_now move",
     ),
+    ("start_kubelet", "stop_kubelet_and_etcd"): Condition("the task property no-restart fails first", never="adopt"),
+    ("start_kubelet", "wait_for_old_pod_exit"): Condition("an adoption keeps the Pod manifest as it is", never="adopt"),
     ("write_files", "require_effect_of_file"): Condition(
         "is_installed_by_task leaves out the same files that it asks about", never="renew remove-lost"
     ),

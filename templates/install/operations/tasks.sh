@@ -32,7 +32,7 @@ declare -rA CHECKS=(
   [upgrade]="${MEMBER_CHECKS} ca quorum other-members versions v2-requests alarms leader"
   [trust]="${MEMBER_CHECKS} chains control-planes quorum other-members"
   [trust_now]="${MEMBER_CHECKS} downtime"
-  [join]="${HOST_CHECKS} disk-sync restorer peers joining"
+  [join]="${HOST_CHECKS} disk-sync restorer restart peers joining"
   [replace]="${HOST_CHECKS} disk-sync restorer peers replaceable"
   [move]="${HOST_CHECKS} restorer restart peers replaceable"
   [restore]="${HOST_CHECKS} disk-sync restorer snapshot stopped newcomer quorum"
@@ -66,8 +66,8 @@ declare -rA TASK_STEPS=(
   [upgrade]="take_pre_change_snapshot ${FILE_STEPS} ${GATE_STEPS} record_previous_etcd_version ${RESTART_STEPS}"
   [trust]="take_pre_change_snapshot require_quorum_for_restart ${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [trust_now]="${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
-  [join]="${FILE_STEPS} create_data_dir reload_units apply_profile join_cluster install_pod_manifest
-    start_kubelet promote_to_voter"
+  [join]="${FILE_STEPS} create_data_dir ${GATE_STEPS} join_cluster install_pod_manifest start_kubelet
+    promote_to_voter"
   [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units apply_profile
     remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter"
   [move]="${FILE_STEPS} ${GATE_STEPS} update_member_peer_url ${RESTART_STEPS}"

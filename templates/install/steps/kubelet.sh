@@ -64,7 +64,10 @@ start_kubelet() {
   enable_kubelet
   load_rollback_state "${JOURNAL_DIR}"
   detect_expected_restart
-  if [[ ${RUNTIME_CHANGES} == yes ]]; then
+  if [[ ${RUNTIME_CHANGES} == yes ]] && has_task_property no-restart; then
+    fail "this bundle must not restart etcd, but it has another container runtime than the installed one" \
+      "Build it with the runtime that this member uses, and change that afterward."
+  elif [[ ${RUNTIME_CHANGES} == yes ]]; then
     stop_kubelet_and_etcd \
       || fail "etcd did not stop in the previous container runtime" "Stop the etcd process manually."
   elif [[ ${EXPECTED_RESTART} == pod ]]; then

@@ -284,11 +284,11 @@ def adopt(site):
 
 
 @scenario(member="adopt")
-def adopt_leader_again_with_another_runtime(site):
+def adopt_again_with_another_runtime(site):
+    """This would need a restart, so it is rolled back."""
     site.start_cluster()
-    site.lead()
     site.host.socket("/run/other.sock")
-    site.run(adopt_payload(conf={"RUNTIME_ENDPOINT": "unix:///run/other.sock"}), "--ignore", "history")
+    site.run(adopt_payload(conf={"RUNTIME_ENDPOINT": "unix:///run/other.sock"}), "--ignore", "history", expect=13)
 
 
 @scenario(member="adopt preflight")
