@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 
 class EffectRow(NamedTuple):
-    """What a task, a verb or a phase of a run may do.
+    """The effects that a task, a verb or a phase of a run may use.
 
     Attributes:
         subject: When the row applies.

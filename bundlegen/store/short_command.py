@@ -1,4 +1,4 @@
-"""What the history shows about the release of ``bundlegen-apply`` on the hosts. No I/O.
+"""The release of ``bundlegen-apply`` on the hosts, as far as the history shows it. No I/O.
 
 As of 0.10, that command accepts the directory of a change, or a verb alone. This is the *short command*. The longer
 forms work with every release, so they are printed unless an earlier release is ruled out.

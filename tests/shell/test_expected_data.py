@@ -100,6 +100,12 @@ def test_killed_replacement_is_resumed_with_the_same_command(member):
         assert member.run(directory, *arguments).returncode == 0
 
 
+def test_local_stop_refuses_a_member_that_might_not_start_again(member):
+    member.write(f"{POD_MANIFEST}.old", "metadata:\n  name: etcd\n")
+    assert "etcd.yaml.old" in member.expect_exit(11, CREATE, "stop", "--local")
+    assert is_running(member)
+
+
 def test_local_stop_changes_no_file_and_keeps_the_quorum(member):
     kill_peers(member, "infra1")
     assert "--accept-downtime" in member.expect_exit(11, CREATE, "stop", "--local")

@@ -34,7 +34,7 @@ request_member_change() {
   esac
 }
 
-# Prints a change of the member list in words, with the member's ID as etcdctl shows it.
+# Describes a change of the member list, with the member's ID as etcdctl shows it.
 # Arguments: the action; the body of the request.
 describe_member_change() {
   local action=$1 body=$2
