@@ -257,7 +257,7 @@ def test_enrollment_during_a_restore_prints_the_restore_that_certifies_the_keys(
         cluster.install(change, *receipts)
     cluster.enroll("infra1")
     output = cluster.run("enroll", "cluster.yaml", "drive/infra1.enroll.json").stdout
-    assert re.findall(r"^  bundlegen (\w+)", output, re.MULTILINE) == ["renew", "restore", "diagnose"]
+    assert re.findall(r"^  bundlegen (\w+)", output, re.MULTILINE) == ["restore", "renew", "diagnose"]
     (options,) = re.findall(r"bundlegen restore cluster.yaml (.*)", output)
     change, _ = cluster.build("restore", *options.split())
     assert (change.name, cluster.find_certified(change, "infra1")) == (change_name, 1)
