@@ -211,7 +211,7 @@ def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scri
     assert "Write it down" in run(host, with_checksum)
     assert read_report_file(host.path("/media/prod-report/infra0.report.txt")).verifier
     output = run(host, with_verifier)
-    assert (f"Signed by {SIGNER}" in output, "replaces the fingerprint" in output) == (True, True)
+    assert (f"Signed by {SIGNER}" in output, "use this one instead" in output) == (True, True)
 
     # A script that the trusted key has signed may be an old one, so it must not bring back another signer.
     signers = host.path(layout.ALLOWED_SIGNERS).read_text()

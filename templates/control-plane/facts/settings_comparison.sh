@@ -38,12 +38,10 @@ list_flags_removed_by_site() {
 #   `in` or `not-in`; the arguments of print_settings_path.
 filter_settings() {
   local selection=$1
-  local -a options=(--text --line-regexp --fixed-strings)
-  if [[ ${selection} == not-in ]]; then
-    options+=(--invert-match)
-  fi
-  # Status 1 only means that no line was selected.
-  grep "${options[@]}" --file "$(print_settings_path "${@:2}")" || (($? == 1))
+  # With an empty list, grep would exit without reading its input, which fails the pipeline.
+  awk -v selection="${selection}" '
+    FILENAME == ARGV[1] { listed[$0]; next }
+    ($0 in listed) == (selection == "in")' "$(print_settings_path "${@:2}")" -
 }
 
 # Copies the settings on standard input, except for those that a list has with any value.
