@@ -147,7 +147,7 @@ request_kubelet_restart() {
   if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
     options+=(--job-mode=ignore-dependencies)
   fi
-  if is_kubelet_upgrade_pending; then
+  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && is_kubelet_upgrade_pending; then
     HAS_UPGRADED_KUBELET=yes
   fi
   control_unit kubelet.service "${options[@]}" restart || return 1
