@@ -167,7 +167,7 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
 def _read_environment_defaults(values: Mapping[str, Any]) -> dict[str, str]:
     """Return the values that the environment supplies for the options in docopt's result."""
     variables = {name: option.variable for name, option in OPTIONS.items() if option.variable and name in values}
-    # With PATH, enroll imports files and signs nothing.
+    # When enroll is given a PATH, it only imports files, so it needs no signing key.
     if values.get("PATH"):
         variables.pop("--sign-key", None)
     return {name: path for name, variable in variables.items() if (path := get_path_variable(variable))}

@@ -80,7 +80,7 @@ def run_command(arguments: Arguments, console: Console) -> int:
         module_name = "bundlegen.commands.restore_test"
     default_key = _find_default_signing_key(arguments)
     invocation = capture_invocation(arguments, default_key)
-    # With PATH, enroll imports files and signs nothing.
+    # When enroll is given a PATH, it only imports files, so it needs no signing key.
     if default_key is not None and not arguments.paths:
         arguments = arguments._replace(sign_key=default_key)
     with use_invocation(invocation), console.show_activity():

@@ -375,7 +375,7 @@ class ChangeRecord(RecordModel):
 
     @property
     def sets_up_hosts(self) -> bool:
-        """Whether a bundle may run on a machine that has had none before."""
+        """Whether the change may install a new machine."""
         return self.operation in ("replace", "restore") or any(host.after is None for host in self.hosts)
 
     def edits_any(self, *sections: str) -> bool:

@@ -63,8 +63,8 @@ print_settings_path() {
   printf '%s/%s/%s.settings' "${PRIVATE_TMP_DIR}" "${version}" "${name}"
 }
 
-# Copies the settings on standard input. Release 0.7 kept no copies of the original manifests, so on its hosts, this
-# leaves out the probes that kubeadm has changed up to 1.34. Later versions need no entry here.
+# Filters out the probe settings whose defaults kubeadm changed up to 1.34, if the original manifests are unknown.
+# That is the case only on hosts that release 0.7 installed, so later kubeadm versions need no entry here.
 drop_known_defaults() {
   if has_unknown_defaults; then
     sed -E '/: container\.(ports\[probe-port\]|.*Probe\.httpGet\.(port\t|path\t\/(healthz|livez|readyz)$))/d'

@@ -12,7 +12,7 @@
 #   written    What kubeadm made of that configuration at the time. Its defaults change with its version.
 #   attempted  What an unfinished `apply-config` was about to write. This is not compared; see adopt_attempted_files.
 #
-# A version has a list NAME.settings for each component, and stored.settings for the ConfigMap, in the format of
+# Each version has one file NAME.settings per component, and stored.settings for the ConfigMap, in the format of
 # facts/settings_lists.sh. Except in `live`, each list is made from the file NAME.yaml next to it. Only `live` and
 # `wanted` are always complete.
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The checks of the disks, the data and the manifests with which etcd would start again. bundlegen-health reports their
-# verdicts, and the gate refuses a stop for them.
+# Checks of the disk space, data and manifests that etcd needs for its next start. bundlegen-health reports their
+# results, and the gate refuses to stop etcd if one fails.
 
 readonly WAL_SEGMENT_KIB=65536   # etcd exits if it cannot allocate its next WAL file.
 readonly DISK_RESERVE_KIB=262144 # The free space to keep on a data disk, beyond a second copy of the database.

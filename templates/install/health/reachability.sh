@@ -20,7 +20,7 @@ describe_observed_cause() {
   fi
 }
 
-# Connects to the peer ports of the other members in parallel, and prints one line on how each connection has ended.
+# Connects to the peer ports of the other members in parallel, and prints one result per line.
 describe_peer_handshakes() {
   local member REQUEST_TIMEOUT_SECONDS=2
   for member in "${OTHER_MEMBERS[@]}"; do

@@ -36,7 +36,7 @@ recreate_member() {
   keep_open_database
   if [[ ${is_serving} == yes ]]; then
     require_safe_stop none data
-    # The gate has loaded the member list in its own way, and may have changed the leader.
+    # The gate overwrites the loaded member list and may transfer the leadership, so query the peers again.
     survey_peers || refuse "${REJOIN_ERROR}" "${REJOIN_HINT}"
   fi
 

@@ -55,7 +55,7 @@ require_preflight_pass() {
   print_unchecked_summary
 }
 
-# Exits if a tool is missing, without which a verb that has no preflight would fail halfway.
+# Exits if a required tool is missing. Verbs without a preflight call this, so that they do not fail halfway.
 require_tools() {
   local -a IMAGE_ARCHIVES=()
   clear_verdicts
