@@ -63,6 +63,8 @@ def measure_delays(session: Session, address: str, credentials: Path, work: Call
     with Popen(argv, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT) as client:
         assert client.stdout
         assert client.stdout.readline() == "watching\n"
+        # A stall is measured from an acknowledged write.
+        time.sleep(10 * TICK)
         work()
         return Delays(*json.loads(client.communicate()[0]))
 

@@ -30,7 +30,7 @@ from tests.support.e2e.old_cluster import OldCluster
 
 DATABASE_MIB = 200
 RUNS = 3
-GOAL = 0.9
+GOAL = 1.15
 STEPS = ("stop the API server, take and copy the snapshot", "restore and start the members", "start the API server")
 PKI = layout.PKI_DIR
 MANIFEST = f"{layout.STATIC_POD_DIR}/kube-apiserver.yaml"

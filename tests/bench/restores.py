@@ -1,11 +1,12 @@
 """How the time and the memory of a restore grow with the database, on one prepared host.
 
-To run it alone: ``python -m tests.bench.restores [MIB...]``. Each size is measured once.
+To run it alone: ``python -m tests.bench.restores [MIB...]``.
 """
 
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -14,8 +15,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from tests.bench import real_host
-from tests.bench.hosts import SERVES
-from tests.bench.timing import timed
+from tests.bench.hosts import Start, describe_starts, time_start
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
@@ -23,6 +23,7 @@ from tests.support.builds import write_spec
 from tests.support.e2e.clusters import run_bundlegen
 
 SIZES_MIB = (200, 2048)
+RUNS = 5  # etcd waits a random time of up to a second before it elects a leader.
 QUOTA = 4 << 30
 PEER_URL = f"https://{real_host.ADDRESS}:2380"
 MAKE_SNAPSHOT = f"""cd /root
@@ -35,11 +36,10 @@ kill -KILL $!
 wait
 rm -r source
 """
-RESTORE = f"""{SERVES}
+RESTORE = f"""
 /root/etcdutl snapshot restore /root/final.db --data-dir /var/lib/etcd --name infra0 --mark-compacted \\
   --initial-advertise-peer-urls {PEER_URL} --initial-cluster infra0={PEER_URL} --bump-revision 1000000000
 kubeadm init phase etcd local --config {layout.KUBEADM_CONFIG}
-until serves; do sleep 0.2; done
 """
 CLEAR_MEMBER = f"""rm {layout.STATIC_POD_MANIFEST}
 while pgrep -x 'etcd|pause'; do sleep 0.5; done
@@ -60,8 +60,8 @@ echo "${peak}"
 """
 
 
-def main(work: Path, sizes_mib: Sequence[int] = SIZES_MIB) -> None:
-    """Print the times, their ratio, and the installer's memory for each size."""
+def main(work: Path, *sizes_mib: int) -> None:
+    """Print the median times, their ratio, and the installer's memory for each size."""
     programs = real_host.find_binaries("a large restore")
     if programs is None:
         return
@@ -78,34 +78,49 @@ def main(work: Path, sizes_mib: Sequence[int] = SIZES_MIB) -> None:
     change = directory / json.loads(run_bundlegen(["restore", "cluster.yaml", "--json"], directory).stdout)["folder"]
     with Session() as session:
         host = real_host.boot_prepared_host(session, programs)
-        for size_mib in sizes_mib:
-            compare(host, host.put(change / "infra0.run"), size_mib)
-            host.reset()
+        for size_mib in sizes_mib or SIZES_MIB:
+            snapshot = make_snapshot(host, size_mib, directory)
+            print_results(size_mib, [compare(host, change / "infra0.run", snapshot) for _ in range(RUNS)])
 
 
-def compare(host: Host, bundle: str, size_mib: int) -> None:
-    """Restore a snapshot by hand and then with the bundle, each until the member serves."""
-    for tool in ("etcd", "etcdctl", "etcdutl"):
+def make_snapshot(host: Host, size_mib: int, directory: Path) -> Path:
+    """Fill an etcd on the host, and return its snapshot in ``directory``."""
+    for tool in ("etcd", "etcdctl"):
         host.put(images.etcd_programs() / "usr/bin" / tool)
     host.exec(["bash", "-ec", MAKE_SNAPSHOT, "fill", str(size_mib)], timeout=1800)
+    return Path(shutil.copy(host.path("/root/final.db"), directory))
+
+
+def compare(host: Host, bundle_file: Path, snapshot: Path) -> tuple[Start, Start, float]:
+    """Restore a snapshot by hand and then with the bundle. Return our time, the manual time, and our peak memory."""
+    host.reset()
+    bundle = host.put(bundle_file)
+    host.put(snapshot)
+    host.put(images.etcd_programs() / "usr/bin/etcdutl")
     host.exec(["sh", bundle, "--", "prepare"])
+    host.exec(["sync", "/root/final.db"])
     theirs, _ = measure(host, ["bash", "-ec", RESTORE])
     host.exec(["bash", "-ec", CLEAR_MEMBER])
     ours, peak_mib = measure(host, ["sh", bundle, "--", "--snapshot", "/root/final.db"])
+    return ours, theirs, peak_mib
+
+
+def print_results(size_mib: int, runs: Sequence[tuple[Start, Start, float]]) -> None:
+    ours, theirs, peaks_mib = zip(*runs, strict=True)
     print(
-        f"the restore of one member with {size_mib} MiB: {ours:.1f} s; by hand {theirs:.1f} s; "
-        f"ratio {ours / theirs:.2f}; the installer's peak memory {peak_mib:.0f} MiB",
+        f"the restore of one member with {size_mib} MiB: {describe_starts(ours, theirs)}; "
+        f"the installer's peak memory {max(peaks_mib):.0f} MiB",
         flush=True,
     )
 
 
-def measure(host: Host, argv: Sequence[str]) -> tuple[float, float]:
-    """Return a command's duration in seconds, and its peak memory in MiB. The probe slows both sides equally."""
+def measure(host: Host, argv: Sequence[str]) -> tuple[Start, float]:
+    """Return a command's duration, and its peak memory in MiB. The probe slows both sides equally."""
     probe = host.start(["bash", "-c", MEMORY_PROBE], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    seconds = timed(lambda: host.exec(argv, timeout=900))
-    return seconds, int(probe.communicate()[0]) / 1024
+    start = time_start(host, argv)
+    return start, int(probe.communicate()[0]) / 1024
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory(prefix="bundlegen-bench.") as name:
-        main(Path(name), [*map(int, sys.argv[1:])] or SIZES_MIB)
+        main(Path(name), *map(int, sys.argv[1:]))
