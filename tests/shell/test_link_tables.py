@@ -60,6 +60,21 @@ def test_link_restarts_an_api_server_that_has_not_loaded_the_ca_and_waits_for_th
     assert_control_plane("link_running_api_server", setup, table)
 
 
+def test_interrupted_run_ends_the_api_server_only_if_that_has_closed_its_port():
+    setup = """
+    prints print_api_server_port 6443; given read_sockets cache_api_server_flags; without has_process_ended
+    spy_arguments signal_host_processes; stub retry 'return 1'; SOCKETS=('* 10250 5')
+    """
+    table = {
+        "": "KILL kube-apiserver 7",
+        "SOCKETS+=('* 6443 8')": "KILL kube-apiserver 7",
+        "SOCKETS+=('* 6443 7')": "ok",
+        "SOCKETS=()": "ok",
+        "given has_process_ended": "ok",
+    }
+    assert_control_plane('wait_for_api_server_to_close 7 || "${EXIT_HANDLERS[-1]}"', setup, table)
+
+
 def test_ca_is_outdated_if_its_file_is_newer_than_the_process():
     setup = """
     prints get_api_server_pid $$; given is_api_server_parked has_link_flags print_api_server_manifest_path

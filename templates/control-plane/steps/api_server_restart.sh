@@ -8,7 +8,8 @@
 readonly DRAIN_SECONDS=2         # How long the requests in flight have to finish.
 readonly KUBELET_TRIAL_SECONDS=5 # kubelet checks the container runtime and the cgroups after it has begun to serve.
 
-HAS_RESTARTED_KUBELET=no # Whether this run has seen kubelet come back from a restart.
+HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a restart.
+STOPPING_API_SERVER_PID=none # The API server that was told to stop, until this run has ended it.
 
 # Restarts kubelet on the only control plane while the API server still serves. That resets the back-off of its
 # container, and shows that kubelet starts. Exits with EXIT_UNHEALTHY if it does not.
@@ -47,10 +48,14 @@ skip_pod_back_off() {
 # Waits until an API server that was told to stop accepts no more connections.
 # Arguments:
 #   The ID of its process, or `none`.
+# Globals:
+#   Sets STOPPING_API_SERVER_PID.
 # Returns:
 #   1 if that does not happen in time.
 wait_for_api_server_to_close() {
   local pid=$1
+  STOPPING_API_SERVER_PID=${pid}
+  at_exit end_abandoned_api_server
   cache_api_server_flags
   retry "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_closed "${pid}"
 }
@@ -71,4 +76,23 @@ end_closed_api_server() {
     sleep "${DRAIN_SECONDS}"
     signal_host_processes KILL kube-apiserver "${pid}"
   fi
+  STOPPING_API_SERVER_PID=none
+}
+
+# Ends an API server that no longer serves, if this run was interrupted before it could. kubelet would not start
+# another one in the same Pod for up to a minute.
+end_abandoned_api_server() {
+  local pid=${STOPPING_API_SERVER_PID}
+  if [[ ${pid} != none ]] && ! is_listening "${pid}"; then
+    end_closed_api_server "${pid}"
+  fi
+}
+
+# Returns 0 unless it is certain that a process has no listening TCP socket.
+# Arguments:
+#   The ID of the process.
+is_listening() {
+  local pid=$1
+  read_sockets
+  ((${#SOCKETS[@]} == 0)) || [[ "${SOCKETS[*]} " == *" $(print_api_server_port) ${pid} "* ]]
 }
