@@ -137,7 +137,7 @@ EFFECT_GROUPS: Final[Mapping[str, EffectGroup]] = {
     ),
     "unpack": EffectGroup(
         "unpack and verify binaries in a temporary directory",
-        "unpack_binaries activate_unpacked_binaries remove_unpacked_binaries save_prepared_checksums",
+        "unpack_binaries activate_unpacked_binaries remove_unpacked_binaries save_prepared_facts",
     ),
     "records": EffectGroup(
         "write receipts, metrics and bundlegen's records",

@@ -48,7 +48,7 @@ OPTIONAL_COMMANDS = {
     "kubectl": "patch --local .*",
     "podman": r"\$ \$",  # See READ_ONLY_PODMAN_COMMAND.
     "ssh-keygen": "-Y check-novalidate .*",
-    "systemctl": r"(show|is-active|is-system-running|--version)\b.*|is-\$ kubelet\.service",
+    "systemctl": r"(show|is-active|is-enabled|is-system-running|--version)\b.*|is-\$ kubelet\.service",
     "systemd-analyze": "calendar .*",
     "systemd-notify": NOTHING,
     "tar": r"(-xOi?f|-t[iv]f) -( \./.*)?",

@@ -65,8 +65,8 @@ def test_renewal_succeeds_only_if_both_ports_use_the_new_certificates():
 
 def test_kubelet_is_restarted_only_with_its_configuration_and_never_starts_a_second_etcd():
     setup = """
-    isolate reload_units start_kubelet enable_kubelet; given is_kubelet_using_bundle_config is_kubelet_enabled_at_boot
-    spy restart_kubelet
+    isolate reload_units reload_units_once start_kubelet enable_kubelet; spy restart_kubelet
+    given has_unloaded_pod_units is_kubelet_using_bundle_config is_kubelet_enabled_at_boot
     """
     failures = (
         "without reload_systemd",
@@ -75,6 +75,35 @@ def test_kubelet_is_restarted_only_with_its_configuration_and_never_starts_a_sec
         "RUNTIME_CHANGES=yes; without stop_kubelet_and_etcd",
     )
     assert_decisions("reload_units; start_kubelet", setup, {"": "restart_kubelet"} | dict.fromkeys(failures, "failed"))
+
+
+def test_systemd_is_reloaded_once_and_before_the_pod_only_if_the_pod_depends_on_it():
+    setup = """
+    given is_kubelet_using_bundle_config journal_append; spy start_bundlegen_units
+    without has_unloaded_unit_files is_reload_requested_for_all_units; declare -gA JOURNALED_ITEMS=()
+    JOURNALED_ITEMS[/etc/systemd/system/bundlegen-health.timer]=absent
+    """
+    before, after = "reload_systemd pod start_bundlegen_units", "pod reload_systemd start_bundlegen_units"
+    table = {
+        "": after,
+        "JOURNALED_ITEMS[/etc/systemd/system/cri-containerd-.scope.d/10-bundlegen.conf]=absent": before,
+        "given has_unloaded_unit_files": before,
+        "given has_unloaded_unit_files; HAS_RELOADED_UNITS=yes": "pod start_bundlegen_units",
+    }
+    assert_decisions("reload_units; show pod; activate_bundlegen_units", setup, table)
+
+
+def test_only_the_sole_member_of_a_new_cluster_may_elect_itself_in_the_temporary_etcd():
+    setup = """
+    isolate create_wal; given has_job_exited; CONF[INITIAL_STATE]=new; spy wait_for_first_raft_snapshot
+    stub write_private_file '[[ $* != *--election-timeout=* ]] || show elects'; stub wait_for_bootstrapped_wal 'wait $1'
+    """
+    table = {
+        "": "ok",
+        "members m1": "elects wait_for_first_raft_snapshot",
+        "members m1; CONF[INITIAL_STATE]=existing": "ok",
+    }
+    assert_decisions("create_wal manifest", setup, table)
 
 
 def test_first_start_fails_unless_the_temporary_etcd_has_written_a_wal_and_ended():

@@ -2,6 +2,8 @@
 
 import hashlib
 
+import pytest
+
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.functions import run_with_functions
 
@@ -52,18 +54,19 @@ def test_member_that_answers_gets_no_connection_without_tls():
 
 PREPARED_BINARIES = """
 has_managed_binaries() { true; }
+print_prepared_state() { echo state; }
 cd "${BINARY_DIR}"
 printf old | tee kept > edited
 touch -d 2020-01-01 edited
 cache_file_attributes "${BINARY_DIR}"/{kept,edited}
-save_prepared_checksums
+save_prepared_facts
 sleep 0.05
 printf new > edited
 touch -d 2020-01-01 edited
 
 BINARY_CHECKSUMS=()
 print_stream_checksum() { printf 'read again'; }
-load_prepared_checksums
+load_prepared_facts
 for name in kept edited; do get_binary_checksum "${BINARY_DIR}/${name}" checksum; echo "${checksum}"; done
 """
 
@@ -73,6 +76,61 @@ def test_prepared_checksum_is_dropped_after_an_edit_that_keeps_size_and_modifica
     installer = build_install_script().replace(b"=/opt/bundlegen/bin", b"=%b/bin" % tmp_path)
     installer = installer.replace(b"=/run/bundlegen-prepared", b"=%b/prepared" % tmp_path)
     assert run_with_functions(installer, PREPARED_BINARIES) == [hashlib.sha256(b"old").hexdigest(), "read again"]
+
+
+# Each tool logs its calls. The second argument is what happens between `prepare` and the restore.
+PREPARED_ANSWERS = """
+cd "$1"
+for tool in kubelet kubeadm containerd; do
+  printf '#!/bin/sh\\necho %s "$1" >> calls; echo "r/etcd:1"; test ! -e rejects\\n' "${tool}" > "${tool}"
+  chmod +x "${tool}"
+done
+PATH=${PWD}:${PATH} PAYLOAD_DIGEST=first
+CONF=([KUBELET_BINARY]=${PWD}/kubelet [MANIFEST_MODE]=kubeadm [KUBEADM_CONFIG]=/config [SEALED]=no)
+CONF+=([ETCD_IMAGE]=default [ETCD_IMAGE_EXACT]=no)
+has_managed_binaries() { false; }
+eval "${3-}"
+save_prepared_facts
+sleep 0.05
+eval "$2"
+: > calls
+load_prepared_facts
+kubelet_version kubelet && kubeadm_version kubeadm && containerd_version containerd && get_etcd_image image
+validate_kubeadm_config _ && echo "${kubelet} ${kubeadm} ${containerd} ${image}"
+cat calls
+"""
+ALL_CALLS = ["kubelet --version", "kubeadm version", "containerd --version", "kubeadm config", "kubeadm config"]
+
+
+@pytest.mark.parametrize(
+    ("before", "between", "calls"),
+    [
+        ("", "", []),
+        ("", "touch -r kubelet kubeadm", ALL_CALLS),
+        ("", "cp containerd new; mv new containerd", ALL_CALLS),
+        ("", "echo >> kubelet", ALL_CALLS),
+        ("", "PAYLOAD_DIGEST=second", ALL_CALLS),
+        ("", "truncate --size=80 prepared", ALL_CALLS),
+        ("touch rejects", "rm rejects", ["kubeadm config"]),
+    ],
+)
+def test_tools_are_asked_again_unless_prepare_has_a_good_answer_of_the_same_files(tmp_path, before, between, calls):
+    installer = build_install_script().replace(b"=/run/bundlegen-prepared", b"=%b/prepared" % tmp_path)
+    output = run_with_functions(installer, PREPARED_ANSWERS, tmp_path, between, before)
+    assert output == [" ".join(["r/etcd:1"] * 4), *calls]
+
+
+def test_image_is_resolved_once_but_looked_up_every_time():
+    script = """
+    CONF[RUNTIME_ENDPOINT]=containerd
+    get_image_digest() { [[ -n ${tagged} ]] && printf -v "$2" %s "${tagged}"; }
+    has_image_id() { echo "resolve $1"; [[ $1 == "digest-of-$2" ]]; }
+    for tagged in digest-of-a digest-of-a digest-of-b ''; do
+      if has_runtime_image_with_id a name; then echo yes; else echo no; fi
+    done
+    """
+    expected = ["resolve digest-of-a", "yes", "yes", "resolve digest-of-b", "no", "no"]
+    assert run_with_functions(build_install_script(), script) == expected
 
 
 EDITED_MANIFEST = """
@@ -89,6 +147,21 @@ def test_api_server_flags_are_parsed_again_only_after_an_edit(tmp_path):
     manifest = tmp_path / "kube-apiserver.yaml"
     manifest.write_text("spec:\n  containers:\n  - command:\n    - kube-apiserver\n    - --secure-port=7443\n")
     assert run_with_functions(build_control_plane_script(), EDITED_MANIFEST, manifest) == ["7443", "8443"]
+
+
+EDITED_VOLUME = """
+cache_pod_mounts "$1"
+(flatten_yaml() { false; } && print_host_path "$1" /pki/ca.crt && echo)
+sed -i s/old/new/ "$1"
+print_host_path "$1" /pki/ca.crt
+"""
+
+
+def test_volumes_are_parsed_again_only_after_an_edit(tmp_path):
+    manifest = tmp_path / "kube-apiserver.yaml"
+    mounts = "  containers:\n  - volumeMounts:\n    - mountPath: /pki\n      name: pki\n"
+    manifest.write_text(f"spec:\n{mounts}  volumes:\n  - name: pki\n    hostPath:\n      path: /old\n")
+    assert run_with_functions(build_control_plane_script(), EDITED_VOLUME, manifest) == ["/old/ca.crt", "/new/ca.crt"]
 
 
 FINAL_SNAPSHOT = """

@@ -95,15 +95,18 @@ list_api_server_flags() {
     }'
 }
 
-# Parses the API server's flags once, for the many subshells that ask for them while the manifest has the same text.
+# Parses the API server's flags and volumes once, for the many subshells that ask for them while the manifest has the
+# same text.
 # Globals:
-#   Sets CACHED_API_SERVER_MANIFEST and CACHED_API_SERVER_FLAGS.
+#   Sets CACHED_API_SERVER_MANIFEST, CACHED_API_SERVER_FLAGS, and those of cache_pod_mounts.
 cache_api_server_flags() {
-  local manifest
+  local manifest text flags
   manifest=$(print_api_server_manifest_path)
   [[ -f ${manifest} && -r ${manifest} ]] || return 0
-  read_text "${manifest}" CACHED_API_SERVER_MANIFEST
-  CACHED_API_SERVER_FLAGS=$(list_api_server_flags "${manifest}")
+  read_text "${manifest}" text
+  flags=$(list_api_server_flags "${manifest}")
+  CACHED_API_SERVER_MANIFEST=${text} CACHED_API_SERVER_FLAGS=${flags}
+  cache_pod_mounts "${manifest}"
 }
 
 # Prints the value of a flag in the API server's manifest, which may be parked, or nothing if the flag is absent.

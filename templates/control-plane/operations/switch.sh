@@ -46,6 +46,7 @@ finish_switch() {
     remove_stacked_etcd_manifest || die "${EXIT_UNHEALTHY}" "cannot remove ${CONF[STATIC_POD_MANIFEST]}" "${retry_hint}"
   fi
   start_api_server
+  activate_installed_units
   wait_for_api_server || die "${EXIT_UNHEALTHY}" "the API server is not ready" \
     "$(print_component_log_hint kube-apiserver)" \
     "${retry_hint}"

@@ -29,6 +29,13 @@ install_images_and_files() {
     begin_phase files
     save_discarded_edits
     place_files
+  fi
+}
+
+# Makes systemd load the installed units, and switches the timers. The API server needs neither.
+activate_installed_units() {
+  # start_containerd has done the reload otherwise.
+  if ! has_managed_binaries; then
     reload_systemd || warn "systemctl daemon-reload failed"
   fi
   apply_timer_settings

@@ -37,6 +37,7 @@ do_install() {
   fi
   open_transaction
   install_images_and_files
+  activate_installed_units
   commit_transaction
   offer_next_keys
   write_receipt 0 installed

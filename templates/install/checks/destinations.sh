@@ -65,7 +65,7 @@ check_node() {
 
 # Checks that this host has no certificates, keys or static Pod manifests that belong to something else.
 check_leftovers() {
-  local path leftovers='' name
+  local index path checksum leftovers='' name
   # The bundle of the installed host itself may be one that moves the member to this address.
   if has_displaced_installation && name=$(installed_conf_value HOST) && [[ ${name} != "${CONF[HOST]}" ]]; then
     fail_check "$(describe_clone || printf '%s is installed here, but this machine lacks its address' "${name}")" \
@@ -79,9 +79,14 @@ check_leftovers() {
       fi
     done
   elif ! is_adopting_or_reinstalling; then
-    for path in "${ENTRY_PATH[@]}"; do
+    cache_file_attributes "${ROOT}${CONF[PKI_DIR]}"/{,etcd/}*.{crt,key}
+    for index in "${!ENTRY_PATH[@]}"; do
+      path=${ENTRY_PATH[index]}
       [[ ${path} == "${CONF[PKI_DIR]}"/* && -e ${ROOT}${path} ]] || continue
-      if ! is_managed_file "${path}" && ! is_issued_by_cluster_ca "${path}"; then
+      get_file_attribute "${ROOT}${path}" sha256 checksum
+      if [[ -n ${checksum} && ${checksum} == "${ENTRY_SHA[index]}" ]]; then
+        continue
+      elif ! is_managed_file "${path}" && ! is_issued_by_cluster_ca "${path}"; then
         leftovers+=" ${path} is not from this bundle or its CA;"
       fi
     done

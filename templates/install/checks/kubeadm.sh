@@ -5,7 +5,7 @@
 # Its minor version must be that of kubernetesVersion or the next. For an existing cluster of Kubernetes 1.31 or later,
 # a newer kubeadm causes only a warning, if it accepts the configuration and supports the etcd version.
 check_kubeadm() {
-  local version installed_minor=0 bundle_minor config output
+  local version installed_minor=0 bundle_minor output
   if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then
     record_not_applicable kubeadm "the bundle contains the Pod manifest"
     return 0
@@ -15,7 +15,6 @@ check_kubeadm() {
     return 0
   fi
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
-  get_payload_path "${CONF[KUBEADM_CONFIG]}" config
   # kubeadm supports its own minor version of Kubernetes and the previous one. Before 1.31, the bundle's configuration
   # has an older API version, and its etcd may lack the probes that a newer kubeadm uses.
   if is_kubeadm_too_new && ((bundle_minor >= 31)) && { [[ ${CONF[OPERATION]} != create ]] || has_wal; }; then
@@ -28,8 +27,7 @@ check_kubeadm() {
   elif ((installed_minor >= 36)) && [[ ${CONF[ETCD_IMAGE_EXACT]} != no && ${CONF[ETCD_IMAGE]##*:} == ?(v)3.5.* ]]; then
     fail_check "kubeadm ${version} always passes --feature-gates, which etcd 3.5 does not support" \
       "Install kubeadm 1.${bundle_minor}, or rebuild the bundle with \`manifest: rendered\`."
-  elif ((installed_minor >= 28)) \
-    && ! output=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate --config "${config}" 2>&1); then
+  elif ((installed_minor >= 28)) && ! validate_kubeadm_config output; then
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
       "Rebuild the bundle for the installed version."
   fi

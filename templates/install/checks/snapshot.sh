@@ -49,6 +49,7 @@ list_snapshot_candidates() {
 }
 
 # Finds the snapshot without reading all of it: the only file in the first directory that has any, if it looks usable.
+# The restore reads its revision before it changes anything.
 # Globals: sets SNAPSHOT_FILE.
 # Returns: 1 if there is no such file.
 find_likely_snapshot() {
@@ -59,7 +60,7 @@ find_likely_snapshot() {
     return 1
   fi
   SNAPSHOT_FILE=${candidates[0]}
-  [[ -z $(describe_unusable_snapshot "${SNAPSHOT_FILE}" '') ]]
+  has_snapshot_size "${SNAPSHOT_FILE}" && [[ -z $(describe_unsuitable_snapshot "${SNAPSHOT_FILE}" '') ]]
 }
 
 # Finds the snapshot by its checksum, and records the verdict of the snapshot check. Both checksums of a file are
@@ -109,15 +110,23 @@ verify_snapshot() {
 # Arguments: the snapshot file; its name for messages.
 # Outputs: a line with the problem, followed by the remedy. Nothing if there is no problem.
 describe_unusable_snapshot() {
-  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
-  rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
-  get_etcd_image image
-  if ! has_snapshot_size "${file}" || ! parse_number size "$(stat -L -c %s -- "${file}")"; then
+  local file=$1 name=$2
+  if ! has_snapshot_size "${file}"; then
     describe_damaged_snapshot "${name}"
   elif ! print_database_revision "${file}" > /dev/null; then
     printf '%s\n' "cannot read the revision of ${name}, so it is damaged or has an unknown format" \
       "Copy it again, or use another snapshot."
-  elif is_moving_in && ((size > CONF[QUOTA_BYTES])); then
+  else
+    describe_unsuitable_snapshot "${file}" "${name}"
+  fi
+}
+
+# Works like describe_unusable_snapshot, but only compares the snapshot with the bundle's quota and etcd version.
+describe_unsuitable_snapshot() {
+  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
+  rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
+  get_etcd_image image
+  if is_moving_in && parse_number size "$(stat -L -c %s -- "${file}")" && ((size > CONF[QUOTA_BYTES])); then
     printf '%s\n' "${name} has $((size / 1024 / 1024)) MiB, which exceeds the quota, so etcd would reject all writes" \
       "${rebuild} with a larger quota-backend-bytes in etcd.extraArgs."
   elif version=$(print_database_version "${file}") && bundle_version=$(get_image_version "${image}") \

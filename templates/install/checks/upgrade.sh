@@ -62,7 +62,7 @@ find_last_v2_request() {
     while IFS=: read -r offset_text _; do
       parse_number offset "${offset_text}" || true
       ((offset >= 48)) || continue
-      read -r -d '' -a bytes < <(print_file_bytes "${wal_file}" "$((offset - 48))" 48 | od -An -v -tx1) || true
+      read -r -d '' -a bytes < <(dump_file_bytes "${wal_file}" "$((offset - 48))" 48 -tx1) || true
       if [[ " ${bytes[*]}" =~ ${entry_header} ]]; then
         last_index=$(decode_varint "${BASH_REMATCH[2]}")
       fi

@@ -13,7 +13,18 @@ print_file_bytes() {
   dd if="${file}" iflag=skip_bytes,count_bytes skip="${offset}" count="${size}" status=none 2> /dev/null
 }
 
-# Reads consecutive unsigned integers from a file, with a single run of dd and od.
+# Prints a part of a file as numbers. May replace the shell, so call it in a subshell.
+# Arguments: file, offset, size in bytes, od's options for the format.
+dump_file_bytes() {
+  local file=$1 offset=$2 size=$3
+  shift 3
+  if ! is_uutils_command od; then
+    exec od -An -v -j "${offset}" -N "${size}" "$@" -- "${file}" 2> /dev/null
+  fi
+  print_file_bytes "${file}" "${offset}" "${size}" | od -An -v "$@"
+}
+
+# Reads consecutive unsigned integers from a file.
 # Arguments: file, offset, the size of each integer in bytes, then one result variable for each. `-` skips an integer.
 # Returns: 1 if the file ends before them, or if one is implausibly large.
 read_file_integers() {
@@ -21,8 +32,7 @@ read_file_integers() {
   local -a _values
   parse_number _size "$3" || return 1
   shift 3
-  read -r -d '' -a _values < <(print_file_bytes "${_file}" "${_offset}" "$((_size * $#))" | od -An -v "-tu${_size}") \
-    || true
+  read -r -d '' -a _values < <(dump_file_bytes "${_file}" "${_offset}" "$((_size * $#))" "-tu${_size}") || true
   for _result in "$@"; do
     if [[ ${_result} != - ]]; then
       parse_number "${_result}" "${_values[_index]-}" || return 1
@@ -98,7 +108,7 @@ search_leaf_page() {
   local -a fields
   parse_number element "$2" && parse_number count "$3" || return 1
   # Each line has the flags of one element, the distance to its key, and the sizes of its key and its value.
-  elements=$(print_file_bytes "${file}" "$((element + 16))" "$((count * 16))" | od -An -v -tu4 -w16) || return 1
+  elements=$(dump_file_bytes "${file}" "$((element + 16))" "$((count * 16))" -tu4 -w16) || return 1
   while read -r -a fields && ((${#fields[@]} == 4)); do
     element=$((element + 16))
     [[ ${fields[2]} == "${#key}" ]] || continue
@@ -186,7 +196,7 @@ print_database_revision() {
   last_key=$(find_last_database_key "${file}" key) || return 1
   for location in "${last_key}" "$(find_database_value "${file}" meta finishedCompactRev || true)"; do
     [[ -n ${location} ]] || continue
-    bytes=$(print_file_bytes "${file}" "${location% *}" 9 | od -An -v -tx1) || return 1
+    bytes=$(dump_file_bytes "${file}" "${location% *}" 9 -tx1) || return 1
     [[ ${bytes// /} =~ ^(0[0-9a-f]{15})5f$ ]] || return 1
     printf -v revision '%d' "0x${BASH_REMATCH[1]}"
     newest=$((revision > newest ? revision : newest))
@@ -200,7 +210,7 @@ print_database_revision() {
 print_database_index() {
   local file=$1 key=${2:-consistent_index} location bytes=''
   if location=$(find_database_value "${file}" meta "${key}"); then
-    bytes=$(print_file_bytes "${file}" "${location% *}" 8 | od -An -v -tx1) || bytes=''
+    bytes=$(dump_file_bytes "${file}" "${location% *}" 8 -tx1) || bytes=''
   fi
   if [[ ${bytes// /} =~ ^0[0-9a-f]{15}$ ]]; then
     printf '%d' "0x${BASH_REMATCH[0]}"

@@ -53,27 +53,31 @@ readonly CHECKS_NEEDING_BINARIES='kubelet kubeadm kubelet-flags cri cgroup-drive
 readonly FILE_STEPS='prepare_for_binaries place_files start_containerd repair_idle_image_store import_images'
 
 # The gate tries kubelet, so it follows everything that kubelet depends on.
-readonly GATE_STEPS='reload_units apply_profile require_safe_restart'
+readonly GATE_STEPS='reload_units activate_bundlegen_units apply_profile require_safe_restart'
 
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
 readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_if_needed'
 
+# In a new or restored cluster, nothing serves yet. Whatever etcd does not need is done while kubelet starts the Pod.
+readonly FOUNDING_STEPS="reload_units apply_profile require_safe_restart ${RESTART_STEPS} activate_bundlegen_units"
+
 # The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
 # any file, because from then on any restart of etcd loads the new CA.
 declare -rA TASK_STEPS=(
-  [create]="${FILE_STEPS} create_data_dir move_data_back ${GATE_STEPS} ${RESTART_STEPS}"
+  [create]="${FILE_STEPS} create_data_dir move_data_back ${FOUNDING_STEPS}"
   [configure]="${FILE_STEPS} create_data_dir ${GATE_STEPS} ${RESTART_STEPS}"
   [upgrade]="take_pre_change_snapshot ${FILE_STEPS} ${GATE_STEPS} record_previous_etcd_version ${RESTART_STEPS}"
   [trust]="take_pre_change_snapshot require_quorum_for_restart ${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [trust_now]="${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [join]="${FILE_STEPS} create_data_dir ${GATE_STEPS} join_cluster install_pod_manifest start_kubelet
     promote_to_voter"
-  [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units apply_profile
-    remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter"
+  [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units activate_bundlegen_units
+    apply_profile remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet
+    promote_to_voter"
   [move]="${FILE_STEPS} ${GATE_STEPS} update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data write_start_record ${GATE_STEPS}
-    ${RESTART_STEPS}"
-  [adopt]='place_files reload_units apply_profile adopt_pod_manifest start_kubelet'
+  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data write_start_record ${FOUNDING_STEPS}
+    generate_next_keys"
+  [adopt]='place_files reload_units activate_bundlegen_units apply_profile adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
 

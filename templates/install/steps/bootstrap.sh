@@ -4,6 +4,10 @@
 
 readonly MAX_WAL_HEADER_BYTES=128 # In a new cluster's WAL, the entries for the initial members follow this header.
 
+# etcd shortens its election by a second if it knows at startup that it is the only member (etcd
+# server/etcdserver/server.go, adjustTicks). With these flags, it records that in a Raft snapshot at once.
+readonly SOLE_MEMBER_FLAGS=(--heartbeat-interval=2 --election-timeout=20 --snapshot-count=1)
+
 # Tests whether the local WAL is complete enough for etcd to restart from it. A member of a new cluster also needs the
 # entries for the initial members. Without them it cannot start, and it has not acknowledged anything yet.
 has_bootstrapped_wal() {
@@ -59,6 +63,8 @@ create_wal() {
   # A member that joins an existing cluster must reach its peers.
   if [[ ${CONF[INITIAL_STATE]} != new ]]; then
     network=host
+  elif ((${#MEMBERS[@]} == 1)); then
+    flags+=("${SOLE_MEMBER_FLAGS[@]}")
   fi
   get_uptime_seconds started_at
   # Descriptor 9 holds the installer's lock. Close it and the output, because the container may outlive this run.
@@ -66,6 +72,9 @@ create_wal() {
     9>&- > /dev/null 2>&1 &
   etcd_job=$!
   wait_for_bootstrapped_wal "${etcd_job}" "${started_at}"
+  if [[ ${flags[*]} == *"${SOLE_MEMBER_FLAGS[*]}" ]]; then
+    wait_for_first_raft_snapshot
+  fi
   remove_helper_container
   if ! retry "${SECONDS_TO_WAIT}" 0.05 has_job_exited "${etcd_job}"; then
     fail "timed out after ${SECONDS_TO_WAIT} seconds waiting for the temporary etcd container to stop" \
@@ -73,6 +82,14 @@ create_wal() {
   fi
   wait "${etcd_job}" || true
   chown_initial_wal
+}
+
+# Waits up to half a second for the Raft snapshot of SOLE_MEMBER_FLAGS. Without it, etcd only starts more slowly.
+wait_for_first_raft_snapshot() {
+  local polls_left=10
+  until compgen -G "${CONF[DATA_DIR]}/member/snap/*.snap" > /dev/null || ((polls_left-- == 0)); do
+    sleep 0.05
+  done
 }
 
 # Tests whether the background job with the given process ID has exited.

@@ -4,21 +4,49 @@
 KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run last started it.
 HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
 HAS_UPGRADED_KUBELET=no    # Whether that has started another binary than the one that was running.
-HAS_RELOADED_UNITS=no      # Whether start_containerd has made systemd load the units that this run installed.
+HAS_RELOADED_UNITS=no      # Whether systemd has loaded the units that this run installed.
 
-# Reloads systemd unless start_containerd has done so, checks that kubelet will use the bundle's configuration, and
-# starts bundlegen's units. Exits if the reload or the check fails.
+# Makes systemd load the units that the etcd Pod depends on, and checks that kubelet will use the bundle's
+# configuration. Exits if the reload or the check fails.
+# Globals: those of reload_units_once
 reload_units() {
   is_live_system || return 0
   journal_append units
-  if [[ ${HAS_RELOADED_UNITS} == no ]]; then
-    reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
+  if [[ ${HAS_RELOADED_UNITS} == no ]] && has_unloaded_pod_units; then
+    reload_units_once
   fi
   if ! is_kubelet_using_bundle_config; then
     fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
       "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart." \
       "To find it: ${SUDO}systemctl cat kubelet"
   fi
+}
+
+# Tests whether systemd may have an outdated view of kubelet, or of any other unit in the journal but bundlegen's own.
+has_unloaded_pod_units() {
+  local item
+  for item in "${!JOURNALED_ITEMS[@]}"; do
+    if [[ ${item} == /etc/systemd/system/* && ${item} != /etc/systemd/system/bundlegen-* ]]; then
+      return 0
+    fi
+  done
+  has_unloaded_unit_files kubelet.service
+}
+
+# Reloads systemd, unless this run has done so since it installed the files. Exits on failure.
+# Globals: HAS_RELOADED_UNITS
+reload_units_once() {
+  if [[ ${HAS_RELOADED_UNITS} == no ]]; then
+    reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
+    HAS_RELOADED_UNITS=yes
+  fi
+}
+
+# Loads and starts bundlegen's own units, which etcd does not need. Exits if the reload fails.
+# Globals: those of reload_units_once
+activate_bundlegen_units() {
+  is_live_system || return 0
+  reload_units_once
   start_bundlegen_units "${CONF[BACKUP_SCHEDULE]}"
   # Otherwise, systemctl would warn about every unit on this host until the next reload.
   if is_reload_requested_for_all_units; then

@@ -22,10 +22,17 @@ start_containerd() {
   fi
   if has_journaled_runtime_file; then
     run_containerd restart
+  elif [[ ${TASK} == restore ]] && is_containerd_prepared; then
+    return 0
   else
     run_containerd start
   fi
   HAS_RELOADED_UNITS=yes
+}
+
+# Tests whether containerd is running and starts at boot, in a way that does not need a reload of systemd.
+is_containerd_prepared() {
+  systemctl is-enabled --quiet containerd.service 2> /dev/null && is_containerd_active_and_enabled
 }
 
 # Makes systemd and containerd use the files that a rollback has restored. A failure only prints a warning.

@@ -12,7 +12,7 @@ readonly ROLLBACK_WAIT_SECONDS=180 # Long enough for kubelet to start the previo
 # Returns: 1 if etcd is not healthy; HEALTH_REASON explains why.
 wait_for_etcd_health() {
   local minimum_level=$1
-  retry "${SECONDS_TO_WAIT}" 0.2 has_reached_health_level "${minimum_level}" || [[ ${HEALTH_LEVEL} == member ]]
+  retry "${SECONDS_TO_WAIT}" 0.1 has_reached_health_level "${minimum_level}" || [[ ${HEALTH_LEVEL} == member ]]
 }
 
 # Probes etcd once and tests whether it is healthy enough to stop waiting.
@@ -46,6 +46,7 @@ has_reached_health_level() {
       elif [[ ${minimum_level} != member ]]; then
         return 0
       fi
+      wait_for_client_service
       return 1
       ;;
     *)
@@ -66,6 +67,13 @@ has_reached_health_level() {
       return 1
       ;;
   esac
+}
+
+# Waits up to a second for the event that a starting member begins to serve. etcd opens its client port at once, but
+# answers there only when it has a leader (etcd server/embed/serve.go).
+wait_for_client_service() {
+  local REQUEST_TIMEOUT_SECONDS=1
+  etcd_request "${CONF[ADDRESS]}" GET /version || true
 }
 
 # Fails the install because etcd is not healthy, printing HEALTH_REASON and the end of the kubelet log.

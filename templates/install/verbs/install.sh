@@ -16,7 +16,7 @@ do_install() {
   fi
   # A second run of the bundle is a repair, which reads everything.
   if [[ ${TASK} == restore ]] && ! is_change_complete; then
-    load_prepared_checksums
+    load_prepared_facts
   fi
   EFFECT_ROW=repair repair_member_image_store
   if is_already_installed; then

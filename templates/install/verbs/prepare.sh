@@ -17,7 +17,7 @@ do_prepare() {
     prepare_new_machine
     log_info "Prepared. Only the data and the Pod are left to install."
   fi
-  save_prepared_checksums
+  save_prepared_facts
 }
 
 # Tests whether this host has a member, or a run that has begun to install one. Its files must stay as they are.

@@ -139,7 +139,7 @@ print_other_sandbox_image_hint() {
 # Returns: 1 if containerd does not report a version.
 get_containerd_version() {
   local version_var=$1 binary=${RUNTIME_COMMAND[0]-containerd} version_line major minor
-  if [[ ${binary} == containerd ]]; then
+  if [[ ${binary} == containerd || ${binary} -ef $(type -P containerd) ]]; then
     containerd_version version_line
   else
     read_tool_version version_line "${binary}" --version

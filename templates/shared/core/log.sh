@@ -106,6 +106,14 @@ has_command() {
   hash "${name}" 2> /dev/null
 }
 
+# Tests whether a command is that of uutils. Unlike GNU's tools, those are links to one binary, so they can be
+# recognized without starting a process.
+# Arguments: command name.
+is_uutils_command() {
+  local name=$1
+  hash "${name}" uname 2> /dev/null && [[ ${BASH_CMDS[${name}]} -ef ${BASH_CMDS[uname]} ]]
+}
+
 # Runs a command and stores the first line of its output. A failure of the command is ignored.
 # Arguments: result variable, the command and its arguments.
 capture_first_line() {

@@ -3,6 +3,9 @@
 
 RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one run waits 20 seconds in total.
 
+# The pairs DIGEST=ID that this run has seen, each surrounded by spaces. A digest always stands for the same content.
+RESOLVED_IMAGE_DIGESTS=' '
+
 # Runs ctr in the containerd namespace that kubelet uses.
 # Arguments: passed to ctr. A leading --timeout option replaces the default time limit, and 0 disables it.
 # Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
@@ -156,13 +159,15 @@ image_digest() {
 # Tests whether the runtime has an image with both this ID and this name. The name alone is not enough, because a tag
 # can be moved to another image.
 # Arguments: image ID, image name.
+# Globals: adds to RESOLVED_IMAGE_DIGESTS.
 has_runtime_image_with_id() {
   local image_id=$1 name=$2 digest
   get_image_digest "${name}" digest || return 1
   if is_runtime crio; then
     [[ ${digest} == "${image_id}" ]]
-  else
-    has_image_id "${digest}" "${image_id}"
+  elif [[ ${RESOLVED_IMAGE_DIGESTS} != *" ${digest}=${image_id} "* ]]; then
+    has_image_id "${digest}" "${image_id}" || return 1
+    RESOLVED_IMAGE_DIGESTS+="${digest}=${image_id} "
   fi
 }
 

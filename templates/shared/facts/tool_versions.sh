@@ -58,15 +58,23 @@ forget_tool_versions() {
   KUBELET_VERSION='' KUBEADM_VERSION='' CONTAINERD_VERSION=''
 }
 
+# Gets the path of the kubelet that this bundle will run.
+# Arguments: result variable.
+get_kubelet_binary() {
+  if has_managed_binaries; then
+    get_binary_source "${CONF[KUBELET_BINARY]}" "$1"
+  else
+    printf -v "$1" '%s' "${CONF[KUBELET_BINARY]}"
+  fi
+}
+
 # Gets the output of `kubelet --version`, which is empty if kubelet cannot be run.
 # Arguments: result variable.
 # Globals: sets KUBELET_VERSION.
 kubelet_version() {
-  local _result=$1 _binary=${CONF[KUBELET_BINARY]}
+  local _result=$1 _binary
   if [[ -z ${KUBELET_VERSION} ]]; then
-    if has_managed_binaries; then
-      get_binary_source "${CONF[KUBELET_BINARY]}" _binary
-    fi
+    get_kubelet_binary _binary
     read_tool_version KUBELET_VERSION "${_binary}" --version
   fi
   printf -v "${_result}" '%s' "${KUBELET_VERSION}"

@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # A reader for YAML, and for the image, flags and volumes in a static Pod manifest.
 
+CACHED_POD_TEXT=''   # The text of the manifest that cache_pod_mounts has parsed.
+CACHED_POD_MOUNTS='' # The volumes in that text.
+
 # Prints each scalar of the block-style YAML on standard input as its dotted path, a tab, and its value. In a path, a
 # list item is represented by its line number. Empty values are left out.
 flatten_yaml() {
@@ -97,7 +100,12 @@ select_flag_value() {
 # separated by tabs.
 # Arguments: the manifest.
 list_pod_mounts() {
-  local manifest=$1
+  local manifest=$1 text=''
+  read_text "${manifest}" text
+  if [[ -n ${CACHED_POD_MOUNTS} && ${text} == "${CACHED_POD_TEXT}" ]]; then
+    printf '%s\n' "${CACHED_POD_MOUNTS}"
+    return 0
+  fi
   flatten_yaml < "${manifest}" | awk -F '\t' '
     { field[$1] = $2 }
     END {
@@ -108,6 +116,16 @@ list_pod_mounts() {
       }
       for (path in mount) print field[path] "\t" mount[path] "\t" field[source[field[path]]]
     }'
+}
+
+# Parses the volumes of a manifest once, for the many subshells that ask for them while it has the same text.
+# Arguments: the manifest.
+# Globals: sets CACHED_POD_TEXT and CACHED_POD_MOUNTS.
+cache_pod_mounts() {
+  local manifest=$1 text mounts
+  read_text "${manifest}" text
+  mounts=$(list_pod_mounts "${manifest}")
+  CACHED_POD_TEXT=${text} CACHED_POD_MOUNTS=${mounts}
 }
 
 # Prints the path on the host of a file in a Pod. A path outside the Pod's host volumes is printed as it is.

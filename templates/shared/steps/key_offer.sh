@@ -7,6 +7,7 @@
 KEY_STATEMENT=''   # the text that the keys of the offer sign
 KEY_OFFER_JSON=''  # the offer, as a JSON array
 KEY_FINGERPRINT='' # a short checksum of the offer, which the workstation also prints
+HAS_NEXT_KEYS=no   # whether generate_next_keys has prepared the offer
 NEXT_KEYS_JSON=''  # the value of nextKeys in this run's receipt; empty to leave that member out
 
 # Prints the signature of KEY_STATEMENT in base64.
@@ -47,13 +48,24 @@ prepare_key_offer() {
   KEY_FINGERPRINT=${checksum:0:4}-${checksum:4:4}-${checksum:8:4}-${checksum:12:4}-${checksum:16:4}
 }
 
-# Saves the installed keys in the key directory, and prepares the offer for the receipt of a committed install.
-# Does nothing unless the host generates its own keys. A failure is only a warning, because the workstation can certify
-# the installed keys again.
+# Saves the installed keys in the key directory, and prepares the offer for this run's receipt. Does nothing unless the
+# host generates its own keys.
+# Globals: those of prepare_key_offer, and HAS_NEXT_KEYS.
+generate_next_keys() {
+  if uses_host_keys && save_installed_keys && prepare_key_offer "${PAYLOAD_DIGEST}"; then
+    HAS_NEXT_KEYS=yes
+  fi
+}
+
+# Completes the offer for the receipt of a committed install. A failure is only a warning, because the workstation can
+# certify the installed keys again.
 # Globals: sets NEXT_KEYS_JSON.
 offer_next_keys() {
   uses_host_keys || return 0
-  if ! { save_installed_keys && prepare_key_offer "${PAYLOAD_DIGEST}" && sign_next_keys; }; then
+  if [[ ${HAS_NEXT_KEYS} == no ]]; then
+    generate_next_keys
+  fi
+  if [[ ${HAS_NEXT_KEYS} == no ]] || ! sign_next_keys; then
     warn "the receipt offers no next keys: ${KEY_ERROR}" \
       "The next renewal will keep the current keys. To offer new ones, run: $(print_bundle_command enroll)"
   fi
