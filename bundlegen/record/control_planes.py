@@ -60,8 +60,9 @@ def summarize_downtime(change: ChangeRecord, narrative: Narrative) -> str:
     if not change.control_planes:
         return f"{for_etcd} If there is only one control plane, the Kubernetes API {outage}."
     return (
-        f"The Kubernetes API {outage}, because there is only one control plane. Allow a minute. To shorten that, "
-        f"kubelet restarts there too, so that host's Pods may be unready for a moment. {for_etcd}"
+        f"The Kubernetes API {outage}, because there is only one control plane. Expect about five seconds, but "
+        "allow a minute. To keep that short, kubelet restarts there too, so that host's Pods may be unready for a "
+        f"moment. {for_etcd}"
     )
 
 
