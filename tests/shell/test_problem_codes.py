@@ -77,6 +77,8 @@ CAUSES = {
     "missing-find note": "list_missing_tools() { [[ $* != find ]] || echo find; }; check tools",
     "profile note": "report_profile() { fail_check x; }; check profile",
     "reissued-certificates note": "entry a.crt; pass is_reissued_key_pair; check files",
+    "unfinished-install note": "mkdir $DIR/transaction; echo 'begin install 0 0 x' > $DIR/transaction/journal\n"
+    "pass print_other_bundle_command; check files",
 }
 
 

@@ -55,6 +55,7 @@ declare -rA PROBLEM_KINDS=(
   ['missing-find']=note
   ['profile']=note
   ['reissued-certificates']=note
+  ['unfinished-install']=note
 )
 
 # Records why this run fails, unless it has reported an error already.

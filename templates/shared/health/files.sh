@@ -97,8 +97,20 @@ report_installed_files() {
     PROBLEM_CODE=reissued-certificates record_verdict files warning \
       "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
+  elif [[ ${VERB} == health ]] && has_unfinished_install; then
+    change=$(print_unfinished_change)
+    PROBLEM_CODE=unfinished-install record_verdict files warning \
+      "the install of ${change} has not finished, so bundlegen's timers may be off" \
+      "Unless it is still running, run that bundle again: $(print_other_bundle_command "${change}")"
   fi
   pass_check_by_default files "all of the bundle's files are in place"
+}
+
+# Tests whether an install has begun, and has been neither committed nor partly rolled back.
+has_unfinished_install() {
+  local dir=${HOST_STATE_DIR}/transaction
+  [[ $(read_journal_entry "${dir}" begin || true) == install\ * ]] || return 1
+  ! has_journal_entry "${dir}" commit && ! has_journal_entry "${dir}" undo
 }
 
 # Tests whether a key that this host should have generated is none of those in its key directory.
