@@ -50,7 +50,7 @@ def test_link_restarts_an_api_server_that_has_not_loaded_the_ca_and_waits_for_th
     table = {
         "": restart,
         "without has_outdated_ca": "ok",
-        "refusing prepare_api_server_restart": "refused",
+        **each_refuses("require_running_kubelet prepare_api_server_restart"),
         "without wait_for_api_server_to_close": restart.removesuffix(" end_closed_api_server"),
         "prints get_api_server_pid $$": f"{restart} unhealthy",
         "without is_api_server_ready": f"{restart} unhealthy",
@@ -63,12 +63,14 @@ def test_link_restarts_an_api_server_that_has_not_loaded_the_ca_and_waits_for_th
 def test_interrupted_run_ends_the_api_server_only_if_that_has_closed_its_port():
     setup = """
     prints print_api_server_port 6443; given read_sockets cache_api_server_flags; without has_process_ended
-    spy_arguments signal_host_processes; stub retry 'return 1'; SOCKETS=('* 10250 5')
+    spy_arguments signal_host_processes; SOCKETS=('* 10250 5'); without has_api_server_closed
+    stub retry '[[ $1 == 0 || $3 != has_stopped_listening ]] || SOCKETS=(other); "${@:3}"'
     """
     table = {
         "": "KILL kube-apiserver 7",
         "SOCKETS+=('* 6443 8')": "KILL kube-apiserver 7",
         "SOCKETS+=('* 6443 7')": "ok",
+        "SOCKETS+=('* 6443 7'); HAS_SIGNALED_API_SERVER=yes": "KILL kube-apiserver 7",
         "SOCKETS=()": "ok",
         "given has_process_ended": "ok",
     }

@@ -23,10 +23,10 @@ def test_manifest_is_recorded_before_it_is_written_and_stays_only_if_its_pod_wor
         "": f"{written} discard_pending_edit",
         "without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
         "refusing write_record": "save_previous_version refused",
-        "without is_kubelet_running": "refused",
+        "refusing require_running_kubelet": "refused",
         "without is_kubelet_running; given print_component_pid": f"{written} warn_unconfirmed",
         "given print_component_pid; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
-        "returns is_kubelet_running 0 1; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
+        "without is_kubelet_running; without wait_for_new_pod": f"{written} revert_edit_and_wait failed",
     }
     assert_control_plane("replace_manifest pod new; show ${COMPONENT_IN_PROGRESS}", setup, table)
 

@@ -79,19 +79,30 @@ print_kubeconfig_hint() {
 # Arguments:
 #   The file.
 print_kubernetes_cert_expiry() {
-  local file=$1 field value
+  local file=$1 pem
   [[ -f ${file} ]] || return 0
   if [[ ${file} != *.conf ]]; then
     print_certificate_expiry "${file}" 2> /dev/null
-    return 0
+  elif pem=$(print_kubeconfig_cert "${file}"); then
+    print_certificate_expiry <(printf '%s\n' "${pem}") 2> /dev/null
   fi
+}
+
+# Prints the client certificate of a kubeconfig, without any key in the same file.
+# Arguments:
+#   The kubeconfig.
+# Returns:
+#   1 if it has none.
+print_kubeconfig_cert() {
+  local file=$1 field value
   while IFS=$'\t' read -r field value; do
     if [[ ${field} == users.*.client-certificate-data ]]; then
-      print_certificate_expiry <(base64 -d <<< "${value}") 2> /dev/null
-      return 0
+      base64 -d <<< "${value}" 2> /dev/null | openssl x509 2> /dev/null
+      return
     elif [[ ${field} == users.*.client-certificate ]]; then
-      print_certificate_expiry "${value}" 2> /dev/null
-      return 0
+      openssl x509 -in "${value}" 2> /dev/null
+      return
     fi
-  done < <(flatten_yaml < "${file}")
+  done <<< "$(flatten_yaml < "${file}")"
+  return 1
 }

@@ -24,12 +24,26 @@ can_restart_kubelet() {
   [[ /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]] || return 1
   parse_number expiry "$(print_kubernetes_cert_expiry "${KUBELET_KUBECONFIG}")" || return 1
   get_epoch_seconds now
-  if ((expiry - now < KUBELET_CERT_RESERVE_SECONDS)) || has_changed_kubelet_files "${pid}"; then
+  if ((expiry - now < KUBELET_CERT_RESERVE_SECONDS)); then
+    return 1
+  elif has_changed_kubelet_files "${pid}" || has_lost_kubelet_argument "${pid}" || ! keeps_node_name "${pid}"; then
     return 1
   elif is_swap_active && ! is_swap_tolerated; then
     return 1
   fi
   is_kubelet_healthy
+}
+
+# Returns 0 if kubelet would come back as the node that its certificate names. It reads the host name at each start.
+# Arguments:
+#   The ID of kubelet's process.
+keeps_node_name() {
+  local pid=$1 name pem subject
+  name=$(list_process_flags "${pid}" | select_flag_value hostname-override)
+  name=${name:-$(host_name)}
+  pem=$(print_kubeconfig_cert "${KUBELET_KUBECONFIG}") || return 1
+  subject=$(openssl x509 -noout -subject -nameopt RFC2253 <<< "${pem}" 2> /dev/null) || return 1
+  [[ ${subject}, == *"CN=system:node:${name,,},"* ]]
 }
 
 # Returns 0 if this host uses swap. /proc/swaps has a header line, followed by one line for each active swap area.
@@ -51,24 +65,49 @@ has_changed_kubelet_files() {
   return 1
 }
 
+# Returns 0 if the running kubelet has an argument that its unit and its environment files no longer contain, or if that
+# is unknown. A deleted file has no time that would show the change.
+# Arguments:
+#   The ID of kubelet's process.
+has_lost_kubelet_argument() {
+  local pid=$1 sources argument
+  local -a arguments=() files=()
+  mapfile -t -d '' arguments 2> /dev/null < "/proc/${pid}/cmdline" || return 0
+  sources=$(systemctl show --value -p ExecStart -p Environment kubelet.service 2> /dev/null) || return 0
+  mapfile -t files < <(list_kubelet_unit_paths EnvironmentFiles)
+  if ((${#files[@]} > 0)); then
+    sources+=$'\n'$(sed '/^[[:blank:]]*#/d' -- "${files[@]}") || return 0
+  fi
+  for argument in "${arguments[@]:1}"; do
+    [[ ${sources} == *"${argument}"* ]] || return 0
+  done
+  return 1
+}
+
+# Prints the existing files that properties of kubelet.service name, one per line.
+# Arguments:
+#   The properties.
+list_kubelet_unit_paths() {
+  local word
+  local -a words=()
+  read -r -d '' -a words < <(systemctl show --value "${@/#/--property=}" kubelet.service 2> /dev/null) || true
+  for word in "${words[@]}"; do
+    if [[ ${word} == /* && -e ${word} ]]; then
+      printf '%s\n' "${word}"
+    fi
+  done
+}
+
 # Prints kubelet's configuration files, unit files and existing environment files, one per line.
 # Arguments:
 #   The ID of kubelet's process.
 list_kubelet_start_files() {
-  local pid=$1 flags file
-  local -a files=()
+  local pid=$1 flags dir
   flags=$(list_process_flags "${pid}")
-  sed -nE 's/^--config(-dir)?=//p' <<< "${flags}"
-  read -r -d '' -a files < <(
-    systemctl show --value -p FragmentPath -p DropInPaths -p EnvironmentFiles kubelet.service 2> /dev/null
-  ) || true
-  file=$(select_flag_value config-dir <<< "${flags}")
-  if [[ -n ${file} ]]; then
-    files+=("${file}"/*.conf)
+  sed -nE 's/^--(config|config-dir|kubeconfig)=//p' <<< "${flags}"
+  list_kubelet_unit_paths FragmentPath DropInPaths EnvironmentFiles
+  dir=$(select_flag_value config-dir <<< "${flags}")
+  if [[ -n ${dir} ]]; then
+    compgen -G "${dir}/*.conf" || true
   fi
-  for file in "${files[@]}"; do
-    if [[ ${file} == /* && -e ${file} ]]; then
-      printf '%s\n' "${file}"
-    fi
-  done
 }

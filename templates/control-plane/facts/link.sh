@@ -53,7 +53,7 @@ print_mounted_pki_dir() {
       printf '%s' "${mount_path%/}"
       return 0
     fi
-  done < <(list_pod_mounts "${manifest}")
+  done <<< "$(list_pod_mounts "${manifest}")"
 }
 
 # Prints the flags of the link as a manifest needs them, one per line. A path that is already correct is kept.

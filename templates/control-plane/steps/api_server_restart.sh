@@ -10,6 +10,7 @@ readonly KUBELET_TRIAL_SECONDS=5 # kubelet checks the container runtime and the 
 
 HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a restart.
 STOPPING_API_SERVER_PID=none # The API server that was told to stop, until this run has ended it.
+HAS_SIGNALED_API_SERVER=no   # Whether this run has told it so itself.
 
 # Restarts kubelet on the only control plane while the API server still serves. That resets the back-off of its
 # container, and shows that kubelet starts. Exits with EXIT_UNHEALTHY if it does not.
@@ -33,14 +34,16 @@ prepare_api_server_restart() {
       return 0
     fi
   fi
-  die "${EXIT_UNHEALTHY}" "kubelet has failed after a restart, so the API server was left running as it is" \
-    "For the cause, run: ${SUDO}journalctl -u kubelet -n 50" "Repair kubelet, and then run this command again."
+  die "${EXIT_UNHEALTHY}" "kubelet did not keep running after a restart, so the API server was left running as it is" \
+    "It has failed, or something else has restarted it. To see which, run: ${SUDO}journalctl -u kubelet -n 50" \
+    "When kubelet keeps running, run this command again."
 }
 
-# Makes kubelet start the Pod of a changed manifest at once, if prepare_api_server_restart has shown that to be safe.
+# Makes kubelet start the Pod of a changed manifest at once, if prepare_api_server_restart has shown that to be safe,
+# and nothing has changed since.
 # A restarted kubelet does not wait for the previous Pod, so that Pod must have closed its port.
 skip_pod_back_off() {
-  if [[ ${HAS_RESTARTED_KUBELET} == yes ]]; then
+  if [[ ${HAS_RESTARTED_KUBELET} == yes ]] && can_restart_kubelet; then
     control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: ${SUDO}systemctl restart kubelet"
   fi
 }
@@ -82,17 +85,21 @@ end_closed_api_server() {
 # Ends an API server that no longer serves, if this run was interrupted before it could. kubelet would not start
 # another one in the same Pod for up to a minute.
 end_abandoned_api_server() {
-  local pid=${STOPPING_API_SERVER_PID}
-  if [[ ${pid} != none ]] && ! is_listening "${pid}"; then
+  local pid=${STOPPING_API_SERVER_PID} seconds=0
+  # With --shutdown-delay-duration, it serves for a while after the signal. kubelet may not have sent one yet.
+  if [[ ${HAS_SIGNALED_API_SERVER} == yes ]]; then
+    seconds=${API_SERVER_STOP_SECONDS}
+  fi
+  if [[ ${pid} != none ]] && retry "${seconds}" 0.1 has_stopped_listening "${pid}"; then
     end_closed_api_server "${pid}"
   fi
 }
 
-# Returns 0 unless it is certain that a process has no listening TCP socket.
+# Returns 0 if it is certain that a process does not listen on the API server's port. Its successor may.
 # Arguments:
 #   The ID of the process.
-is_listening() {
+has_stopped_listening() {
   local pid=$1
   read_sockets
-  ((${#SOCKETS[@]} == 0)) || [[ "${SOCKETS[*]} " == *" $(print_api_server_port) ${pid} "* ]]
+  ((${#SOCKETS[@]} > 0)) && [[ "${SOCKETS[*]} " != *" $(print_api_server_port) ${pid} "* ]]
 }

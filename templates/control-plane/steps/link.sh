@@ -89,13 +89,17 @@ link_files() {
 }
 
 # Waits until an API server with the link and the installed CA is ready. Exits with EXIT_UNHEALTHY if none is in time.
+# Globals:
+#   Sets HAS_SIGNALED_API_SERVER.
 link_running_api_server() {
   local stopped_pid=''
   # kubelet itself restarts an API server whose manifest has changed.
   if has_outdated_ca && ! has_unlinked_process; then
+    require_running_kubelet kube-apiserver
     prepare_api_server_restart
     journal_link
     stopped_pid=$(get_api_server_pid)
+    HAS_SIGNALED_API_SERVER=yes
     signal_host_processes TERM kube-apiserver
     HEALTH_REASON='waiting for the API server to stop'
     if wait_for_api_server_to_close "${stopped_pid:-none}"; then

@@ -25,6 +25,24 @@ require_spare_api_server() {
     "To make the Kubernetes API unavailable instead, run the same command with --accept-downtime."
 }
 
+# Exits with EXIT_PREFLIGHT unless kubelet is running. Call it before anything that stops a running component.
+# Arguments:
+#   The component.
+require_running_kubelet() {
+  local component=$1
+  HEALTH_REASON='waiting for kubelet to start'
+  if ! retry "${KUBELET_RESTART_SECONDS}" 1 is_kubelet_staying_up; then
+    die "${EXIT_PREFLIGHT}" "kubelet is not running, so nothing would restart ${component}" \
+      "If it has failed, find the cause: ${SUDO}journalctl -u kubelet -n 50" \
+      "Start it, and then run this command again: ${SUDO}systemctl start kubelet"
+  fi
+}
+
+# Returns 0 if kubelet is running now and a second later. One that keeps failing also runs for a moment.
+is_kubelet_staying_up() {
+  is_kubelet_running && sleep 1 && is_kubelet_running
+}
+
 # Replaces the manifest of a component, and waits until its new Pod works. Exits with EXIT_FAILED if it does not.
 # Arguments:
 #   The component; the file with the new manifest.
@@ -33,10 +51,8 @@ require_spare_api_server() {
 replace_manifest() {
   local component=$1 source=$2 manifest=${STATIC_POD_DIR}/$1.yaml pid checksum copies cause
   pid=$(print_component_pid "${component}")
-  HEALTH_REASON='waiting for kubelet to start'
-  if [[ -n ${pid} ]] && ! retry "${KUBELET_RESTART_SECONDS}" 1 is_kubelet_running; then
-    die "${EXIT_PREFLIGHT}" "kubelet is not running, so nothing would restart ${component} with a new manifest" \
-      "Start it, and then run this command again: ${SUDO}systemctl start kubelet"
+  if [[ -n ${pid} ]]; then
+    require_running_kubelet "${component}"
   fi
   if [[ ${component} == kube-apiserver ]] && is_admin_locked_out; then
     WAS_ADMIN_LOCKED_OUT=yes
