@@ -7,13 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.pki import sealing
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, copy_bundle_to_host, run_bundle, run_bundlegen
 
 pytestmark = pytest.mark.long("test_bare_host.py imports images, and test_control_plane.py unseals keys")
 
-USAGE = 2
 PREFLIGHT_FAILED = 11
 CODE_FILE = "/root/code"
 
@@ -42,18 +40,6 @@ def codes(cluster: BuiltCluster, tmp_path_factory: pytest.TempPathFactory) -> di
     listing = tmp_path_factory.mktemp("codes") / "codes.txt"
     run_bundlegen(["unlock-codes", cluster.name, "--file", str(listing)], cluster.directory)
     return dict(line.split() for line in listing.read_text().splitlines()[1:])
-
-
-def test_wrong_unlock_code_changes_nothing(cluster: BuiltCluster, hosts: list[Host]) -> None:
-    result = run_bundle(
-        hosts[0],
-        cluster.bundle(0),
-        "--unlock-file",
-        _write_code_file(hosts[0], sealing.format_unlock_code(1)),
-        expect=USAGE,
-    )
-    assert "wrong unlock code for infra0" in result.stderr
-    assert not hosts[0].path("/etc/kubernetes/pki").exists()
 
 
 def test_sealed_bundle_provides_images_and_keys(

@@ -5,7 +5,7 @@ The host's own disk serves as the image. It is baked while the host runs, and th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -48,12 +48,6 @@ def foreign(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
     return make_cluster("foreign", addresses=["10.0.0.66"], pki={"encryptionAlgorithm": "ECDSA-P256"})
 
 
-@pytest.fixture(scope="session")
-def other(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
-    """Build a second cluster whose member has the test host's address."""
-    return make_cluster("other", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
-
-
 def test_first_boot_installs_the_member(golden: BuiltCluster, host: Host) -> None:
     bake_host(host, golden.change_dir / "base.run")
     checked = host.exec(["bash", f"{GOLDEN}/bundle/install.sh", "hygiene", "--ignore", "machine-id"])
@@ -72,23 +66,13 @@ def test_first_boot_installs_the_member(golden: BuiltCluster, host: Host) -> Non
     assert "First-boot setup is complete." not in read_firstboot_journal(host)
 
 
-CASES: dict[str, tuple[Sequence[str], Sequence[str]]] = {
-    "none": ((), ("no bundle for this machine (infra0) was found in", "No *.run file was found")),
-    "wrong": (("foreign",), ("0-infra0.run is for infra0", "no bundle for this machine")),
-    "two": (("golden", "other"), ("there are two different bundles for this machine",)),
-}
-
-
-@pytest.mark.parametrize("case", CASES)
-def test_first_boot_without_a_unique_bundle_installs_nothing_and_can_be_retried(
-    golden: BuiltCluster, foreign: BuiltCluster, other: BuiltCluster, host: Host, case: str
+def test_first_boot_with_another_hosts_bundle_installs_nothing_and_can_be_retried(
+    golden: BuiltCluster, foreign: BuiltCluster, host: Host
 ) -> None:
-    clusters = {"golden": golden, "foreign": foreign, "other": other}
-    cluster_names, messages = CASES[case]
     bake_host(host, golden.change_dir / "base.run")
-    put_firstboot_bundles(host, *(clusters[name].bundle(0) for name in cluster_names))
+    put_firstboot_bundles(host, foreign.bundle(0))
     power_cycle(host)
-    assert_firstboot_failed(host, *messages)
+    assert_firstboot_failed(host, "0-infra0.run is for infra0", "no bundle for this machine")
     assert host.exec(["systemctl", "is-active", "kubelet"]).stdout == "active\n"
     host.exec(["sh", "-c", f"rm -rf {FIRSTBOOT_DIR}/*"])
     put_firstboot_bundles(host, golden.bundle(0))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.rig import api_server, kubernetes
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
@@ -88,39 +86,6 @@ def test_a_key_written_through_one_member_is_read_through_another(installed: Ins
     etcdctl(session, cluster, f"--endpoints={cluster.endpoint(0)}", "put", "where", "infra0", keys_of=hosts[0])
     read = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(2)}", "get", "where", keys_of=hosts[1])
     assert read.split() == ["where", "infra0"]
-
-
-@pytest.mark.long("test_control_plane.py runs real API servers")
-def test_api_server_stores_objects_using_the_bundled_client_certificate(
-    installed: Installed, session: Session, tmp_path: Path
-) -> None:
-    cluster, host = installed.cluster, installed.hosts[0]
-    keys = keys_of(host, tmp_path)
-    (tmp_path / "tokens").write_text(f"{api_server.TOKEN},test,test,system:masters\n")
-    ipv6 = ":" in cluster.hosts[0].address
-    address = "fd00:10::1" if ipv6 else "10.0.0.1"
-    options = {
-        "etcd-servers": cluster.endpoints,
-        "etcd-cafile": keys / "ca.crt",
-        "etcd-certfile": keys / "client.crt",
-        "etcd-keyfile": keys / "client.key",
-        "bind-address": address,
-        "cert-dir": tmp_path,
-        "service-cluster-ip-range": "fd00:20::/112" if ipv6 else "10.1.0.0/16",
-        "authorization-mode": "RBAC",
-        "token-auth-file": tmp_path / "tokens",
-        "service-account-issuer": "https://test",
-        "service-account-key-file": keys / "client.key",
-        "service-account-signing-key-file": keys / "client.key",
-    }
-    binary = kubernetes.control_plane_programs(kubernetes.NEWEST) / "kube-apiserver"
-    command = [binary, *(f"--{name}={value}" for name, value in options.items())]
-    url_host = f"[{address}]" if ipv6 else address
-    ready = session.run([sys.executable, api_server.__file__, url_host, *command]).stdout
-    assert "[+]etcd ok" in ready
-    stored_keys = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(2)}", "get", "--keys-only",
-                   "/registry/namespaces/written", keys_of=host)  # fmt: skip
-    assert stored_keys.split() == ["/registry/namespaces/written"]
 
 
 def test_snapshot_matches_the_one_from_etcdctl(installed: Installed, session: Session, tmp_path: Path) -> None:

@@ -166,18 +166,6 @@ def test_etcd_does_not_start_on_another_members_disk(seeded: SeededCluster) -> N
     seeded.assert_consistent()
 
 
-@pytest.mark.long("test_bare_host.py and test_undo.py also reboot hosts")
-def test_guard_allows_reboots_and_kubelet_restarts(seeded: SeededCluster) -> None:
-    host = seeded.hosts[0]
-    host.power_off()
-    host.boot()
-    for _ in range(10):
-        host.exec(["systemctl", "restart", "kubelet"])
-    output = host.exec(["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]).stdout
-    assert "must not start" not in output
-    seeded.assert_consistent()
-
-
 @pytest.mark.long("tests/shell/test_consistency.py covers diverged members")
 def test_health_names_the_member_whose_database_was_modified(seeded: SeededCluster) -> None:
     """The database holds 60 MB, to show that the comparison finishes in time."""

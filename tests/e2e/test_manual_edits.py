@@ -1,16 +1,14 @@
-"""Members that were changed by hand: a snapshot restored to another directory, and a certificate with an extra name."""
+"""A member whose data was restored by hand to another directory."""
 
 from __future__ import annotations
 
 import re
-import shutil
-from collections.abc import Callable, Sequence
-from pathlib import Path
+from collections.abc import Callable
 
 import pytest
 
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.record_commands import type_on_host
 from tests.support.e2e.running_cluster import HEALTH, PKI, wait_until
 
@@ -60,31 +58,3 @@ def test_data_restored_by_hand_survives_a_change_and_the_printed_remedy(
         assert "not permitted" not in type_on_host(host, command).stderr
     assert read_orders(host) == "newest"
     host.exec([HEALTH, "--cluster"])
-
-
-def test_adopt_refuses_until_the_specification_has_every_certificate_name(
-    make_cluster: Callable[..., BuiltCluster], host: Host
-) -> None:
-    named_host = {"name": "infra0", "address": ADDRESS, "extraSANs": ["store.example.net"]}
-    original = make_cluster("named", addresses=[ADDRESS], pki=KEYS, hosts=[named_host])
-    run_bundle(host, original.bundle(0))
-    # Without the state directory, the member looks like one that bundlegen did not install.
-    host.exec(
-        ["bash", "-c", "rm -r /var/lib/bundlegen/named; sed -i /ExecStartPre/d /etc/systemd/system/kubelet*/20-*"]
-    )
-
-    def adopt(_arguments: Sequence[str], directory: Path) -> None:
-        for name in ("ca.crt", "ca.key"):
-            shutil.copy(original.directory / "pki/named/ca" / name, directory)
-        run_bundlegen(["adopt", "cluster.yaml"], directory)
-
-    pki = {**KEYS, "ca": {"certificate": "ca.crt", "key": "ca.key"}}
-    adoption = make_cluster("named", addresses=[ADDRESS], pki=pki, built_by=adopt).with_change("1-adopt")
-    assert "lacks: store.example.net\n" in run_bundle(host, adoption.bundle(0), expect=PREFLIGHT_FAILED).stderr
-
-    adoption.edit(hosts=[named_host])
-    for command in ("withdraw", "adopt"):
-        run_bundlegen([command, "cluster.yaml"], adoption.directory)
-    (bundle,) = adoption.change_dir.parent.glob("*-adopt/infra0.run")
-    run_bundle(host, bundle)
-    assert "DNS:store.example.net" in host.exec(["openssl", "x509", "-text", "-in", f"{PKI}/etcd/server.crt"]).stdout

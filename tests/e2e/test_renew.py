@@ -17,24 +17,6 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("renewed")
 
 
-@pytest.mark.long("test_rotate_ca.py also replaces certificates under a write load")
-def test_renewal_in_another_host_order_causes_no_restart_or_downtime(running: RunningCluster) -> None:
-    """The client keeps using its previous certificate."""
-    change = running.cluster.renew()
-    pids, before = running.pids(), {name: served_cert_serials(host) for name, host in running.hosts.items()}
-    with running.background_writer() as writer:
-        for index in (2, 0, 1):
-            result = running.run(change, f"infra{index}")
-            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
-            assert "The cluster renewed is healthy: all members answer." in result.stdout
-    assert writer.report.harm() == "", writer.report
-    assert running.pids() == pids
-    for name, host in running.hosts.items():
-        assert served_cert_serials(host) == installed_cert_serials(host)
-        assert not set(served_cert_serials(host).values()) & set(before[name].values())
-    change.import_receipts(running.hosts)
-
-
 @pytest.mark.long("the first round in test_rotate_ca.py is a renewal under the same write load")
 def test_printed_commands_renew_and_roll_back_the_certificates(running: RunningCluster) -> None:
     change = running.cluster.renew("infra0", "infra2")

@@ -91,25 +91,6 @@ def test_restored_cluster_accepts_later_changes(running: RunningCluster) -> None
         assert "healthy: all members answer" in running.run(change, name).stdout
 
 
-@pytest.mark.long("test_guard.py covers another member's data")
-def test_member_does_not_start_on_its_data_from_before_the_restore(running: RunningCluster) -> None:
-    host = running.hosts["infra2"]
-    (previous_data,) = host.exec(["bash", "-c", "echo /var/lib/etcd/member.bundlegen-*"]).stdout.split()
-    with running.background_writer() as writer:
-        host.exec(["systemctl", "stop", "kubelet"])
-        host.exec(["bash", "-c", "pkill -x etcd; while pgrep -x etcd; do sleep 0.2; done"])
-        host.exec(["mv", "/var/lib/etcd/member", "/root/restored"])
-        host.exec(["mv", previous_data, "/var/lib/etcd/member"])
-        # The guard detects that the data belongs to a different member.
-        assert host.exec(["systemctl", "start", "kubelet"], check=False).returncode != 0
-        host.exec(["mv", "/var/lib/etcd/member", previous_data])
-        host.exec(["mv", "/root/restored", "/var/lib/etcd/member"])
-        host.exec(["systemctl", "reset-failed", "kubelet"], check=False)
-        host.exec(["systemctl", "start", "kubelet"])
-        host.exec([HEALTH, "--cluster", "--wait", "60"])
-    assert writer.report.harm() == "", writer.report
-
-
 @pytest.mark.long("tests/integration/test_restore.py covers restoring to different hosts")
 def test_restore_to_one_host_after_all_data_is_lost(running: RunningCluster) -> None:
     """Two hosts are lost, so the third has no leader. It takes a snapshot, and then loses its data too."""

@@ -45,7 +45,7 @@ def run_bundle(host, payload, *args, expect=0):
     return read_member_names(host)
 
 
-@pytest.mark.long("tests/e2e/test_add.py and test_remove.py cover membership changes")
+@pytest.mark.long("a regression would only fail an add, which can be repeated")
 @pytest.mark.parametrize(
     ("verb", "responses"),
     [
@@ -92,7 +92,7 @@ def test_rollback_of_add_fails_while_it_would_lose_quorum(newcomer):
     assert run_bundle(newcomer, add_payload(), "rollback") == {*PEER_NAMES, "other"}
 
 
-@pytest.mark.long("tests/e2e/test_add.py adds two members")
+@pytest.mark.long("a regression would only cause a needless refusal of a sealed bundle")
 def test_added_member_accepts_sealed_bundle_of_next_add(newcomer):
     """While the keys are sealed, the installer cannot ask the peers which member owns the data."""
     first = add_payload()
