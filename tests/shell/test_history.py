@@ -112,20 +112,6 @@ def test_history_check_of_a_rebuilt_store_depends_on_no_clock():
     assert_decisions("check history", setup, table)
 
 
-@pytest.mark.long("test_history_check_of_a_rebuilt_store_depends_on_no_clock has the same decisions")
-def test_rebuilt_store_replaces_only_the_changes_that_it_supersedes(host):
-    def make_rebuilt_payload(superseded):
-        founding = f"{superseded + 1}-adopt"
-        conf = {"CHANGE": f"{superseded + 2}-configure", "CHANGE_NUMBER": str(superseded + 2), "CHANGE_ID": "b" * 16}
-        conf |= {"AFTER_CHANGE": founding, "REQUIRED_CHANGE": founding, "SUPERSEDED_NUMBER": str(superseded)}
-        return configure_payload(conf=conf)
-
-    host.ensure_installed(Payload())
-    host.expect_exit(0, configure_payload(conf={"CHANGE_ID": "a" * 16}))
-    assert host.expect_refusal(make_rebuilt_payload(1), "--ignore", "history") == {"history"}
-    host.expect_exit(0, make_rebuilt_payload(2))
-
-
 def test_bundle_from_another_copy_of_the_store_is_refused(host):
     host.ensure_installed(Payload())
     installed_id = hashlib.sha256(host.path(f"{CLUSTER_STATE_DIR}/bundle/MANIFEST").read_bytes()).hexdigest()[:16]

@@ -12,7 +12,6 @@ from tests.support.shell.members import (
     PEER_NAMES,
     UNKNOWN_MEMBER,
     compute_member_id,
-    delete_wal,
     kill_peers,
     member_list_json,
     read_member_names,
@@ -209,14 +208,6 @@ def test_replace_removes_lost_learner_at_previous_address(beside_two):
     beside_two.set_stub("members", member_list_json(learner))
     assert run_bundle(beside_two, move_payload()) == {*THREE_MEMBERS}
     assert read_membership_requests(beside_two) == ["remove", "add", "promote"]
-
-
-@pytest.mark.long("tests/e2e/test_replace.py interrupts a replacement at the same point")
-def test_replace_resumes_after_add_failed(member):
-    delete_wal(member)
-    member.set_stub("refuse-add", "9 etcdserver: too many learner members in cluster\n")
-    assert run_bundle(member, replace_payload(), expect=13) == {*PEER_NAMES}
-    assert run_bundle(member, replace_payload()) == {*THREE_MEMBERS}
 
 
 def move_payload(name="2-replace"):

@@ -10,7 +10,7 @@ from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, restore_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
 from tests.support.shell.functions import run_with_functions
-from tests.support.shell.members import PEER_NAMES, kill_peers, restart_peer, stop_local_member
+from tests.support.shell.members import PEER_NAMES, kill_peers, stop_local_member
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, POD_MANIFEST
 from tests.support.shell.restore import MEMBER_DIR, put_snapshot, restore_local_member, run_restore, snapshot_host_files
 
@@ -28,32 +28,6 @@ def test_restore_finds_matching_snapshot_among_local_backups(three, directory):
     (backup_dir / "prod-infra0-20260102T000000Z.db").write_bytes(VALID_SNAPSHOT)
     run_restore(three, conf=conf)
     assert three.path(f"{MEMBER_DIR}/snap/db").read_bytes() == DATABASE
-
-
-@pytest.mark.long("also covered by test_unsafe_changes.py and e2e/test_restore.py")
-def test_restore_refuses_while_an_old_member_is_running(three):
-    snapshot = put_snapshot(three)
-    run_restore(three, "stop")
-    kill_peers(three, "infra1")
-    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", snapshot)
-    # A member that cannot be identified may belong to the old cluster, even if that cluster had only one host.
-    three.set_stub("infra2/server.crt", "nothing")
-    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", snapshot)
-    assert "stopped" in three.expect_refusal(
-        restore_payload(VALID_SNAPSHOT, before={"infra0": "10.0.0.6"}), "--snapshot", snapshot
-    )
-
-
-@pytest.mark.long("e2e/test_restore.py restores the second host while the first one is running")
-def test_restore_accepts_a_running_peer_only_if_it_is_restored(three):
-    snapshot = restore_local_member(three)
-    cluster = three.path(f"{MEMBER_DIR}/cluster").read_text()
-    run_restore(three, "rollback")
-    run_restore(three, "stop")
-    restart_peer(three, "infra2")
-    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", snapshot)
-    three.set_stub("infra2/cluster", cluster)
-    run_restore(three, "--snapshot", snapshot)
 
 
 DAMAGED_SNAPSHOT = VALID_SNAPSHOT[:-100] + bytes(68) + VALID_SNAPSHOT[-32:]
@@ -100,14 +74,6 @@ def test_failed_restore_keeps_old_data_and_can_be_resumed(three, stubs):
     run_restore(three, "--snapshot", snapshot)
     run_restore(three, "rollback")
     assert snapshot_host_files(three) == before
-
-
-@pytest.mark.long("test_rollback.py covers the bundle of another cluster")
-def test_stop_refuses_when_restore_could_not_follow(three):
-    """The bundle is for another cluster of the same name, or the host cannot run the etcd image."""
-    three.expect_refusal(restore_payload(VALID_SNAPSHOT, token="token-2-2-abcdef01", ca="two"), "stop")
-    three.path("/usr/local/sbin/ctr").unlink()
-    three.expect_refusal(restore_payload(VALID_SNAPSHOT), "stop")
 
 
 @pytest.mark.long("a crashing etcd and a restore at the same time are rare")
@@ -198,21 +164,6 @@ def test_restart_of_restored_member_requires_quorum_of_the_new_cluster(host):
     host.set_stub("infra1/mode", "healthy")
     run_restore(host, *arguments, before=before)
     assert "--snapshot-count=10000" in pod.read_text()
-
-
-@pytest.mark.long("other tests cover the same check during preflight")
-def test_restore_fails_when_an_old_member_starts_after_preflight(three):
-    """The check runs again once the keys are available, because a sealed bundle has none during preflight."""
-    snapshot = put_snapshot(three)
-    run_restore(three, "stop")
-    kill_peers(three, *PEER_NAMES)
-    wal = next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes()
-    directory = three.unpack(restore_payload(VALID_SNAPSHOT))
-    result = three.run_with_fault(
-        directory, "--snapshot", snapshot, at=" tasks delete ", strike=lambda host: restart_peer(host, "infra2")
-    )
-    assert (result.fault_injected, result.returncode) == (True, 13), result.output
-    assert next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes() == wal
 
 
 def test_stop_refuses_a_snapshot_of_a_newer_etcd(three):

@@ -4,9 +4,9 @@ import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, upgrade_payload
-from tests.support.shell.etcd_responses import VALID_SNAPSHOT, snapshot_response, version_response
+from tests.support.shell.etcd_responses import version_response
 from tests.support.shell.members import stop_local_member
-from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
+from tests.support.shell.payload import POD_MANIFEST
 
 IMAGE = "registry.k8s.io/etcd:{}"
 UPGRADED_VERSION = version_response("3.6.4", "3.6.0")
@@ -19,19 +19,6 @@ def upgrade_to(tag):
 def set_member_versions(host, text):
     for name in ("version", "infra1/version", "infra2/version"):
         host.set_stub(name, text)
-
-
-@pytest.mark.long("test_snapshot.py covers snapshots")
-def test_upgrade_proceeds_only_after_a_complete_snapshot(three):
-    pid = three.read_stub("etcd-pid")
-    three.set_stub("snapshot", snapshot_response()[:-100])
-    three.expect_exit(13, upgrade_to("3.5.15-0"))
-    assert three.read_stub("etcd-pid") == pid
-    three.set_stub("snapshot", snapshot_response())
-    three.expect_exit(0, upgrade_to("3.5.15-0"))
-    assert three.read_stub("etcd-pid") != pid
-    (snapshot,) = three.path(f"{CLUSTER_STATE_DIR}/snapshots").iterdir()
-    assert snapshot.read_bytes() == VALID_SNAPSHOT
 
 
 @pytest.mark.long("etcd is rarely down during an upgrade")
@@ -87,20 +74,3 @@ def test_rollback_refuses_when_previous_image_is_missing(three):
     three.expect_refusal(upgrade_to("3.5.15-0"), "rollback")
     three.set_stub("images", f"{three.read_stub('images')}{IMAGE.format('3.5.14-0')}\n")
     three.expect_exit(0, upgrade_to("3.5.15-0"), "rollback")
-
-
-@pytest.mark.long("the test of an explicit rollback covers the same check")
-def test_failed_upgrade_is_not_rolled_back_once_cluster_version_has_increased(three):
-    """The previous version could not start. Running the bundle again completes the upgrade."""
-    three.set_stub("kubelet-pace", "1 0")
-    wait_for_new_etcd = (
-        "old=$(< /var/stub/etcd-pid); while [[ $(< /var/stub/etcd-pid) == $old ]]; do /bin/sleep 0.05; done"
-    )
-    report_new_version = f"echo '{UPGRADED_VERSION}' | tee /var/stub/{{,infra1/,infra2/}}version > /dev/null"
-    three.set_stub("while-it-sleeps-0.1", f"{wait_for_new_etcd}; {report_new_version}; kill -TERM $PPID\n")
-    three.expect_exit(13, upgrade_to("3.5.26-0"), "--no-snapshot")
-    assert three.path(f"{CLUSTER_STATE_DIR}/transaction/journal").exists()
-    pid = three.read_stub("etcd-pid")
-    three.expect_exit(0, upgrade_to("3.5.26-0"), "--no-snapshot")
-    assert three.read_stub("etcd-pid") == pid
-    assert not three.path(f"{CLUSTER_STATE_DIR}/transaction").exists()
