@@ -13,7 +13,7 @@ from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_hos
 from tests.support.e2e.running_cluster import wait_until
 from tests.support.parametrization import mark_long_except_sample
 
-PREFLIGHT_FAILED, ROLLED_BACK = 11, 13
+ROLLED_BACK = 13
 HEALTH = "/usr/local/sbin/bundlegen-health"
 
 
