@@ -29,7 +29,7 @@ from tests.support.e2e.image_baking import (
 )
 from tests.support.e2e.running_cluster import wait_until
 
-pytestmark = pytest.mark.long("tests/shell/test_bake.py and test_firstboot.py cover golden images with stubs")
+pytestmark = pytest.mark.long("it takes minutes, and shows the first boot under a real systemd")
 
 
 GOLDEN = "/usr/local/lib/bundlegen"

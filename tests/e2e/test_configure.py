@@ -58,7 +58,7 @@ def test_invalid_flag_is_rolled_back_on_the_first_host(running: RunningCluster) 
     assert writer.report.harm() == "", writer.report
 
 
-@pytest.mark.long("test_rotate_ca.py restarts each member under the same write load")
+@pytest.mark.long("it restarts three members, and shows that a real host includes a change that it has skipped")
 def test_leader_first_loses_no_writes_and_includes_the_skipped_change(running: RunningCluster) -> None:
     change = running.build_with_etcd_flags(**{"snapshot-count": "30000"})
     leader = running.leader()

@@ -25,7 +25,7 @@ from tests.support.e2e.image_baking import (
 )
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 
-pytestmark = pytest.mark.long("tests/shell/test_apply.py covers signature checks with stubs")
+pytestmark = pytest.mark.long("it shows signed first boots, and the refusal of an outdated bundle on a member")
 
 
 SIGNER = "ops@example.net"

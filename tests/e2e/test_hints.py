@@ -27,7 +27,7 @@ def follow_hint(host, output, introduction):
 
 
 @pytest.mark.parametrize(
-    "is_signed", [True, pytest.param(False, marks=pytest.mark.long("the signed variant prints the same hints"))]
+    "is_signed", [True, pytest.param(False, marks=pytest.mark.long("it shows the hints for unsigned bundles"))]
 )
 def test_hints_work_as_typed(make_cluster, boot, tmp_path, is_signed):
     fields = {}

@@ -13,7 +13,7 @@ from tests.e2e.rig.tree import Tree, difference
 from tests.support import image_archives
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle
 
-pytestmark = pytest.mark.long("tests/shell/test_images.py covers imports with stubs")
+pytestmark = pytest.mark.long("failed imports are rare; it shows what they leave in a real containerd")
 
 
 PREFLIGHT_FAILED, DAMAGED, ROLLED_BACK = 11, 12, 13

@@ -14,7 +14,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle
 
-pytestmark = pytest.mark.long("tests/shell/test_preflight.py covers the checks with stubs")
+pytestmark = pytest.mark.long("it shows the checks against a real containerd, kubelet and kubeadm")
 
 
 PREFLIGHT_FAILED = 11

@@ -82,7 +82,7 @@ def test_restore_returns_to_the_snapshot_with_new_member_ids(running: RunningClu
     change.import_receipts(running.hosts)
 
 
-@pytest.mark.long("test_renew.py and test_configure.py cover the same changes without a restore")
+@pytest.mark.long("it restarts three members, and shows the quorum check with a real restored cluster")
 def test_restored_cluster_accepts_later_changes(running: RunningCluster) -> None:
     change = running.cluster.renew("infra2")
     assert "etcd presents the new certificates" in running.run(change, "infra2").stdout

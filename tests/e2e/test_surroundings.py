@@ -15,7 +15,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 
-pytestmark = pytest.mark.long("tests/integration/test_bundle_file.py covers the bundle's shell stub")
+pytestmark = pytest.mark.long("such surroundings are rare; it takes them through both the stub and a real install")
 
 
 MEDIUM = "/media/stick"

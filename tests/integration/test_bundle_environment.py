@@ -14,7 +14,7 @@ from bundlegen.verify import reader
 from tests.support.bundle_files import SHELLS, make_probe_bundle, read_probe_output, run_bundle_file
 from tests.support.prerequisites import require_command
 
-pytestmark = pytest.mark.long("test_bundle_file.py covers the same stub")
+pytestmark = pytest.mark.long("it shows the stub's defenses, and a checksum pins the stub between releases")
 
 # Every command and builtin that the stub uses, including those in the lines that reset the environment.
 STUB_COMMANDS = (

@@ -18,7 +18,7 @@ from bundlegen.packer import BUILDERS
 from tests.support import builds, image_archives, prerequisites
 from tests.support.packer_templates import generate_packer_templates, require_current_packer, run_check_script
 
-pytestmark = pytest.mark.long("tests/unit/test_packer.py checks the templates without Packer")
+pytestmark = pytest.mark.long("only Packer can tell whether it accepts the templates, which rarely change")
 
 # Checking at import time skips the whole module with a single message.
 prerequisites.no_network_prefix()

@@ -21,7 +21,7 @@ HINT_BY_UNIT_STATE = {
 }
 
 
-@pytest.mark.long("test_install_rolls_back_when_enable_has_no_effect covers a masked kubelet")
+@pytest.mark.long("it shows the refusal for each state of the unit; the install would otherwise roll back")
 @pytest.mark.parametrize("state", mark_long_except_sample(HINT_BY_UNIT_STATE, 1))
 def test_preflight_fails_when_kubelet_cannot_start_at_boot(host, state):
     host.set_stub("enabled", f"{state}\n")

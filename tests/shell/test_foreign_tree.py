@@ -134,7 +134,7 @@ SYMLINKS = {
 }  # fmt: skip
 
 
-@pytest.mark.long("test_journal_path_through_symlink_is_refused covers a similar escape")
+@pytest.mark.long("it needs a hostile tree under --root, and shows that no path of the install leads out of it")
 @pytest.mark.parametrize("case", mark_long_except_sample(SYMLINKS, 8))
 def test_symlink_out_of_tree_is_neither_read_nor_written(host, case):
     link, target = SYMLINKS[case]

@@ -36,7 +36,7 @@ def read_member_record(host):
     return dict(re.findall(r"^([A-Z_]+)='([^']*)'$", host.path(MEMBER_RECORD).read_text(), re.MULTILINE))
 
 
-@pytest.mark.long("the other guard tests fail without the member record")
+@pytest.mark.long("it shows every field of the record, including those that the guard does not read")
 def test_install_writes_member_record(member):
     assert read_member_record(member) | {"TIME": ""} == {
         "CLUSTER_ID": compute_cluster_id("10.0.0.6"),

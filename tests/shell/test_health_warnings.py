@@ -57,7 +57,7 @@ def test_host_drift_is_reported_as_warnings(member):
     assert (report.exit_code, report.metrics["checks_warned"]) == (0, len(expected))
 
 
-@pytest.mark.long("test_host_drift_is_reported_as_warnings covers the same table")
+@pytest.mark.long("it shows which kinds of drift are harmless; a regression would only change a warning")
 @pytest.mark.parametrize(
     ("path", "text", "expected"),
     [

@@ -44,7 +44,7 @@ def run_bundle(host, payload, *args, expect=0):
     return read_member_names(host)
 
 
-@pytest.mark.long("a regression would only fail an add, which can be repeated")
+@pytest.mark.long("it shows which of etcd's errors are retried; a regression would only fail an add")
 @pytest.mark.parametrize(
     ("verb", "responses"),
     [
@@ -166,7 +166,7 @@ def test_plan_names_member_to_remove(member):
     assert "Nothing would change" in member.install(remove_payload("infra2"), "plan").stdout
 
 
-@pytest.mark.long("tests/e2e/test_remove.py covers removing an unreachable host")
+@pytest.mark.long("a rare sequence: a removal is run again while a new member at the same address is down")
 def test_repeated_remove_keeps_new_member_at_same_address(member):
     """The new member is briefly offline when the old bundle runs again."""
     kill_peers(member, "infra2")

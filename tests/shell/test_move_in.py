@@ -56,7 +56,7 @@ def test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back(host):
     assert not host.path(DATA_MARKER).exists()
 
 
-@pytest.mark.long("test_data_tables.py covers the decision every day")
+@pytest.mark.long("it shows that a real change to the file is noticed; test_data_tables.py stubs that")
 def test_snapshot_that_changes_during_the_restore_is_refused(host):
     before, snapshot = host.tree(), put_snapshot(host)
     result = host.run_with_fault(

@@ -17,7 +17,7 @@ def run_preflight(host, payload):
     ]
 
 
-@pytest.mark.long("preflight_cases.py covers the hostname check")
+@pytest.mark.long("it shows which forms of a hostname match; a regression would mostly change a warning")
 @pytest.mark.parametrize(
     ("hostname", "bundle_host", "verdict"),
     [

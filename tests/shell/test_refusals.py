@@ -7,7 +7,7 @@ import pytest
 from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 
 
-@pytest.mark.long("test_bake.py covers the same comparison through `identify`")
+@pytest.mark.long("few specifications pin a machine ID, and the address must match too")
 def test_pinned_machine_id_must_match_the_host(host):
     host.expect_exit(10, Payload(conf={"MACHINE_ID": "f" * 32}))
     host.expect_exit(0, Payload(conf={"MACHINE_ID": "0123456789abcdef0123456789abcdef"}))

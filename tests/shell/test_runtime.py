@@ -45,7 +45,7 @@ def start_runtime(host, *arguments, name="containerd"):
     host.wait_until(lambda: host.path("/run/containerd/containerd.sock").exists())
 
 
-@pytest.mark.long("another test covers the usual containerd configuration")
+@pytest.mark.long("few hosts have a default runtime other than runc")
 @pytest.mark.parametrize(
     ("text", "verdict"),
     [

@@ -84,7 +84,7 @@ def test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request(host, si
     assert site.list_api_server_starts() == [site.old_url, NEW_URL, site.old_url]
 
 
-@pytest.mark.long("test_decisions.py covers the comparison of the cluster IDs every day")
+@pytest.mark.long("it starts a member of another cluster; test_data_comparison.py has only the decision")
 def test_switch_refuses_members_with_different_cluster_ids(host, site):
     payload = make_move_in_payload(MEMBERS=f"etcd0={MEMBER_ADDRESS} etcd1={PEER_ADDRESS}")
     stop_and_restore(site, payload)
