@@ -12,7 +12,6 @@ from tests.support.shell.members import (
     PEER_NAMES,
     UNKNOWN_MEMBER,
     compute_member_id,
-    delete_wal,
     kill_peers,
     member_list_json,
     read_member_names,
@@ -45,7 +44,7 @@ def run_bundle(host, payload, *args, expect=0):
     return read_member_names(host)
 
 
-@pytest.mark.long("tests/e2e/test_add.py and test_remove.py cover membership changes")
+@pytest.mark.long("it shows which of etcd's errors are retried; a regression would only fail an add")
 @pytest.mark.parametrize(
     ("verb", "responses"),
     [
@@ -92,7 +91,7 @@ def test_rollback_of_add_fails_while_it_would_lose_quorum(newcomer):
     assert run_bundle(newcomer, add_payload(), "rollback") == {*PEER_NAMES, "other"}
 
 
-@pytest.mark.long("tests/e2e/test_add.py adds two members")
+@pytest.mark.long("a regression would only cause a needless refusal of a sealed bundle")
 def test_added_member_accepts_sealed_bundle_of_next_add(newcomer):
     """While the keys are sealed, the installer cannot ask the peers which member owns the data."""
     first = add_payload()
@@ -167,7 +166,7 @@ def test_plan_names_member_to_remove(member):
     assert "Nothing would change" in member.install(remove_payload("infra2"), "plan").stdout
 
 
-@pytest.mark.long("tests/e2e/test_remove.py covers removing an unreachable host")
+@pytest.mark.long("a rare sequence: a removal is run again while a new member at the same address is down")
 def test_repeated_remove_keeps_new_member_at_same_address(member):
     """The new member is briefly offline when the old bundle runs again."""
     kill_peers(member, "infra2")
@@ -209,14 +208,6 @@ def test_replace_removes_lost_learner_at_previous_address(beside_two):
     beside_two.set_stub("members", member_list_json(learner))
     assert run_bundle(beside_two, move_payload()) == {*THREE_MEMBERS}
     assert read_membership_requests(beside_two) == ["remove", "add", "promote"]
-
-
-@pytest.mark.long("tests/e2e/test_replace.py interrupts a replacement at the same point")
-def test_replace_resumes_after_add_failed(member):
-    delete_wal(member)
-    member.set_stub("refuse-add", "9 etcdserver: too many learner members in cluster\n")
-    assert run_bundle(member, replace_payload(), expect=13) == {*PEER_NAMES}
-    assert run_bundle(member, replace_payload()) == {*THREE_MEMBERS}
 
 
 def move_payload(name="2-replace"):
