@@ -22,8 +22,8 @@ def change(tmp_path_factory):
 @pytest.mark.parametrize("line_end", [b"\r\n", b"\r", b"\n"])
 def test_verify_names_the_conversion(change, tmp_path, line_end):
     original = (change / "infra0.run").read_bytes()
-    # The compressed data differs in each build, and may happen to have no CRLF.
-    converted = re.sub(b"\r?\n", line_end, original[:-2] + b"\r\n")
+    # The compressed data differs in each build, and may happen to have no CRLF, or one that follows a CR.
+    converted = re.sub(b"\r*\n", line_end, original[:-2] + b"\r\n")
     shutil.copytree(change, tmp_path / "create")
     for path in ("infra0.run", "create/infra0.run"):
         (tmp_path / path).write_bytes(converted)
