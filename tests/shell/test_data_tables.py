@@ -164,6 +164,8 @@ def test_restore_needs_the_snapshot_that_the_bundle_names():
         "given is_moving_in": "ok",
         "CONF[QUOTA_BYTES]=99": "ok",
         **{f"{row}; VERB={verb}": "refused" for row in unusable for verb in ("preflight", "stop", "install")},
+        # An install reads the revision only once, after the checks and before it changes anything.
+        "without print_database_revision; VERB=install": "ok",
         # During the downtime, a file is read only to choose among several.
         "spy print_snapshot_checksum is_snapshot_intact; VERB=install": "ok",
         "spy print_snapshot_checksum is_snapshot_intact; VERB=stop": "ok",

@@ -11,11 +11,12 @@ from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_results import preflight_verdict
 
 
-def test_database_is_read_without_an_od_that_can_seek(tmp_path):
+def test_database_is_read_without_seeking_in_the_od_of_uutils(tmp_path):
     (tmp_path / "db").write_bytes(make_snapshot("3.5.0"))
-    script = 'od() { [[ $* != *-j* ]] && command od "$@"; }; print_database_version "$1"'
+    script = 'is_uutils_command() { :; }; od() { [[ $* != *-j* ]] && command od "$@"; }; print_database_version "$1"'
     assert run_with_functions(build_install_script(), script, tmp_path / "db") == ["3.5.0"]
-    assert re.findall(r"\bod -An.* -j (\S+)", build_install_script().decode()) == ['"${MAX_WAL_HEADER_BYTES}"']
+    offsets = re.findall(r"\bod -An.* -j (\S+)", build_install_script().decode())
+    assert sorted(offsets) == ['"${MAX_WAL_HEADER_BYTES}"', '"${offset}"']
 
 
 def test_missing_find_causes_a_warning(host):

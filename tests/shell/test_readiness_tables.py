@@ -88,6 +88,7 @@ def test_systemd_is_reloaded_once_and_before_the_pod_only_if_the_pod_depends_on_
         "": after,
         "JOURNALED_ITEMS[/etc/systemd/system/cri-containerd-.scope.d/10-bundlegen.conf]=absent": before,
         "given has_unloaded_unit_files": before,
+        "returns is_kubelet_using_bundle_config 1 0": before,
         "given has_unloaded_unit_files; HAS_RELOADED_UNITS=yes": "pod start_bundlegen_units",
     }
     assert_decisions("reload_units; show pod; activate_bundlegen_units", setup, table)

@@ -12,9 +12,10 @@ HAS_RELOADED_UNITS=no      # Whether systemd has loaded the units that this run 
 reload_units() {
   is_live_system || return 0
   journal_append units
-  if [[ ${HAS_RELOADED_UNITS} == no ]] && has_unloaded_pod_units; then
-    reload_units_once
+  if [[ ${HAS_RELOADED_UNITS} == no ]] && ! has_unloaded_pod_units && is_kubelet_using_bundle_config; then
+    return 0
   fi
+  reload_units_once
   if ! is_kubelet_using_bundle_config; then
     fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
       "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart." \

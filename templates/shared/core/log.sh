@@ -111,7 +111,7 @@ has_command() {
 # Arguments: command name.
 is_uutils_command() {
   local name=$1
-  hash "${name}" uname 2> /dev/null && [[ ${BASH_CMDS[${name}]} -ef ${BASH_CMDS[uname]} ]]
+  hash "${name}" uname 2> /dev/null && [[ ${BASH_CMDS[${name}]-} -ef ${BASH_CMDS[uname]-} ]]
 }
 
 # Runs a command and stores the first line of its output. A failure of the command is ignored.
