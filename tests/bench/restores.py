@@ -23,7 +23,8 @@ from tests.support.builds import write_spec
 from tests.support.e2e.clusters import run_bundlegen
 
 SIZES_MIB = (200, 2048)
-RUNS = 5  # etcd waits a random time of up to a second before it elects a leader.
+# etcd waits a random time of up to a second before it elects a leader, which matters most for a small database.
+SMALL_RUNS, LARGE_RUNS, LARGE_MIB = 7, 3, 1024
 QUOTA = 4 << 30
 PEER_URL = f"https://{real_host.ADDRESS}:2380"
 MAKE_SNAPSHOT = f"""cd /root
@@ -80,7 +81,8 @@ def main(work: Path, *sizes_mib: int) -> None:
         host = real_host.boot_prepared_host(session, programs)
         for size_mib in sizes_mib or SIZES_MIB:
             snapshot = make_snapshot(host, size_mib, directory)
-            print_results(size_mib, [compare(host, change / "infra0.run", snapshot) for _ in range(RUNS)])
+            runs = range(SMALL_RUNS if size_mib < LARGE_MIB else LARGE_RUNS)
+            print_results(size_mib, [compare(host, change / "infra0.run", snapshot) for _ in runs])
 
 
 def make_snapshot(host: Host, size_mib: int, directory: Path) -> Path:
