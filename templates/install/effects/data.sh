@@ -24,7 +24,9 @@ create_data_dir() {
     if ! is_journaled "${path}"; then
       journal_append data "${path}"
     fi
-    mkdir -m 0700 -- "${ROOT}${path}"
+    # With an existing manifest, kubelet may have created it meanwhile, with another mode.
+    mkdir -p -- "${ROOT}${path}"
+    chmod 0700 -- "${ROOT}${path}"
     restore_selinux_labels "${path}"
   elif ! is_journaled "${path}" && ! has_wal; then
     if [[ ! -e ${ROOT}${path}/member ]]; then

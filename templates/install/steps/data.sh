@@ -13,6 +13,10 @@ keep_etcd_off_data() {
     remove_files "${POD_MANIFEST}"
   fi
   stop_etcd "${had_manifest}" || fail "etcd did not stop" "Stop it manually, then run this bundle again."
+  # An etcd that kubelet has started from that manifest says nothing about the next one.
+  if [[ ${had_manifest} == yes ]] && is_live_system; then
+    reset_etcd_exit_count
+  fi
 }
 
 # Writes the origin marker into the data directory, provided that the data belongs to the recorded member.
