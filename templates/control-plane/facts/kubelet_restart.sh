@@ -76,7 +76,7 @@ has_lost_kubelet_argument() {
   sources=$(systemctl show --value -p ExecStart -p Environment kubelet.service 2> /dev/null) || return 0
   mapfile -t files < <(list_kubelet_unit_paths EnvironmentFiles)
   if ((${#files[@]} > 0)); then
-    sources+=$'\n'$(sed '/^[[:blank:]]*#/d' -- "${files[@]}") || return 0
+    sources+=$'\n'$(sed -E '/^[[:blank:]]*#/d' -- "${files[@]}") || return 0
   fi
   for argument in "${arguments[@]:1}"; do
     [[ ${sources} == *"${argument}"* ]] || return 0

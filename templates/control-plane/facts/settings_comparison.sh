@@ -37,9 +37,9 @@ list_flags_removed_by_site() {
 # Arguments:
 #   `in` or `not-in`; the arguments of print_settings_path.
 filter_settings() {
-  local selection=$1
+  local selector=$1
   # With an empty list, grep would exit without reading its input, which fails the pipeline.
-  awk -v selection="${selection}" '
+  awk -v selection="${selector}" '
     FILENAME == ARGV[1] { listed[$0]; next }
     ($0 in listed) == (selection == "in")' "$(print_settings_path "${@:2}")" -
 }

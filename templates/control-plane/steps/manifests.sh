@@ -38,9 +38,9 @@ require_running_kubelet() {
   fi
 }
 
-# Returns 0 if kubelet is running now and a second later. One that keeps failing also runs for a moment.
+# Returns 0 if kubelet is running now and a moment later. One that keeps failing also runs for a moment.
 is_kubelet_staying_up() {
-  is_kubelet_running && sleep 1 && is_kubelet_running
+  is_kubelet_running && sleep 1.5 && is_kubelet_running
 }
 
 # Replaces the manifest of a component, and waits until its new Pod works. Exits with EXIT_FAILED if it does not.

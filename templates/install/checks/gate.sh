@@ -29,9 +29,9 @@ WAS_MEMBER_HEALTHY=no # Whether the gate has found this member healthy in this r
 # Arguments: the accepted downtime; the questions that do not apply.
 # Globals: sets the same variables as assess_quorum, unless the downtime is `outage`.
 judge_stop() {
-  local downtime=$1 waived=" ${*:2} " FAILURE_VERDICT=failed NEXT_START_VERDICT=failed
-  if [[ ${waived} != *' restart '* ]] && is_local_member_healthy; then
-    report_start_obstacles "${waived}"
+  local downtime=$1 waived_list=" ${*:2} " FAILURE_VERDICT=failed NEXT_START_VERDICT=failed
+  if [[ ${waived_list} != *' restart '* ]] && is_local_member_healthy; then
+    report_start_obstacles "${waived_list}"
   fi
   if [[ ${downtime} != outage ]]; then
     CURRENT_CHECK=quorum report_quorum_without_member "${downtime}"
@@ -73,39 +73,39 @@ find_stop_obstacle() {
 # Records what would keep the running etcd from starting again.
 # Arguments: the questions that do not apply, each surrounded by spaces.
 report_start_obstacles() {
-  local waived=$1
+  local waived_list=$1
   # A run puts back its own binaries of the runtime before it stops etcd.
   if has_managed_binaries && ! has_installed_runtime_binaries; then
-    waived+='containers '
+    waived_list+='containers '
   fi
-  ask_unless_waived "${waived}" disk report_disk_space
-  if [[ ${waived} != *' host '* ]]; then
+  ask_unless_waived "${waived_list}" disk report_disk_space
+  if [[ ${waived_list} != *' host '* ]]; then
     # No bundle is being installed, so from here on the checks judge this host's files, as for bundlegen-health.
     local VERB=health FILES_IN_PLACE=yes
-    ask_unless_waived "${waived}" files report_missing_etcd_files
-    ask_unless_waived "${waived}" leftovers report_duplicate_manifests
-    ask_unless_waived "${waived}" drop-ins check_drop_ins
-    ask_unless_waived "${waived}" runtime check_runtime containers
-    ask_unless_waived "${waived}" boot check_next_images containers
+    ask_unless_waived "${waived_list}" files report_missing_etcd_files
+    ask_unless_waived "${waived_list}" leftovers report_duplicate_manifests
+    ask_unless_waived "${waived_list}" drop-ins check_drop_ins
+    ask_unless_waived "${waived_list}" runtime check_runtime containers
+    ask_unless_waived "${waived_list}" boot check_next_images containers
     # What these would report about the next boot does not keep etcd from starting now.
-    NEXT_START_VERDICT=warning ask_unless_waived "${waived}" data-dir report_data_dir data
-    NEXT_START_VERDICT=warning ask_unless_waived "${waived}" kubelet-host check_kubelet_host kubelet
-    ask_unless_waived "${waived}" kubelet-files check_kubelet_files kubelet
+    NEXT_START_VERDICT=warning ask_unless_waived "${waived_list}" data-dir report_data_dir data
+    NEXT_START_VERDICT=warning ask_unless_waived "${waived_list}" kubelet-host check_kubelet_host kubelet
+    ask_unless_waived "${waived_list}" kubelet-files check_kubelet_files kubelet
     # The trial would find these too, but a failed trial ends the kubelet that is running.
-    ask_unless_waived "${waived}" kubelet report_missing_kubelet
-    ask_unless_waived "${waived}" kubelet-flags check_kubelet_flags kubelet
+    ask_unless_waived "${waived_list}" kubelet report_missing_kubelet
+    ask_unless_waived "${waived_list}" kubelet-flags check_kubelet_flags kubelet
   fi
-  ask_unless_waived "${waived}" containers report_containers
-  ask_unless_waived "${waived}" data health_data
-  ask_unless_waived "${waived}" source check_source peers
-  ask_unless_waived "${waived}" peers report_new_peer_connections
+  ask_unless_waived "${waived_list}" containers report_containers
+  ask_unless_waived "${waived_list}" data health_data
+  ask_unless_waived "${waived_list}" source check_source peers
+  ask_unless_waived "${waived_list}" peers report_new_peer_connections
 }
 
 # Runs one check of the gate, unless its question does not apply or it already has a verdict.
 # Arguments: the questions that do not apply; the check; its function; its question, if that has another name.
 ask_unless_waived() {
-  local waived=$1 CURRENT_CHECK=$2 handler=$3 question=${4:-$2}
-  if [[ ${waived} != *" ${question} "* ]] && ! has_verdict "${CURRENT_CHECK}"; then
+  local waived_list=$1 CURRENT_CHECK=$2 handler=$3 question=${4:-$2}
+  if [[ ${waived_list} != *" ${question} "* ]] && ! has_verdict "${CURRENT_CHECK}"; then
     "${handler}"
   fi
 }

@@ -82,8 +82,8 @@ would_rollback_stop_etcd() {
     return 1
   elif [[ ${EXPECTED_RESTART} == no ]]; then
     [[ ${UNITS_TOUCHED} == yes ]] && is_kubelet_upgrade_pending
-  else
-    ! is_expected_etcd_running
+  elif is_expected_etcd_running; then
+    return 1
   fi
 }
 

@@ -122,16 +122,16 @@ require_allowed_rollback_paths() {
 # with the new key. Call load_rollback_state first.
 require_writable_rollback_paths() {
   local path file original
-  local -a unwritable=()
+  local -a blocked=()
   for path in "${!ORIGINAL_FILES[@]}"; do
     file=${ROOT}${path} original=${ORIGINAL_FILES[${path}]}
     if [[ (-f ${file} && ! -L ${file} && ! -w ${file}) || (-d ${file%/*} && ! -w ${file%/*}) ]] \
       && [[ -e ${file} || ${original} != absent ]] && ! is_same_file "${file}" "${original}"; then
-      unwritable+=("${path}")
+      blocked+=("${path}")
     fi
   done
-  if ((${#unwritable[@]} > 0)); then
-    refuse "the rollback must change these files, but they or their directories are not writable: ${unwritable[*]}" \
+  if ((${#blocked[@]} > 0)); then
+    refuse "the rollback must change these files, but they or their directories are not writable: ${blocked[*]}" \
       "Look for a read-only mount (findmnt) or an immutable attribute (lsattr). Then run this command again."
   fi
 }

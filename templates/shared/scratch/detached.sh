@@ -121,20 +121,20 @@ end_detached_child() {
 # Arguments: the IDs of the processes.
 list_process_tree() {
   local file line parent pid
-  local -A children=()
+  local -A children_by_parent=()
   for file in /proc/[0-9]*/stat; do
     read -r line 2> /dev/null < "${file}" || continue
     # The state and the parent follow the name, which is in parentheses (proc_pid_stat(5)).
     parent=${line##*) ? }
-    children[${parent%% *}]+=" ${line%% *}"
+    children_by_parent[${parent%% *}]+=" ${line%% *}"
   done
   while (($# > 0)); do
     pid=$1
     shift
     printf '%s\n' "${pid}"
     # shellcheck disable=SC2086 # The words are process IDs.
-    set -- "$@" ${children[${pid}]-}
-    children[${pid}]=''
+    set -- "$@" ${children_by_parent[${pid}]-}
+    children_by_parent[${pid}]=''
   done
 }
 
