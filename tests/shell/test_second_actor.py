@@ -215,6 +215,8 @@ def kill_only_the_installer(host):
     fault_injection.run_script(host, f'kill -KILL "$(< {fault_injection.CONTROL_DIR}/group)"')
     fault_injection.resume_run(host)
     host.wait_until(lambda: is_temporary_etcd_running(host) and any(host.path(DATA_DIR).glob("member/wal/*.wal")))
+    # A short-lived child of the installer, such as its sleep, holds the lock for a moment longer.
+    host.wait_until(lambda: host.execute("/usr/bin/flock", "-n", "/run/bundlegen/lock", "/bin/true").returncode == 0)
 
 
 @pytest.mark.parametrize("name", ["create", pytest.param("rejoin of a stopped member", marks=LONG)])
