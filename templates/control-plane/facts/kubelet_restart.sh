@@ -66,7 +66,7 @@ has_changed_kubelet_files() {
 }
 
 # Returns 0 if the running kubelet has an argument that its unit and its environment files no longer contain, or if that
-# is unknown. A deleted file has no time that would show the change.
+# is unknown. This detects a deleted file, which has_changed_kubelet_files cannot.
 # Arguments:
 #   The ID of kubelet's process.
 has_lost_kubelet_argument() {

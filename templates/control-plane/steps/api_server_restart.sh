@@ -10,7 +10,7 @@ readonly KUBELET_TRIAL_SECONDS=5 # kubelet checks the container runtime and the 
 
 HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a restart.
 STOPPING_API_SERVER_PID=none # The API server that was told to stop, until this run has ended it.
-HAS_SIGNALED_API_SERVER=no   # Whether this run has told it so itself.
+HAS_SIGNALED_API_SERVER=no   # Whether this run has sent SIGTERM to the API server.
 
 # Restarts kubelet on the only control plane while the API server still serves. That resets the back-off of its
 # container, and shows that kubelet starts. Exits with EXIT_UNHEALTHY if it does not.

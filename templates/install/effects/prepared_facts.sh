@@ -65,7 +65,9 @@ list_prepared_answers() {
 # Globals: adds to BINARY_CHECKSUMS, and sets those in PREPARED_ANSWERS.
 load_prepared_facts() {
   local saved state saved_state name value
-  [[ -f ${PREPARED_FACTS_FILE} && -O ${PREPARED_FACTS_FILE} ]] && is_live_system || return 0
+  if [[ ! -f ${PREPARED_FACTS_FILE} || ! -O ${PREPARED_FACTS_FILE} ]] || ! is_live_system; then
+    return 0
+  fi
   read_text "${PREPARED_FACTS_FILE}" saved
   while read -r state; do
     if [[ ${saved} =~ ([0-9a-f]{64})"|${state}" ]]; then

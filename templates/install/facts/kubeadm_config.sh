@@ -3,7 +3,7 @@
 
 IS_KUBEADM_CONFIG_VALID='' # yes once validate_kubeadm_config has succeeded
 
-# Lets kubeadm validate the bundle's configuration, unless it has accepted it already.
+# Validates the bundle's configuration with kubeadm. A successful result is cached.
 # Arguments: the variable that receives kubeadm's output.
 # Globals: sets IS_KUBEADM_CONFIG_VALID.
 # Returns: 1 if kubeadm rejects it.

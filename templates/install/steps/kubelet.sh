@@ -34,7 +34,7 @@ has_unloaded_pod_units() {
   has_unloaded_unit_files kubelet.service
 }
 
-# Reloads systemd, unless this run has done so since it installed the files. Exits on failure.
+# Reloads systemd, unless it has already loaded the units that this run installed. Exits on failure.
 # Globals: HAS_RELOADED_UNITS
 reload_units_once() {
   if [[ ${HAS_RELOADED_UNITS} == no ]]; then

@@ -106,8 +106,8 @@ has_command() {
   hash "${name}" 2> /dev/null
 }
 
-# Tests whether a command is that of uutils. Unlike GNU's tools, those are links to one binary, so they can be
-# recognized without starting a process.
+# Tests whether a command comes from uutils coreutils. All of its commands are links to one binary, so this needs no
+# process.
 # Arguments: command name.
 is_uutils_command() {
   local name=$1
