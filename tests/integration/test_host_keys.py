@@ -142,7 +142,8 @@ def test_configure_keeps_the_keys_and_removed_host_must_enroll_again(cluster: En
     enrollment.write_receipt(cluster.directory / "left.json", change, "infra2")
     cluster.run("reconcile", str(change), "left.json", "--pki", "pki", expect=6)
     cluster.write_spec(pki={**HOST_KEYS, "certificateValidityPeriod": "4000h"})
-    cluster.run("enroll", "cluster.yaml", "drive", expect=6)
+    cluster.run("enroll", "cluster.yaml", "drive/infra2.enroll.json", expect=6)
+    assert "still have to enroll: infra2" in cluster.run("enroll", "cluster.yaml", "drive").stdout
     assert "infra2" in cluster.run("build", "cluster.yaml", expect=4).stderr
 
 
