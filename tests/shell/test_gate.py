@@ -202,6 +202,21 @@ def test_file_of_etcd_is_missing_unless_the_rollback_restores_it():
     assert_decisions("CURRENT_CHECK=files report_missing_etcd_files; ask has_check_problem files", setup, table)
 
 
+def test_rollback_needs_the_sandbox_image_of_the_configuration_that_it_restores():
+    setup = """
+    real_programs sed; given has_runtime_settings manifest_image import_command print_other_sandbox_image_hint
+    prints sandbox_image pause:new; echo '  sandbox_image = "pause:old"' > previous.toml
+    rolling_back() { ORIGINAL_FILES[${CONTAINERD_CONFIG}]=previous.toml; }
+    """
+    table = {
+        "only_for pause:new confirm_runtime_image": "no",
+        "only_for pause:old confirm_runtime_image": "yes",
+        "only_for pause:new confirm_runtime_image; rolling_back": "yes",
+        "only_for pause:old confirm_runtime_image; rolling_back": "no",
+    }
+    assert_decisions("check_next_images; ask has_check_problem boot", setup, table)
+
+
 def test_restart_lock_is_released_through_another_member_if_the_run_has_stopped_this_one():
     setup = """
     RESTART_LEASE_ID=1; stub etcd_write_json 'show $1; HTTP_STATUS=200; [[ ${silent} != *$1* ]] || HTTP_STATUS='

@@ -48,7 +48,7 @@ prepare_rollback_wait() {
 
 # Prints the sandbox image of the bundled containerd, which every Pod on this host needs.
 list_pod_images() {
-  sed -nE 's/^ *sandbox_[a-z]+ = "(.*)"$/\1/p' -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
+  print_bundled_sandbox_image "${CONTAINERD_CONFIG}"
 }
 
 # Gets an empty name, because a control plane has an etcd image only if the manifest of a stacked etcd names one.

@@ -206,9 +206,10 @@ If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
 }
 
 # Records a `boot` warning if the installed etcd image or the sandbox image is missing from the container runtime.
+# Arguments: optionally the sandbox image, instead of the one that the runtime is configured with.
 check_kept_images() {
-  local image lookup_status hint sandbox=''
-  if has_runtime_settings; then
+  local sandbox=${1-} image lookup_status hint
+  if [[ -z ${sandbox} ]] && has_runtime_settings; then
     sandbox=$(sandbox_image)
   fi
   for image in "$(manifest_image "${POD_MANIFEST}" 2> /dev/null || true)" "${sandbox}"; do

@@ -134,12 +134,14 @@ report_missing_kubelet() {
 
 # Checks that the runtime has the images of the Pod that starts next. In a rollback, that is the previous one.
 check_next_images() {
-  local previous_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-}
-  if [[ -f ${previous_manifest} ]]; then
-    POD_MANIFEST=${previous_manifest} check_kept_images
-  else
-    check_kept_images
+  local manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-} previous_config=${ORIGINAL_FILES[${CONTAINERD_CONFIG}]-} sandbox=''
+  if [[ ! -f ${manifest} ]]; then
+    manifest=${POD_MANIFEST}
   fi
+  if [[ -f ${previous_config} ]]; then
+    sandbox=$(print_bundled_sandbox_image "${previous_config}")
+  fi
+  POD_MANIFEST=${manifest} check_kept_images "${sandbox}"
 }
 
 # Fails the running check if this member's absence would cause more downtime than the caller accepts.

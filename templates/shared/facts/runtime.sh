@@ -162,6 +162,12 @@ dump_runtime_config() {
   fi
 }
 
+# Prints the sandbox image in a configuration of the bundled containerd, or nothing if the given file is unreadable.
+print_bundled_sandbox_image() {
+  local config=$1
+  sed -nE 's/^ *sandbox_[a-z]+ = "(.*)"$/\1/p' -- "${config}" 2> /dev/null || true
+}
+
 # Prints the name of the sandbox (pause) image that the runtime is configured with, or else the bundle's default.
 sandbox_image() {
   local key image=''
