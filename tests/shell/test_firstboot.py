@@ -8,6 +8,7 @@ import pytest
 from bundlegen.bundle.stub import format_bundle_label
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import configure_payload
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.first_boot import (
     FIRSTBOOT_CONF_PATH,
     FIRSTBOOT_DIR,
@@ -317,6 +318,24 @@ def test_host_image_is_refused_on_wrong_host_or_when_modified(host, stub, payloa
     before = image.tree()
     assert image.boot().returncode == code
     assert (image.tree(), image.enabled) == (before, True)
+
+
+def test_firstboot_selects_only_an_intact_bundle_of_this_machine():
+    # Each bundle is named after the status with which it identifies itself, and the last digit of its digest.
+    setup = """
+    given read_bundle_label; without demands_signature
+    stub identify_bundle 'printf "digest %064d" "${1#*-}"; return "${1%-*}"'
+    drive() { for name; do classify_bundle "${name}" drive; done; }
+    """
+    table = {
+        "drive 0-1": "0-1",
+        "drive 0-1 0-1": "0-1",
+        "drive 0-1 0-2": "none",
+        "drive ${EXIT_WRONG_HOST}-2": "none",
+        "drive ${EXIT_DAMAGED}-2": "none",
+        "drive ${EXIT_WRONG_HOST}-2 0-1": "0-1",
+    }
+    assert_decisions('select_matching_bundle; show "${SELECTED_BUNDLE:-none}"', setup, table)
 
 
 def test_firstboot_from_bundle_is_usage_error(host):

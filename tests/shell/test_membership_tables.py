@@ -63,6 +63,21 @@ def test_removed_host_is_uninstalled_only_after_a_snapshot_and_after_it_has_left
     assert_decisions("remove_this_member", setup, table)
 
 
+def test_bundle_removes_other_members_only_once():
+    """A later change may have added a new member at the same address."""
+    setup = """
+    CONF[REMOVES]=m3; stub list_generations 'echo journal'; given is_journal_of_this_bundle
+    spy remove_other_leaving_members; spy_arguments journal_append
+    """
+    table = {
+        "": "remove_other_leaving_members out",
+        "journal out": "ok",
+        "journal out; without is_journal_of_this_bundle": "remove_other_leaving_members out",
+        "CONF[REMOVES]=": "ok",
+    }
+    assert_decisions("remove_unreachable_members", setup, table)
+
+
 def test_peer_url_changes_only_in_a_stable_cluster_and_after_it_is_journaled():
     setup = "CONF[OPERATION]=replace; lists m1+moved m2 m3"
     table = {
