@@ -15,6 +15,7 @@ from tests.support.team import Host, Workstation
 
 FORK = re.compile(r"has forked|is out of date")
 CONTRADICTION = re.compile(rf"{FORK.pattern}|which was withdrawn")
+LACKING = re.compile(r"(\d+)-\S+ has receipts, but none shows that (\w+)")
 
 
 def list_active_changes(station):
@@ -175,6 +176,11 @@ class Team:
                 self.offer(host, station, change)
         elif CONTRADICTION.search(result.stderr):
             self.resolve(station)
+        elif lacking := LACKING.search(result.stderr):
+            number, host = int(lacking[1]), lacking[2]
+            receipts = [entry for entry in station.read_history() if entry["entry"] == "receipt"]
+            verbs = [receipt["verb"] for receipt in receipts if (receipt["number"], receipt["host"]) == (number, host)]
+            assert verbs[-1:] != ["install"], "a false alarm"
         else:
             assert "--amend: receipts show" in result.stderr
 
