@@ -168,7 +168,7 @@ def test_etcd_does_not_start_on_another_members_disk(seeded: SeededCluster) -> N
 
 @pytest.mark.long("tests/shell/test_consistency.py covers diverged members")
 def test_health_names_the_member_whose_database_was_modified(seeded: SeededCluster) -> None:
-    """The database holds 60 MB, to show that the comparison finishes in time."""
+    """The database holds 60 MB, so only --full-hash scans it."""
     binary = images.etcd_programs() / "usr/bin/etcdctl"
     pki = seeded.hosts[0].shared_path("/etc/kubernetes/pki/etcd")
     client = f"{pki}/healthcheck-client"
@@ -178,16 +178,14 @@ def test_health_names_the_member_whose_database_was_modified(seeded: SeededClust
     )
     seeded.session.run(["sh", "-c", put], timeout=120)
     seeded.etcdctl(0, "put", "edited", "as-it-was-written")
-    start = time.monotonic()
-    seeded.hosts[0].exec([HEALTH, "--cluster"])
-    size = seeded.hosts[0].exec(["stat", "-c", "%s", f"{DATA}/member/snap/db"]).stdout.strip()
-    print(f"bundlegen-health --cluster over databases of {int(size) / 1e6:.0f} MB: {time.monotonic() - start:.1f} s")
+    seeded.hosts[0].exec([HEALTH, "--full-hash"])
     edited = seeded.hosts[2]
     edited.exec(["sh", "-c", "systemctl stop kubelet; pkill -x etcd; sleep 2; pgrep -x etcd; true"])
     edited.exec(["sed", "-i", "s/as-it-was-written/as-it-was-changed/g", f"{DATA}/member/snap/db"])
     edited.exec(["systemctl", "start", "kubelet"])
     edited.exec([HEALTH, "--wait", "60"], timeout=90)
-    result = seeded.hosts[0].exec([HEALTH, "--cluster"], check=False)
+    assert f"{HEALTH} --full-hash" in seeded.hosts[0].exec([HEALTH, "--cluster"]).stdout
+    result = seeded.hosts[0].exec([HEALTH, "--full-hash"], check=False)
     assert result.returncode == 14
     match = re.search(r"THE MEMBERS HOLD DIFFERENT DATA at revision \d+: (.*)", result.stdout)
     assert match, result.stdout
