@@ -29,8 +29,13 @@ def test_first_start_works_with_podman_3(host, cri_o):
     assert "kill bundlegen-etcd" in host.read_stub("podman-calls")
 
 
-def test_first_start_times_out_if_the_container_cannot_be_stopped(host, cri_o):
+def test_first_start_kills_the_temporary_etcd_if_podman_cannot_stop_it(host, cri_o):
     host.set_stub("unstoppable", "")
+    host.expect_exit(0, Payload(conf={"RUNTIME_ENDPOINT": cri_o}))
+
+
+def test_first_start_times_out_if_podman_does_not_exit(host, cri_o):
+    host.set_stub("client-hangs", "")
     result = host.install(Payload(conf={"RUNTIME_ENDPOINT": cri_o}), "--wait", "10")
     assert result.returncode == 13
     assert "waiting for the temporary etcd container to stop" in result.stderr
