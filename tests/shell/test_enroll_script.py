@@ -65,7 +65,9 @@ def test_host_is_selected_by_its_address(host):
     for address in (host.address, "10.0.1.21"):
         set_address(host, "delete", address)
     assert "infra0 (10.0.0.6)" in run_file(host, "enroll.run", expect=10)
-    assert "give it the address 10.0.1.21" in run_file(host, "enroll.run", "--host", "cp0")
+    output = run_file(host, "enroll.run", "--host", "cp0")
+    assert "move the address 10.0.1.21 to it" in output
+    assert "has the expected address" not in output
 
 
 @pytest.mark.usefixtures("workstation")

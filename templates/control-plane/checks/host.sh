@@ -9,7 +9,7 @@ check_hostname() {
     record_verdict hostname ok "the hostname is ${hostname}"
   else
     record_verdict hostname warning "the hostname is ${hostname:-not set}, but the node will be named ${CONF[HOST]}" \
-      "The host has the expected address, so no action is required."
+      "The node name does not depend on the hostname, so no action is required."
   fi
 }
 
