@@ -200,6 +200,8 @@ class OldControlPlane:
             kubectl = kubernetes.kubectl(kubernetes.NEWEST) / "kubectl"
         except kubernetes.UnavailableError as reason:
             skip_or_fail_in_ci(str(reason))
+        # The binaries share /tmp with up to three etcd servers, each of which preallocates 128 MB for its WAL.
+        self.run("/bin/mount", "-o", "remount,size=1g", "/tmp")
         for name in ("etcd", "etcdctl", "etcdutl"):
             shutil.copy(images.etcd_programs() / "usr/bin" / name, self.host.path("/tmp"))
         for binary in (kubeadm, kubectl):
