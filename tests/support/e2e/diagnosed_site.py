@@ -36,7 +36,12 @@ MEMBERS = {"db1": "10.0.0.41", "db2": "10.0.0.42", "db3": "10.0.0.43"}
 CONTROL_PLANE = {"cp1": "10.0.0.21"}
 STATE_DIR = "/var/lib/bundlegen/shop"
 ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
-STOP_ETCD = "systemctl stop kubelet; pkill -x etcd; while pgrep -x etcd > /dev/null; do sleep 0.2; done"
+_WAIT_FOR_EXIT = "while pgrep -x etcd > /dev/null; do sleep 0.2; done"
+# After SIGTERM, etcd can wait for many minutes to send to a client that no longer responds.
+STOP_ETCD = (
+    "systemctl stop kubelet; pkill -x etcd; "
+    f"timeout 20 sh -c '{_WAIT_FOR_EXIT}' || pkill -KILL -x etcd; {_WAIT_FOR_EXIT}"
+)
 SECRETS = "--sign-key key --ca-passphrase-file passphrase"
 SIGNER = "ops"
 WRITING_SECONDS = 1
