@@ -25,7 +25,7 @@ from tests.support.e2e.running_cluster import HEALTH, install_all, wait_until
 
 pytestmark = pytest.mark.long("shell/test_restore_interleavings.py and shell/test_divergence.py cover the decisions")
 
-UNHEALTHY = 14
+FAILED, UNHEALTHY = 13, 14
 DELETE_RESTORED_DATA = "rm -r /var/lib/etcd/member.bundlegen-*"
 
 
@@ -63,7 +63,7 @@ def test_restore_whose_data_was_deleted_is_refused_before_the_downtime_and_a_new
     assert [read_all_keys(running, index) for index in range(3)] == [{}] * 3
 
 
-@pytest.mark.parametrize("write_count", [1, 3], ids=["etcd notices", "etcd does not notice"])
+@pytest.mark.parametrize("write_count", [1, 3, 40], ids=["etcd notices", "etcd does not notice", "etcd never serves"])
 def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_three, tmp_path, write_count):
     running = run_three("split")
     change = restore_write_and_roll_back(running, tmp_path, write_count)
@@ -81,7 +81,9 @@ def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_thre
         run_etcdctl(running, "put", "second-life", "x")
         late.write("/root/resume", "")
     print(late.read("/root/run.log"))
-    assert late_run.returncode == UNHEALTHY
+    # A member whose Raft log is ahead of the leader's may never serve, so that the bundle cannot compare its data.
+    is_uncompared = "may differ from the others', so it is stopped" in late.read("/root/run.log")
+    assert late_run.returncode == (FAILED if is_uncompared else UNHEALTHY)
     assert late.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     assert late.exec(["grep", "-rqa", "first-life", "/var/lib/etcd/member"]).returncode == 0
     late.power_off()
@@ -102,7 +104,11 @@ def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_thre
     for step in json.loads(diagnose(*option.split()).stdout)["steps"]:
         print(step["address"], step["command"])
         if step["address"] == "10.0.0.8":
-            late.exec(["bash", "-c", step["command"]], timeout=400)
+            for file in step["copy"]:
+                late.put(change.directory / file)
+            late.exec(["bash", "-c", step["command"]], timeout=400, cwd="/root")
+        elif step["command"].startswith(("bundlegen report", "bundlegen replace")):
+            run_bundlegen(shlex.split(step["command"])[1:], change.directory)
     late.exec([HEALTH, "--cluster", "--wait", "60"])
     keys = [read_all_keys(running, index) for index in range(3)]
     assert keys == [keys[0]] * 3
