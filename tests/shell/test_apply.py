@@ -135,8 +135,9 @@ def test_bundle_swapped_after_verification_is_not_run(target):
     assert target.apply().returncode == DAMAGED
 
 
-def test_signed_bundle_older_than_image_is_refused(target):
-    target.host.write("/usr/local/lib/bundlegen/bundle/bundle.conf", "CHANGE_NUMBER='3'\nCHANGE='3-configure'\n")
+@pytest.mark.parametrize("directory", ["/usr/local/lib/bundlegen", CLUSTER_STATE_DIR], ids=["image", "installed"])
+def test_signed_bundle_older_than_the_hosts_change_is_refused(target, directory):
+    target.host.write(f"{directory}/bundle/bundle.conf", "CHANGE_NUMBER='3'\nCHANGE='3-configure'\n")
     target.put_signed_bundle(numbered_payload(target.keys, 2))
     target.assert_refused(REFUSED)
 

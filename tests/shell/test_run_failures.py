@@ -120,9 +120,7 @@ def test_rollback_leaves_no_data_when_etcd_starts_after_manifest_is_removed(host
     assert not host.path("/var/lib/etcd").exists()
 
 
-@pytest.mark.parametrize(
-    "signal_number", [signal.SIGINT, *(pytest.param(value, marks=LONG) for value in (signal.SIGHUP, signal.SIGTERM))]
-)
+@pytest.mark.parametrize("signal_number", [signal.SIGINT, signal.SIGTERM, pytest.param(signal.SIGHUP, marks=LONG)])
 def test_signal_during_etcd_request_rolls_back_the_install(host, signal_number):
     """Bash runs the trap inside `IFS= read`, where word splitting is disabled."""
     host.set_stub("etcd-mode", "silent")
