@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import fcntl
+import hashlib
 import json
 import re
 import subprocess
 from collections.abc import Iterable, Iterator
 from functools import cache
+from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 Node: TypeAlias = dict[str, Any]
+
+TREE_DIR = Path(__file__).parents[2] / "build/syntax-trees"
+SHFMT = ("shfmt", "--to-json", "-ln", "bash")
 
 
 class Call(NamedTuple):
@@ -36,9 +42,29 @@ def flatten_word(word: Node) -> str:
 
 @cache
 def parse_tree(text: str) -> Node:
-    """Return the syntax tree of a script, with each position reduced to its byte offset."""
-    result = subprocess.run(["shfmt", "--to-json", "-ln", "bash"], input=text.encode(), capture_output=True, check=True)
-    return json.loads(result.stdout, object_hook=lambda node: node["Offset"] if "Line" in node else node)
+    """Return the syntax tree of a script, with each position reduced to its byte offset.
+
+    shfmt needs several seconds for the installer, so pytest's workers share the trees through TREE_DIR.
+    """
+    path = TREE_DIR / hashlib.sha256(_describe_parser() + text.encode()).hexdigest()
+    TREE_DIR.mkdir(parents=True, exist_ok=True)
+    with path.open("a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        try:
+            return json.load(file)
+        except json.JSONDecodeError:  # The file is new, or its writer was interrupted.
+            result = subprocess.run(SHFMT, input=text.encode(), capture_output=True, check=True)
+            tree = json.loads(result.stdout, object_hook=lambda node: node["Offset"] if "Line" in node else node)
+            file.truncate(0)
+            file.write(json.dumps(tree))
+            return tree
+
+
+@cache
+def _describe_parser() -> bytes:
+    """Return everything besides the script that a tree depends on."""
+    return subprocess.check_output(["shfmt", "--version"]) + Path(__file__).read_bytes()
 
 
 def walk(tree: Node) -> Iterator[tuple[str, Node]]:
