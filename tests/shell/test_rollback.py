@@ -65,6 +65,11 @@ def test_rollback_and_uninstall_refuse_bundle_of_another_host_or_cluster(member,
         assert_exits_without_changes(member, 10, payload, *arguments)
 
 
+def test_uninstall_with_bundle_of_another_cluster_name_makes_no_claim_about_the_host(member):
+    payload = Payload(conf={"CLUSTER": "other", "STATE_DIR": "/var/lib/bundlegen/other"})
+    assert "no changes for the cluster other on this host" in member.expect_exit(0, payload, "uninstall")
+
+
 def test_rollback_refuses_when_a_newer_change_is_installed(member):
     member.ensure_installed(configure_payload())
     member.expect_refusal(Payload(), "rollback")

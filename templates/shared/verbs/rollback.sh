@@ -38,7 +38,9 @@ do_uninstall() {
   if [[ ${PENDING_VERB} != uninstall || ${NO_ETCD} == yes ]]; then
     require_safe_uninstall "${ALL_JOURNALS[@]}"
   fi
-  run_rollback uninstalled "Nothing to uninstall: bundlegen has made no changes on this host." "${ALL_JOURNALS[@]}"
+  run_rollback uninstalled \
+    "Nothing to uninstall: bundlegen has made no changes for the cluster ${CONF[CLUSTER]} on this host." \
+    "${ALL_JOURNALS[@]}"
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
 
