@@ -104,7 +104,7 @@ def test_restore_to_one_host_after_all_data_is_lost(running: RunningCluster) -> 
     assert "may lack the most recent writes" in snapshot_run.stderr
     (checksum,) = (line.split()[1] for line in snapshot_run.stdout.splitlines() if line.startswith("SHA-256:"))
     survivor.exec(["systemctl", "stop", "kubelet"])
-    survivor.exec(["bash", "-c", "pkill -x etcd; while pgrep -x etcd; do sleep 0.2; done"])
+    survivor.exec(["bash", "-c", "pkill -KILL -x etcd; while pgrep -x etcd; do sleep 0.2; done"])
     survivor.exec(["rm", "-rf", "/var/lib/etcd/member"])
     cluster = replace(running.cluster, hosts=running.cluster.hosts[:1])
     cluster.edit(hosts=[{"name": "infra0", "address": cluster.hosts[0].address}])
