@@ -154,6 +154,9 @@ def test_gate_keeps_the_verdicts_of_the_preflight():
                 "JOURNALED_CHANGES=(2-restore); broken health_data; down m2 m3": "stopped",
                 "JOURNALED_CHANGES=(2-restore); broken report_disk_space": "refused",
                 "VERB=install; broken check_drop_ins": "stopped",
+                "VERB=install; broken check_kept_images": "refused",
+                "broken check_kept_images; given has_managed_binaries; "
+                "without has_installed_runtime_binaries": "refused",
                 "VERB=install; broken report_new_peer_connections": "refused",
             },
         ),
@@ -215,6 +218,15 @@ def test_rollback_needs_the_sandbox_image_of_the_configuration_that_it_restores(
         "only_for pause:old confirm_runtime_image; rolling_back": "no",
     }
     assert_decisions("check_next_images; ask has_check_problem boot", setup, table)
+
+
+def test_remedy_for_a_missing_image_names_the_bundle_only_if_that_would_import_it():
+    setup = """
+    given import_command; prints manifest_image etcd:1; without confirm_runtime_image has_runtime_settings
+    given record_unknown_runtime_settings
+    """
+    table = {"": "yes", "ORIGINAL_FILES[file]=backup": "no", "given has_unfinished_rollback": "no"}
+    assert_decisions('check_kept_images; ask test -z "${CHECK_HINT[0]##*.run again*}"', setup, table)
 
 
 def test_restart_lock_is_released_through_another_member_if_the_run_has_stopped_this_one():

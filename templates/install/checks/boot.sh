@@ -208,7 +208,11 @@ If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
 # Records a `boot` warning if the installed etcd image or the sandbox image is missing from the container runtime.
 # Arguments: optionally the sandbox image, instead of the one that the runtime is configured with.
 check_kept_images() {
-  local sandbox=${1-} image lookup_status hint
+  local sandbox=${1-} image lookup_status hint remedy="Run ${CONF[HOST]}.run again, or import the image"
+  # No bundle imports the images that a rollback needs.
+  if ((${#ORIGINAL_FILES[@]} > 0)) || has_unfinished_rollback; then
+    remedy='Import the image'
+  fi
   if [[ -z ${sandbox} ]] && has_runtime_settings; then
     sandbox=$(sandbox_image)
   fi
@@ -221,7 +225,7 @@ check_kept_images() {
       if [[ ${image} == "${sandbox}" ]]; then
         hint=$(print_other_sandbox_image_hint "${image}")
       fi
-      hint+="${hint:+$'\n'}Run ${CONF[HOST]}.run again, or import the image: $(import_command)"
+      hint+="${hint:+$'\n'}${remedy}: $(import_command)"
       record_verdict boot "${NEXT_START_VERDICT}" \
         "the container runtime no longer has the image ${image}, so etcd could not restart" "${hint}"
     elif ((lookup_status != 0)); then

@@ -10,7 +10,8 @@
 #   any     The cluster may lose its quorum, but members still take turns.
 #   outage  All members stop together.
 # It then lists the questions that do not apply, because it replaces what they ask about:
-#   host        The files, directories and images of the host. A bundle's preflight has judged those that it installs.
+#   host        The files and directories of the host. A bundle's preflight has judged those that it installs.
+#   images      The images of the Pod that starts next. A bundle imports its own.
 #   kubelet     kubelet with its present files.
 #   containers  The container runtime with its present files.
 #   data        The member's data.
@@ -86,7 +87,6 @@ report_start_obstacles() {
     ask_unless_waived "${waived_list}" leftovers report_duplicate_manifests
     ask_unless_waived "${waived_list}" drop-ins check_drop_ins
     ask_unless_waived "${waived_list}" runtime check_runtime containers
-    ask_unless_waived "${waived_list}" boot check_next_images containers
     # What these would report about the next boot does not keep etcd from starting now.
     NEXT_START_VERDICT=warning ask_unless_waived "${waived_list}" data-dir report_data_dir data
     NEXT_START_VERDICT=warning ask_unless_waived "${waived_list}" kubelet-host check_kubelet_host kubelet
@@ -95,6 +95,7 @@ report_start_obstacles() {
     ask_unless_waived "${waived_list}" kubelet report_missing_kubelet
     ask_unless_waived "${waived_list}" kubelet-flags check_kubelet_flags kubelet
   fi
+  ask_unless_waived "${waived_list}" boot check_next_images images
   ask_unless_waived "${waived_list}" containers report_containers
   ask_unless_waived "${waived_list}" data health_data
   ask_unless_waived "${waived_list}" source check_source peers
@@ -181,7 +182,7 @@ is_downtime_accepted() {
 # etcd's files are intact, and new connections reach the peers. Just before the stop, the run asks again and restarts
 # kubelet as a trial. It never holds back the repair of a member that is not healthy.
 check_restart() {
-  local -a waived=(host)
+  local -a waived=(host images)
   # A restore replaces the data and stops all members.
   if [[ ${CONF[OPERATION]} == restore ]]; then
     waived+=(data peers)

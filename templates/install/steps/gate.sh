@@ -50,7 +50,7 @@ refuse_stop() {
 require_safe_restart() {
   local downtime=small
   # Reading the WAL takes seconds, and the preflight has just done it.
-  local -a waived=(host data)
+  local -a waived=(host images data)
   is_etcd_restart_needed || return 0
   if [[ ${TASK} == @(trust_now|move) ]]; then
     # The other members already reject this member's certificates or its address.

@@ -66,7 +66,7 @@ repair_idle_image_store() {
 # Arguments: the state of kubelet, for mark_store_reset.
 stop_pods_for_repair() {
   local kubelet_activity=$1
-  if [[ -n $(list_etcd_pids) ]] && ! can_stop_member small host containers kubelet; then
+  if [[ -n $(list_etcd_pids) ]] && ! can_stop_member small host images containers kubelet; then
     refuse "the repair restarts etcd, but ${STOP_ERROR}" "${STOP_HINT}"
   fi
   keep_open_database

@@ -101,7 +101,7 @@ stop_for_restore() {
       fi
     fi
     keep_open_database
-    require_safe_stop outage host data peers
+    require_safe_stop outage host images data peers
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     save_discarded_edits

@@ -63,14 +63,5 @@ can_be_absent_from_payload() {
 # Tests whether an install or a rollback is running or was killed, and so may have replaced only some of the files of
 # the installer's copy on the host.
 is_installed_copy_in_transition() {
-  local dir
-  if has_interrupted_transaction; then
-    return 0
-  fi
-  for dir in "${HOST_STATE_DIR}"/generations/*; do
-    if has_journal_entry "${dir}" undo; then
-      return 0
-    fi
-  done
-  return 1
+  has_interrupted_transaction || has_unfinished_rollback
 }

@@ -124,6 +124,17 @@ has_interrupted_transaction() {
   has_journal_entry "${HOST_STATE_DIR}/transaction" begin
 }
 
+# Tests whether a rollback or an uninstall is running, was killed or has failed.
+has_unfinished_rollback() {
+  local dir
+  for dir in "${HOST_STATE_DIR}"/{transaction,generations/*}; do
+    if has_journal_entry "${dir}" undo; then
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Prints the directories of the completed journals, one per line, newest first.
 list_generations() {
   local dir
