@@ -264,6 +264,17 @@ def test_uninstall_is_completed_after_a_kill_at_each_step(bare):
     assert describe_host(bare) == before
 
 
+@pytest.mark.long("tests/shell/test_rollback.py covers the other files")
+def test_health_does_not_call_the_binaries_of_a_killed_rollback_damaged(member):
+    change = binary_change(**NEW_VERSIONS)
+    member.expect_exit(0, change)
+    for step in ROLLBACK_STEPS:
+        kill_at(member, change, step, "rollback")
+        report = member.execute(HEALTH).stdout
+        assert "an unfinished rollback" in report, step
+        assert "--ignore edits" not in report, step
+
+
 @pytest.mark.long("tests/shell/test_killed.py covers the journal")
 def test_killed_upgrade_is_rolled_back_or_resumed(member):
     change, before = binary_change(**NEW_VERSIONS), describe_host(member)

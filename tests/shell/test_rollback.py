@@ -35,14 +35,22 @@ def test_rollback_refuses_before_it_would_pair_the_previous_certificate_with_a_l
     member.expect_exit(0, renewal, "rollback")
 
 
-def test_health_does_not_call_an_unfinished_rollback_an_edit(member):
+def test_health_names_an_unfinished_rollback_whatever_it_has_changed_so_far(member):
+    def assert_reported(exit_code):
+        result = member.execute(HEALTH, "--json")
+        check = next(check for check in json.loads(result.stdout)["checks"] if check["name"] == "files")
+        assert "an unfinished rollback" in check["text"]
+        assert f"{INSTALLED_COPY}/install.sh rollback" in check["hint"]
+        assert result.returncode == exit_code
+
     member.expect_exit(0, renew_payload())
     journal = max(member.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal"))
     journal.write_text(f"{journal.read_text()}undo\n")
+    assert_reported(0)
     member.path(POD_MANIFEST).write_text(f"{member.path(POD_MANIFEST).read_text()}# The previous version.\n")
-    report = member.execute(HEALTH).stdout
-    assert "an unfinished rollback" in report
-    assert f"{INSTALLED_COPY}/install.sh rollback" in report
+    assert_reported(0)
+    member.path(f"{PKI}/etcd/server.key").unlink()
+    assert_reported(14)
 
 
 @pytest.mark.parametrize("change", [pytest.param(configure_payload(), marks=LONG), restore_payload(b"")])

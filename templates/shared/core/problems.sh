@@ -56,6 +56,7 @@ declare -rA PROBLEM_KINDS=(
   ['profile']=note
   ['reissued-certificates']=note
   ['unfinished-install']=note
+  ['unfinished-rollback']=note
 )
 
 # Records why this run fails, unless it has reported an error already.

@@ -8,14 +8,18 @@ readonly EXPIRY_WARNING_DAYS=30
 # and fails if the Pod manifest has --force-new-cluster.
 report_installed_files() {
   local index path mode checksum change hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
+  local is_in_transition=no
   local -a broken_binaries=()
+  if is_installed_copy_in_transition; then
+    is_in_transition=yes
+  fi
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     [[ ${path} == /* ]] || continue
     get_file_attribute "${path}" mode mode
     get_file_attribute "${path}" sha256 checksum
-    if is_binary_path "${path}" && ! has_interrupted_transaction; then
+    if is_binary_path "${path}" && [[ ${is_in_transition} == no ]]; then
       if ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
         broken_binaries+=("${path}")
       fi
@@ -53,7 +57,7 @@ report_installed_files() {
   local PROBLEM_EDITED_PATHS=${modified}
   # A worse problem must not hide the edits.
   edits=${modified:+; modified since the install:${modified}}
-  if has_interrupted_transaction; then
+  if [[ ${is_in_transition} == yes ]]; then
     edits='' PROBLEM_EDITED_PATHS=''
   fi
   if ((${#broken_binaries[@]} > 0)); then
@@ -66,6 +70,8 @@ report_installed_files() {
     change=$(print_unfinished_change)
     record_verdict files failed "missing files:${missing}" \
       "Change ${change} is unfinished. To finish it, run: $(print_other_bundle_command "${change}")"
+  elif [[ -n ${missing} ]] && has_unfinished_rollback; then
+    record_unfinished_rollback failed "${missing}${modified}"
   elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}${edits}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
@@ -80,9 +86,8 @@ report_installed_files() {
     record_verdict files "${NEXT_START_VERDICT}" \
       "the install of ${change} was interrupted after it modified:${modified}" \
       "Run that bundle again, or use it to roll back: $(print_other_bundle_command "${change}") -- rollback"
-  elif [[ -n ${modified} ]] && is_installed_copy_in_transition; then
-    record_verdict files "${NEXT_START_VERDICT}" "an unfinished rollback or uninstall has changed:${modified}" \
-      "Repair what has stopped it, and run the same command again, such as: ${INSTALLED_COMMAND} rollback"
+  elif [[ -n ${modified} ]] && has_unfinished_rollback; then
+    record_unfinished_rollback "${NEXT_START_VERDICT}" "${modified}"
   elif [[ -n ${modified} ]]; then
     hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     hint+=$'\n'"If the edit was not intended, run the bundle again: $(print_bundle_command)"
@@ -97,6 +102,8 @@ report_installed_files() {
     PROBLEM_CODE=reissued-certificates record_verdict files warning \
       "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
+  elif [[ ${VERB} == health ]] && has_unfinished_rollback; then
+    PROBLEM_CODE=unfinished-rollback record_unfinished_rollback warning ''
   elif [[ ${VERB} == health ]] && has_unfinished_install; then
     change=$(print_unfinished_change)
     PROBLEM_CODE=unfinished-install record_verdict files warning \
@@ -104,6 +111,15 @@ report_installed_files() {
       "Unless it is still running, run that bundle again: $(print_other_bundle_command "${change}")"
   fi
   pass_check_by_default files "all of the bundle's files are in place"
+}
+
+# Records the "files" verdict for a host whose rollback or uninstall has not finished.
+# Arguments: the verdict; the files that differ from the installed bundle's, each preceded by a space.
+record_unfinished_rollback() {
+  local verdict=$1 paths=$2
+  record_verdict files "${verdict}" \
+    "this host has an unfinished rollback or uninstall${paths:+, which has changed:${paths}}" \
+    "Unless it is still running, repair what has stopped it, and then run: ${INSTALLED_COMMAND} rollback"
 }
 
 # Tests whether an install has begun, and has been neither committed nor partly rolled back.
