@@ -79,6 +79,8 @@ CAUSES = {
     "reissued-certificates note": "entry a.crt; pass is_reissued_key_pair; check files",
     "unfinished-install note": "mkdir $DIR/transaction; echo 'begin install 0 0 x' > $DIR/transaction/journal\n"
     "pass print_other_bundle_command; check files",
+    "unfinished-rollback note": "mkdir -p $DIR/generations/0001; echo undo > $DIR/generations/0001/journal\n"
+    "INSTALLED_COMMAND=x; check files",
 }
 
 
