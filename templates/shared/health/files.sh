@@ -116,9 +116,9 @@ report_installed_files() {
 # Records the "files" verdict for a host whose rollback or uninstall has not finished.
 # Arguments: the verdict; the files that differ from the installed bundle's, each preceded by a space.
 record_unfinished_rollback() {
-  local verdict=$1 paths=$2
+  local verdict=$1 changed=$2
   record_verdict files "${verdict}" \
-    "this host has an unfinished rollback or uninstall${paths:+, which has changed:${paths}}" \
+    "this host has an unfinished rollback or uninstall${changed:+, which has changed:${changed}}" \
     "Unless it is still running, repair what has stopped it, and then run: ${INSTALLED_COMMAND} rollback"
 }
 
