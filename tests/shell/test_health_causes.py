@@ -80,6 +80,17 @@ def test_control_plane_names_the_cause_that_it_can_observe(script, expected):
     assert name_causes(script, build_control_plane_script) == expected
 
 
+@pytest.mark.parametrize(
+    ("answer", "expected"), [(f"echo '{UNKNOWN_CA}' >&2; exit 1", UNKNOWN_CA), ("exit 124", "write:errno=32")]
+)
+def test_alert_is_reported_if_the_server_closes_the_connection_before_the_request_is_sent(answer, expected):
+    script = f"""
+    connect_tls() {{ if read -r; then echo write:errno=32 >&2; exit 1; fi; {answer}; }}
+    describe_connection_failure 10.0.0.7 2379
+    """
+    assert run_with_functions(build_install_script(), script) == [expected]
+
+
 def test_member_whose_peers_trust_another_ca_is_not_sent_to_the_firewall(three):
     for name in PEER_NAMES:
         three.path(f"/var/stub/{name}/ca.crt").write_bytes(encode_cert_pem(get_test_ca("two").certificate))

@@ -169,8 +169,14 @@ etcd_request_all() {
 describe_connection_failure() {
   local address=$1 port=${2:-${CONF[CLIENT_PORT]}} errors status=0
   local pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
-  errors=$(connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" \
+  local -a tls_options=(-quiet -verify_return_error -verify_ip "${address}")
+  errors=$(connect_tls "${address}" "${port}" "${tls_options[@]}" \
     2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || status=$?
+  # In TLS 1.3, a server refuses a certificate after the client's handshake. If it closes the connection before the
+  # request is sent, openssl exits without reading the alert. Without a request, it always reads it.
+  if [[ ${errors} == *write:errno=* ]]; then
+    errors+=$'\n'$(connect_tls "${address}" "${port}" "${tls_options[@]}" 2>&1 > /dev/null < /dev/null) || true
+  fi
   if [[ ${errors} =~ ${pattern} ]]; then
     printf '%s' "${BASH_REMATCH[1]}"
   elif ((status == TIMEOUT_STATUS)); then
