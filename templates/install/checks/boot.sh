@@ -209,7 +209,7 @@ If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
 # Arguments: optionally the sandbox image, instead of the one that the runtime is configured with.
 check_kept_images() {
   local sandbox=${1-} image lookup_status hint remedy="Run ${CONF[HOST]}.run again, or import the image"
-  # No bundle imports the images that a rollback needs.
+  # Running a bundle again does not help here, because it does not import the images of the previous change.
   if ((${#ORIGINAL_FILES[@]} > 0)) || has_unfinished_rollback; then
     remedy='Import the image'
   fi

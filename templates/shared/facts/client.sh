@@ -173,7 +173,7 @@ describe_connection_failure() {
   errors=$(connect_tls "${address}" "${port}" "${tls_options[@]}" \
     2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || status=$?
   # In TLS 1.3, a server refuses a certificate after the client's handshake. If it closes the connection before the
-  # request is sent, openssl exits without reading the alert. Without a request, it always reads it.
+  # request is sent, openssl exits without reading the alert. A second connection, with no request, gets it.
   if [[ ${errors} == *write:errno=* ]]; then
     errors+=$'\n'$(connect_tls "${address}" "${port}" "${tls_options[@]}" 2>&1 > /dev/null < /dev/null) || true
   fi
