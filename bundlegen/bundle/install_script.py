@@ -9,8 +9,6 @@ There are three scripts:
 
 Shared files may call only each other, and on a control plane the functions in the files named ``role.sh``.
 
-Each function in ``effects/`` that changes anything gains a first line, which enforces the table of allowed effects.
-
 The scripts contain no host-specific data, so each one is identical in every bundle of a bundlegen version.
 """
 
@@ -79,14 +77,14 @@ def read_shell_files(directory: str) -> dict[str, str]:
 def load_script_parts() -> Mapping[str, str]:
     """Return the text of every part of the members' install.sh and image.sh, by name and in script order."""
     tables = {name: f"{_SHELLCHECK_DIRECTIVE}{render()}" for name, render in GENERATED_TABLES.items()}
-    parts = effect_gate.insert_gates(read_shell_files("install") | read_shell_files("shared")) | tables
+    parts = read_shell_files("install") | read_shell_files("shared") | tables
     return {name: parts[name] for name in sort_parts(parts)}
 
 
 @cache
 def load_control_plane_parts() -> Mapping[str, str]:
     """Return the text of every part of the control planes' install.sh, by name and in script order."""
-    parts = effect_gate.insert_gates(read_shell_files("control-plane") | read_shell_files("shared"))
+    parts = read_shell_files("control-plane") | read_shell_files("shared")
     allowed_effects = effect_gate.render_allowed_effects(effect_table.CONTROL_PLANE_ROWS)
     parts[effect_gate.TABLE_PART] = _SHELLCHECK_DIRECTIVE + allowed_effects
     parts["effects"] = load_script_parts()["effects"]

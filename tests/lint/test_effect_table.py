@@ -15,7 +15,7 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.bundle import install_script
-from bundlegen.bundle.effect_groups import EFFECT_GROUPS, UNGROUPED_HELPERS
+from bundlegen.bundle.effect_groups import EFFECT_GROUPS
 from bundlegen.bundle.effect_table import CONTROL_PLANE_ROWS, MEMBER_ROWS, EffectRow
 from bundlegen.diff.installer import split_installer
 from bundlegen.diff.verb_rows import list_reachable_rows, list_verbs
@@ -24,6 +24,9 @@ from tests.lint.syntax import parse_calls
 from tests.lint.test_effects import may_change_state
 from tests.support.prerequisites import require_command
 from tests.support.shell.functions import run_with_functions
+
+UNGROUPED_HELPERS = ("flush_paths", "restore_selinux_labels")
+"""The functions that only complete a change that another function has made."""
 
 
 class Condition(NamedTuple):
@@ -192,14 +195,17 @@ def test_every_function_that_changes_something_has_a_group(installer: Installer)
         if may_change_state(call) or call.words[0] in UNGROUPED_HELPERS
     }
     ungrouped = sorted(changing - installer.graph.gates.keys() - set(UNGROUPED_HELPERS))
-    assert not ungrouped, f"Add these functions to a group in bundlegen/bundle/effect_groups.py: {ungrouped}"
+    assert not ungrouped, f"Start these functions with require_effect: {ungrouped}"
 
 
-def test_groups_name_only_functions_in_effects() -> None:
-    files = load_installer("member").graph.files | load_installer("control-plane").graph.files
-    names = {name for group in EFFECT_GROUPS.values() for name in group.functions.split()}
-    unknown = sorted(name for name in names if not files.get(name, "").startswith("effects/"))
-    assert not unknown, f"Remove these names from bundlegen/bundle/effect_groups.py: {unknown}"
+def test_guards_are_the_first_line_of_a_function_in_effects_and_name_known_groups(installer: Installer) -> None:
+    for function, groups in installer.graph.gates.items():
+        part = installer.graph.files[function]
+        assert part.startswith("effects/"), function
+        assert set(groups) <= EFFECT_GROUPS.keys(), function
+        # This function only holds a guard, which depends on the path.
+        if function != "require_effect_of_file":
+            assert f"\n{function}() {{\n  require_effect " in installer.parts[part], function
 
 
 def test_helpers_of_several_groups_are_called_only_within_groups(installer: Installer) -> None:
@@ -207,7 +213,7 @@ def test_helpers_of_several_groups_are_called_only_within_groups(installer: Inst
     graph = installer.graph
     helpers = {*UNGROUPED_HELPERS, *(name for name, groups in graph.gates.items() if len(groups) > 1)}
     callers = {name for name, calls in graph.calls.items() for callees in calls.values() if helpers & set(callees)}
-    assert not callers - graph.gates.keys(), "Add these functions to a group in bundlegen/bundle/effect_groups.py"
+    assert not callers - graph.gates.keys(), "Start these functions with require_effect"
 
 
 def test_only_known_tables_name_functions_that_have_effects(installer: Installer) -> None:

@@ -5,6 +5,7 @@
 # Arguments:
 #   Those of that command.
 run_kubeadm_upgrade() {
+  require_effect kubeadm-upgrade
   local component
   log_info "Running kubeadm upgrade $*"
   (
@@ -22,11 +23,13 @@ run_kubeadm_upgrade() {
 # Outputs:
 #   kubeadm's messages, of which the last line is the key to that Secret.
 upload_certificates() {
+  require_effect join-token
   local config=$1
   kubeadm init phase upload-certs --upload-certs --config "${config}"
 }
 
 # Creates a bootstrap token, and prints the `kubeadm join` command that uses it.
 create_join_token() {
+  require_effect join-token
   kubeadm token create --print-join-command
 }

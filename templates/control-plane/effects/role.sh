@@ -5,6 +5,7 @@
 # Arguments:
 #   The same as for run_etcd_tool, without the name of the binary.
 run_etcdctl() {
+  require_effect etcdctl
   local input=$1 writable_dir=$2 pair file
   local -a options=("--endpoints=${OLD_ETCD_URL}") ETCDCTL_READ_ONLY_FILES=()
   for pair in "${ETCDCTL_CREDENTIALS[@]}"; do

@@ -14,6 +14,7 @@ require_site_file() {
 
 # Saves a copy of a file that this run is about to replace. Exits on failure.
 save_previous_version() {
+  require_effect journal
   local file=$1 dir
   dir=$(print_previous_versions_dir)
   if ! mkdir -p -- "${dir}" || ! cp -- "${file}" "${dir}/" \
@@ -28,6 +29,7 @@ save_previous_version() {
 # Arguments:
 #   The file; the file with the new content.
 overwrite_site_file() {
+  require_effect manifests
   local file source=$2 staged_file
   require_site_file "$1"
   file=$(readlink -f -- "$1")
@@ -45,6 +47,7 @@ overwrite_site_file() {
 # Arguments:
 #   The file; the file with the new content.
 replace_site_file() {
+  require_effect manifests
   local file=$1 source=$2
   save_previous_version "${file}"
   overwrite_site_file "${file}" "${source}"

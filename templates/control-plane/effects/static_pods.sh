@@ -5,6 +5,7 @@
 # Arguments:
 #   The signal's name; the processes' name; optionally, the ID of the only one of them to signal.
 signal_host_processes() {
+  require_effect stop-kubernetes
   local signal=$1 name=$2 only_pid=${3-} pid
   for pid in $(list_host_processes "${name}"); do
     if [[ -z ${only_pid} || ${pid} == "${only_pid}" ]] && kill -s "${signal}" "${pid}" 2> /dev/null; then
@@ -17,6 +18,7 @@ signal_host_processes() {
 # Arguments:
 #   The current path and the new path.
 move_api_server_manifest() {
+  require_effect stop-kubernetes
   local source=$1 destination=$2
   require_site_file "${source}"
   require_site_file "${destination}"
@@ -31,6 +33,7 @@ move_api_server_manifest() {
 # Returns:
 #   1 on failure.
 remove_stacked_etcd_manifest() {
+  require_effect stop-old-etcd
   local manifest=${CONF[STATIC_POD_MANIFEST]}
   require_site_file "${manifest}"
   rm -f -- "${manifest}" && flush_paths "${manifest%/*}" || return 1
@@ -39,6 +42,7 @@ remove_stacked_etcd_manifest() {
 
 # Sets the modification time of the etcd CA file to the present.
 touch_ca_file() {
+  require_effect manifests
   require_site_file "${CA_FILE}"
   touch -c -- "${CA_FILE}"
 }

@@ -24,6 +24,7 @@ print_config_patch() {
 # Returns:
 #   1 on failure, or if someone else has changed the ConfigMap in the meantime.
 replace_stored_config() {
+  require_effect kubeadm-config
   local config=$1
   write_private_file ClusterConfiguration.yaml printf '%s\n' "${STORED_CONFIG}" || return 1
   save_previous_version "${PRIVATE_TMP_DIR}/ClusterConfiguration.yaml"

@@ -8,6 +8,7 @@ AFTER_SNAPSHOT_PID='' # the process that enforces the time limit, while the prog
 # Globals: sets AFTER_SNAPSHOT_ERROR.
 # Returns: 1 if the program did not run or did not succeed.
 run_after_snapshot_program() {
+  require_effect backups
   local file=$1 checksum=$2 program=${CONF[AFTER_SNAPSHOT]} limit=${CONF[AFTER_SNAPSHOT_SECONDS]} status=0
   if ! AFTER_SNAPSHOT_ERROR=$(describe_after_snapshot_obstacle); then
     # If this run is killed, the record stays as it is.
@@ -37,6 +38,7 @@ run_after_snapshot_program() {
 # Writes the record that read_after_snapshot_failure reads. A failure only prints a warning.
 # Arguments: the snapshot; what went wrong, or an empty string.
 record_after_snapshot_result() {
+  require_effect backups
   local file=$1 error=$2
   write_state_file "${HOST_STATE_DIR}/${AFTER_SNAPSHOT_RECORD}" "$$ ${file} ${error}"$'\n' \
     || warn "cannot write ${HOST_STATE_DIR}/${AFTER_SNAPSHOT_RECORD}, so the health check will not know the result"
@@ -44,6 +46,7 @@ record_after_snapshot_result() {
 
 # Stops the program if this run ends before it does.
 stop_after_snapshot_program() {
+  require_effect backups
   if [[ -n ${AFTER_SNAPSHOT_PID} ]]; then
     kill -TERM "${AFTER_SNAPSHOT_PID}" 2> /dev/null || true
   fi

@@ -6,6 +6,7 @@
 # lack the key. Each step leaves a state that can be rolled back, and a repeated call completes the rest.
 # Returns: 1 if a record cannot be written or a copy cannot be deleted.
 discard_ca_key_copies() {
+  require_effect journal
   local path=${CONF[PKI_DIR]}/etcd/ca.key file text original copy
   local -a copies manifests
   mapfile -t manifests < <(list_installed_manifests)

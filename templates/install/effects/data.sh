@@ -10,6 +10,7 @@ MOVED_ASIDE=() # The new paths of the data that this run has moved aside. The re
 # Creates the data directory with mode 0700, as kubeadm does (kubelet would use 0755).
 # If the directory exists but has no WAL, journals that instead, so that a rollback moves the new data aside.
 create_data_dir() {
+  require_effect new-data
   local path=${CONF[DATA_DIR]}
   if ! is_allowed_data_path "${path}"; then
     log_refused_effect "use ${path} as the etcd data directory"
@@ -52,6 +53,7 @@ confirm_etcd_is_kept_off_data() {
 # Globals: MOVED_ASIDE
 # Returns: 1 if a path is not allowed, the target exists, etcd could use the data, or the rename or its flush fails.
 move_data() {
+  require_effect move-data
   local source=$1 target=$2
   if ! is_allowed_data_path "${source}" || ! is_allowed_data_path "${target}"; then
     log_refused_effect "move etcd data from '${source}' to '${target}'"
@@ -72,6 +74,7 @@ move_data() {
 # Renames a data directory to PATH.bundlegen-TIMESTAMP, if it exists.
 # Arguments: the path; optionally any non-empty word, to journal the move so that a rollback reverses it.
 move_directory_aside() {
+  require_effect move-data
   local path=$1 journaled=${2-} target
   [[ -d ${ROOT}${path} ]] || return 0
   target=${path}.bundlegen-$(timestamp)
@@ -87,6 +90,7 @@ move_directory_aside() {
 # Deletes the record of the member that ran here, so that a new member may start after the old data was moved aside.
 # An unfinished rejoin of that member ends with it.
 remove_member_record() {
+  require_effect move-data
   rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.* "${HOST_STATE_DIR}/${REJOIN_FILE}" \
     "${ROOT}$(print_withheld_manifest_path)"
 }
@@ -94,23 +98,27 @@ remove_member_record() {
 # Gives a newly created member directory to the owner of the data directory, and flushes it to disk.
 # In its Pod, etcd may run as a different user than in the helper container that created the WAL.
 chown_initial_wal() {
+  require_effect new-data
   chown -R --reference="${CONF[DATA_DIR]}" -- "${CONF[DATA_DIR]}/member"
   sync -f -- "${CONF[DATA_DIR]}" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
 }
 
 # Writes the given text to the origin marker, a file in the member's data that names the change that created the data.
 write_origin_marker() {
+  require_effect new-data
   local origin=$1 file=${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}
   printf '%s\n' "${origin}" > "${file}" && flush_paths "${file}" "${file%/*}"
 }
 
 # Deletes the origin marker from the member's data.
 remove_origin_marker() {
+  require_effect new-data
   rm -f -- "${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}"
 }
 
 # Marks the member's data as different from that of other members, so that neither the guard nor a bundle starts it.
 write_divergence_marker() {
+  require_effect new-data
   local file=${ROOT}${CONF[DATA_DIR]}/member/${DIVERGENCE_MARKER}
   : > "${file}"
   flush_paths "${file}" "${file%/*}"
@@ -118,6 +126,7 @@ write_divergence_marker() {
 
 # Records that the member of the restored data in place may serve from now on. No rollback or uninstall undoes that.
 write_start_record() {
+  require_effect new-data
   if ! read_local_wal_identity || ! write_state_file "$(print_start_record_path "${WAL_MEMBER_ID}")" ''; then
     fail "cannot record the start of the restored member in ${HOST_STATE_DIR}" \
       "Free up disk space, then run this bundle again."
@@ -126,6 +135,7 @@ write_start_record() {
 
 # Deletes the start record of the stopped local member if its data shows that it has never served.
 remove_unused_start_record() {
+  require_effect new-data
   local record
   read_local_wal_identity || return 0
   record=$(print_start_record_path "${WAL_MEMBER_ID}")

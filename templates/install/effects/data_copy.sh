@@ -9,6 +9,7 @@ readonly COPY_PEER_PORT=2380 COPY_METRICS_PORT=2381
 # Arguments: the `member` directory; its WAL directory; the data directory to create.
 # Returns: 1 if there is no consistent copy.
 copy_member_data() {
+  require_effect snapshots
   local source=$1 wal_dir=$2 target=$3/member file
   mkdir -p -- "${target}"/{snap,wal} || return 1
   # In this order, each part is at least as new as the one before it, which is what etcd requires after a crash.
@@ -27,6 +28,7 @@ copy_member_data() {
 # etcd 3.7 ignores the .snap files, and always starts at the last snapshot record in the WAL.
 # Arguments: the `member` directory; its WAL directory; the data directory to create; the snapshot.
 copy_wal_onto_snapshot() {
+  require_effect snapshots
   local source=$1 wal_dir=$2 target=$3/member snapshot=$4 file last_index size
   mkdir -p -- "${target}"/{snap,wal} || return 1
   printf -v last_index '%016x' "$(print_database_index "${snapshot}")"
@@ -43,6 +45,7 @@ copy_wal_onto_snapshot() {
 # Copies a database file that a running etcd may be changing, and creates the target's directory.
 # Arguments: source, target.
 copy_consistent_database() {
+  require_effect snapshots
   local source=$1 target=$2
   mkdir -p -- "${target%/*}" || return 1
   copy_database "${source}" "${target}" || copy_database_while_paused "${source}" "${target}"
@@ -52,6 +55,7 @@ copy_consistent_database() {
 # Arguments: source, target.
 # Returns: 1 if the copy fails, or if a transaction was committed meanwhile.
 copy_database() {
+  require_effect snapshots
   local source=$1 target=$2 commit_mark
   commit_mark=$(print_database_commit_mark "${source}") || return 1
   cp -- "${source}" "${target}" || return 1
@@ -62,6 +66,7 @@ copy_database() {
 # certificates expired. etcd is suspended for the duration of the copy.
 # Arguments: the same as for copy_database.
 copy_database_while_paused() {
+  require_effect pause-etcd
   find_etcd_processes
   ((${#ETCD_PIDS[@]} > 0)) || return 1
   # The subshell resumes etcd even if the installer itself is killed.
@@ -77,6 +82,7 @@ copy_database_while_paused() {
 # Arguments: the same as for start_etcd_on_copy.
 # Returns: 1 if that fails. The file `log` in the work directory then has the reason.
 restore_snapshot_as_copy() {
+  require_effect temporary-etcd
   local work_dir=$1 image=$2 data_dir=/${COPY_MEMBER_NAME} tool url=http://127.0.0.1:${COPY_PEER_PORT}
   local -a runner=(run_in_unpacked_image "${work_dir}/root")
   if [[ -n ${image} ]]; then
@@ -99,6 +105,7 @@ restore_snapshot_as_copy() {
 # Starts etcd on a copy, in the background.
 # Arguments: the work directory; the image in the container runtime, or an empty string to use the unpacked image.
 start_etcd_on_copy() {
+  require_effect temporary-etcd
   local work_dir=$1 image=$2 data_dir=$1/root/${COPY_MEMBER_NAME}
   local -a etcd_command=(run_in_unpacked_image "${work_dir}/root" etcd "--data-dir=/${COPY_MEMBER_NAME}")
   if [[ -n ${image} ]]; then
@@ -133,6 +140,7 @@ find_copy_pid() {
 # Kills the etcd that runs on the copy. It would not shut down cleanly without a leader, and its database is intact
 # at every moment.
 stop_etcd_on_copy() {
+  require_effect temporary-etcd
   local pid
   if pid=$(find_copy_pid); then
     kill -KILL "${pid}" 2> /dev/null || true
@@ -143,6 +151,7 @@ stop_etcd_on_copy() {
 # Arguments: port; the request, with backslash escapes.
 # Outputs: the raw HTTP response.
 request_copy() {
+  require_effect temporary-etcd
   local port=$1 request=$2 pid
   pid=$(find_copy_pid) || return 1
   # shellcheck disable=SC2016 # The inner shell expands these arguments.
@@ -157,6 +166,7 @@ request_copy() {
 # (etcd-io/raft, raftpb/raft.proto; etcd server/etcdserver/api/rafthttp/http.go).
 # Arguments: etcd's version; the cluster ID in hexadecimal; the member ID; the new term; the WAL's last index.
 commit_wal_of_copy() {
+  require_effect temporary-etcd
   local version=$1 cluster_id=$2 member_id=$3 term=$4 index=$5 message request
   # The fields are: type (8 is a heartbeat), recipient, sender, term and commit index.
   printf -v message '%s' '\x08\x08' '\x10' "$(encode_varint "${member_id}")" '\x18\x01' \
@@ -183,6 +193,7 @@ encode_varint() {
 # Turns the database of a copy into a snapshot, by cutting off the preallocated space and appending its checksum.
 # Arguments: the database file.
 append_database_checksum() {
+  require_effect snapshots
   local file=$1 size checksum
   size=$(print_database_size "${file}") && truncate --size "<${size}" -- "${file}" || return 1
   checksum=$(print_stream_checksum < "${file}" | sed -E 's/../\\x&/g') || return 1
@@ -196,6 +207,7 @@ append_database_checksum() {
 # Globals: those of publish_snapshot
 # Returns: 1 if the snapshot was not saved.
 write_database_as_snapshot() {
+  require_effect snapshots
   local database=$1 file=$2
   name_partial_snapshot "${file}"
   if copy_consistent_database "${database}" "${PARTIAL_SNAPSHOT}" && append_database_checksum "${PARTIAL_SNAPSHOT}" \
@@ -209,6 +221,7 @@ write_database_as_snapshot() {
 # Atomically replaces a snapshot that this run has saved with a later state of the same database.
 # Arguments: the same as for write_database_as_snapshot.
 replace_snapshot_with_database() {
+  require_effect snapshots
   local database=$1 file=$2 update=${2%.db}-later.db
   write_database_as_snapshot "${database}" "${update}" && mv -fT -- "${update}" "${file}" && flush_paths "${file%/*}/"
 }

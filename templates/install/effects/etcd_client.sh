@@ -6,6 +6,7 @@
 # Arguments: address, path, JSON body.
 # Outputs: the raw HTTP response.
 send_write_request() {
+  require_effect leadership members alarms defragment
   local address=$1 path=$2 body=$3 port=${CONF[CLIENT_PORT]} request
   format_http_request request "${address}" "${port}" POST "${path}" "${body}"
   connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" <<< "${request}" 2> /dev/null
@@ -17,6 +18,7 @@ send_write_request() {
 # Globals: sets HTTP_STATUS (empty without a response), HTTP_BODY and JSON_FIELDS.
 # Returns: 0 if the status is 200 and the body is valid JSON.
 etcd_write_json() {
+  require_effect leadership members alarms defragment
   local address=$1 path=$2 body=$3
   if ! has_member_address; then
     HTTP_STATUS=403 HTTP_BODY="{\"message\":\"this machine does not have the address ${CONF[ADDRESS]}\"}"

@@ -4,6 +4,7 @@
 # Sends a signal to a process if it is this member's etcd. kubelet restarts etcd as long as the Pod manifest exists.
 # Arguments: the process ID; optionally the signal, which defaults to TERM.
 terminate_etcd_process() {
+  require_effect stop-etcd
   local pid=$1 signal=${2:-TERM}
   find_etcd_processes
   if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill "-${signal}" "${pid}" 2> /dev/null; then
@@ -15,6 +16,7 @@ terminate_etcd_process() {
 # restart of containerd or of the etcd container alone would keep the sandbox, and with it the previous shim process.
 # This does not signal etcd. A failure only prints a warning.
 stop_etcd_sandbox() {
+  require_effect stop-etcd
   local sandbox filter='labels."io.cri-containerd.kind"==sandbox,labels."io.kubernetes.pod.name"~="^etcd-"'
   local running_tasks
   running_tasks=$(kube_ctr tasks list --quiet 2> /dev/null) || true

@@ -6,6 +6,7 @@
 #   empty string; the arguments for etcdctl.
 # Returns: etcdctl's exit status, or that of the container runtime if it cannot start etcdctl.
 run_etcdctl() {
+  require_effect etcdctl
   local input=$1 writable_dir=$2 pki_dir=${CONF[PKI_DIR]}/etcd endpoint word has_endpoints=no
   local -a defaults=(
     "--cacert=${pki_dir}/ca.crt" "--cert=${pki_dir}/healthcheck-client.crt" "--key=${pki_dir}/healthcheck-client.key"

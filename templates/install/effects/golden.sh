@@ -6,6 +6,7 @@ STATE_PARENTS=() # The directories that were created to hold the journal, innerm
 # Creates the state directory and its missing parents. No journal exists yet, so they are recorded in a variable.
 # Globals: STATE_PARENTS
 make_state_parents() {
+  require_effect golden-image
   local path=${CONF[STATE_DIR]} index mode
   while [[ ! -d ${ROOT}${path} ]]; do
     STATE_PARENTS+=("${path}")
@@ -23,6 +24,7 @@ make_state_parents() {
 
 # Creates the default drop directory, which only root may read because bundles contain keys, and journals the change.
 create_drop_directory() {
+  require_effect golden-image
   if [[ ! -d ${ROOT}${DEFAULT_DROP_DIR} ]] && is_inside_root "${DEFAULT_DROP_DIR}"; then
     create_directory "${DEFAULT_DROP_DIR}"
     chmod 0700 -- "${ROOT}${DEFAULT_DROP_DIR}"
@@ -31,6 +33,7 @@ create_drop_directory() {
 
 # Sets the modification time of the given directories to FILE_MTIME, for reproducible images. Errors are ignored.
 set_directory_mtimes() {
+  require_effect golden-image
   touch --no-create --date="@${FILE_MTIME}" -- "${@/#/"${ROOT}"}" 2> /dev/null || true
 }
 
@@ -38,6 +41,7 @@ set_directory_mtimes() {
 # Arguments: the path of the link; its target.
 # Returns: 1, after printing an error, if the path is not allowed.
 write_link() {
+  require_effect golden-image
   local path=$1 target=$2
   local staged_link=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if ! is_allowed_destination "${path}"; then
@@ -58,6 +62,7 @@ write_link() {
 # Globals: MEDIUM (the mount point), MEDIUM_FAULT (the error message, if mount fails)
 # Returns: 1 on failure.
 mount_read_only() {
+  require_effect first-boot
   local device=$1 output
   MEDIUM=$(mktemp -d /run/bundlegen-firstboot.XXXXXXXX) || return 1
   if output=$(mount -o ro,noexec,nosuid,nodev -- "${device}" "${MEDIUM}" 2>&1); then
@@ -75,6 +80,7 @@ mount_read_only() {
 # Unmounts the device that mount_read_only mounted, if any, and removes the mount point.
 # Globals: MEDIUM, MEDIUM_OF
 unmount_medium() {
+  require_effect first-boot
   [[ -n ${MEDIUM} ]] || return 0
   if ! umount -- "${MEDIUM}" 2> /dev/null; then
     umount --lazy -- "${MEDIUM}" || true
@@ -87,6 +93,7 @@ unmount_medium() {
 # Runs a host bundle. If the image requires signatures, bundlegen-apply verifies the bundle first.
 # Arguments: the bundle file; the arguments for its installer.
 run_bundle() {
+  require_effect first-boot
   local bundle=$1
   shift
   if demands_signature; then
@@ -102,17 +109,20 @@ run_bundle() {
 
 # Restarts containerd, even if it is the image's own. No member runs yet, and containers survive the restart.
 restart_containerd_at_firstboot() {
+  require_effect first-boot
   systemctl restart containerd.service
 }
 
 # Makes one attempt at the install of an image that was baked from a host's bundle.
 run_baked_install() {
+  require_effect first-boot
   BUNDLEGEN_FIRSTBOOT_ATTEMPT=yes /bin/bash -p "${PAYLOAD_DIR}/install.sh" firstboot < /dev/null
 }
 
 # Prints the host, cluster and change that the given bundle file was built for.
 # If the image requires signatures, no code from the bundle is executed.
 identify_bundle() {
+  require_effect first-boot
   local bundle=$1
   if demands_signature; then
     /bin/bash -p "${APPLY_COMMAND_PATH}" --identify "${bundle}" 2>&1 < /dev/null
@@ -124,6 +134,7 @@ identify_bundle() {
 # Deletes the given bundle file from the first-boot directory.
 # Returns: 1 if the file is outside that directory or cannot be deleted.
 remove_firstboot_bundle() {
+  require_effect first-boot
   local bundle=$1
   if [[ ${bundle} != "${FIRSTBOOT_CONFIG[FOLDER]:-${DEFAULT_DROP_DIR}}"/?* ]]; then
     log_refused_effect "remove ${bundle}, which is not in the first-boot directory"

@@ -10,6 +10,7 @@ readonly TEMPORARY_ETCD_FLAG=--listen-client-urls=http://127.0.0.1:0
 # Arguments: the image; the network, none or host; a space-separated list of directories to bind-mount, each as DIR:rw
 #   or DIR:ro; the command and its arguments.
 run_in_image() {
+  require_effect temporary-etcd
   local image=$1 network=$2 mounts=$3 command=$4 mount
   local -a options=()
   shift 4
@@ -35,6 +36,7 @@ run_in_image() {
 
 # Stops and deletes the helper container, including one that a killed run left behind and that may still be writing.
 remove_helper_container() {
+  require_effect leftovers
   is_live_system || return 0
   remove_container "${HELPER_CONTAINER}"
   kill_temporary_etcd
@@ -43,6 +45,7 @@ remove_helper_container() {
 # Kills the temporary etcd on the member's data, if there is one. It never exits by itself, and it outlives both a
 # killed run and a container runtime that is stopped, and therefore cannot delete it.
 kill_temporary_etcd() {
+  require_effect leftovers
   local pid
   local -a argv
   is_live_system || return 0

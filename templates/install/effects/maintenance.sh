@@ -17,6 +17,7 @@ MAINTENANCE_ADDRESS=''  # The member that deletes the claims, if it is not the l
 # Globals: sets MAINTENANCE_CLAIMANT, MAINTENANCE_DATE and MAINTENANCE_HOLDER.
 # Returns: 0 if this member holds the lock, otherwise 1.
 try_maintenance_lock() {
+  require_effect defragment
   local own_id=$1 id has_claim=no must_withdraw=no
   if [[ -z ${MAINTENANCE_CLAIMANT} ]]; then
     MAINTENANCE_CLAIMANT=${own_id}
@@ -53,6 +54,7 @@ try_maintenance_lock() {
 # This run holds the lock of this host, so no other run of the local member is in progress.
 # Arguments: the local member's ID.
 release_abandoned_claims() {
+  require_effect defragment
   local own_id=$1 id
   fetch_maintenance_claims || return 0
   for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
@@ -74,6 +76,7 @@ release_abandoned_claims() {
 # Arguments: the member's ID.
 # Returns: 1 if the claim still counts.
 release_abandoned_claim() {
+  require_effect defragment
   local id=$1 now
   if [[ -n ${MEMBER_ROLE_BY_ID[${id}]-} ]]; then
     if [[ -z ${MAINTENANCE_DATES[${id}]-} ]]; then
@@ -92,6 +95,7 @@ release_abandoned_claim() {
 # The local member may still be defragmenting. It then fails the probes that precede any other member's pause or stop.
 # Globals: sets MAINTENANCE_ADDRESS, and clears MAINTENANCE_CLAIMANT.
 release_maintenance_locks() {
+  require_effect defragment
   local REQUEST_TIMEOUT_SECONDS=3 deadline now
   [[ -n ${MAINTENANCE_CLAIMANT} ]] || return 0
   get_uptime_seconds now
@@ -116,6 +120,7 @@ release_maintenance_locks() {
 # Globals: clears MAINTENANCE_DATE.
 # Returns: 1 if the claim may still exist.
 withdraw_maintenance_claim() {
+  require_effect defragment
   if [[ " ${MAINTENANCE_DATES[${MAINTENANCE_CLAIMANT}]-}" != *" ${MAINTENANCE_DATE} "* ]]; then
     MAINTENANCE_DATES["${MAINTENANCE_CLAIMANT}"]+=${MAINTENANCE_DATE}
   fi
@@ -127,6 +132,7 @@ withdraw_maintenance_claim() {
 # Arguments: the member's ID.
 # Returns: 1 if the claim may still exist.
 delete_maintenance_claim() {
+  require_effect defragment
   local id=$1
   delete_maintenance_role "${id}" || return 1
   delete_maintenance_dates "${id}"
@@ -136,6 +142,7 @@ delete_maintenance_claim() {
 # Arguments: the member's ID.
 # Globals: MAINTENANCE_DATES
 delete_maintenance_dates() {
+  require_effect defragment
   local id=$1 time
   for time in ${MAINTENANCE_DATES[${id}]-}; do
     delete_maintenance_role "${id}-${time}" || true
@@ -146,6 +153,7 @@ delete_maintenance_dates() {
 # Adds a claim or a date. Errors are ignored, because the next role list shows the result.
 # Arguments: the role's name without MAINTENANCE_CLAIM_PREFIX.
 add_maintenance_role() {
+  require_effect defragment
   local suffix=$1
   etcd_write_json "${CONF[ADDRESS]}" /v3/auth/role/add "{\"name\":\"${MAINTENANCE_CLAIM_PREFIX}${suffix}\"}" || true
 }
@@ -154,6 +162,7 @@ add_maintenance_role() {
 # Arguments: the role's name without MAINTENANCE_CLAIM_PREFIX.
 # Returns: 1 if the role may still exist.
 delete_maintenance_role() {
+  require_effect defragment
   local suffix=$1 address=${MAINTENANCE_ADDRESS:-${CONF[ADDRESS]}}
   etcd_write_json "${address}" /v3/auth/role/delete "{\"role\":\"${MAINTENANCE_CLAIM_PREFIX}${suffix}\"}" || true
   [[ ${HTTP_STATUS} == 200 || ${HTTP_BODY} == *'not found'* ]]
@@ -163,6 +172,7 @@ delete_maintenance_role() {
 # Arguments: revision.
 # Returns: 1 unless the history is now compacted.
 compact_history() {
+  require_effect defragment
   local revision=$1
   local REQUEST_TIMEOUT_SECONDS=${MAINTENANCE_TIMEOUT_SECONDS}
   if etcd_write_json "${CONF[ADDRESS]}" /v3/kv/compaction "{\"revision\":\"${revision}\",\"physical\":true}"; then
@@ -176,6 +186,7 @@ compact_history() {
 # even if this run ends earlier.
 # Returns: 1 if etcd did not confirm the request.
 defragment_database() {
+  require_effect defragment
   local REQUEST_TIMEOUT_SECONDS=${MAINTENANCE_TIMEOUT_SECONDS}
   etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}'
 }

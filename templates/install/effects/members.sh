@@ -13,6 +13,7 @@ MEMBER_CHANGE_ERROR='' # Why the last membership change failed, usually as repor
 # Globals: MEMBER_CHANGE_ERROR
 # Returns: 0 if the change was applied, 1 if etcd rejected it, 2 if the outcome is unknown.
 request_member_change() {
+  require_effect members
   local address=$1 action=$2 body=$3
   local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
   if etcd_write_json "${address}" "/v3/cluster/member/${action}" "${body}" && [[ -n ${JSON_FIELDS[members]-} ]]; then
@@ -52,6 +53,7 @@ describe_member_change() {
 # Globals: MEMBER_CHANGE_ERROR
 # Returns: 1 if the member is still listed.
 remove_member() {
+  require_effect members
   local address=$1 member_id=$2 attempt status
   for ((attempt = 0; attempt < 30; attempt++)); do
     status=0
@@ -72,6 +74,7 @@ remove_member() {
 # Arguments: the successor's member ID.
 # Returns: 1 if etcd did not confirm the request.
 transfer_leadership() {
+  require_effect leadership
   local successor_id=$1
   etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/transfer-leadership "{\"targetID\":\"${successor_id}\"}" \
     || return 1
@@ -86,6 +89,7 @@ RESTART_LEASE_ID=''                    # The etcd lease with which this host req
 # The lock is best effort: if etcd cannot grant it, or the wait times out, the run continues without it.
 # Globals: RESTART_LEASE_ID
 take_restart_lock() {
+  require_effect leadership
   local host_hash request
   local REQUEST_TIMEOUT_SECONDS=${REQUEST_TIMEOUT_SECONDS}
   if [[ -n ${RESTART_LEASE_ID} ]]; then
@@ -113,17 +117,20 @@ take_restart_lock() {
 # Releases the restart lock and acquires it again with a new lease, because the previous lease may have expired.
 # Globals: RESTART_LEASE_ID
 renew_restart_lock() {
+  require_effect leadership
   RESTART_LEASE_ID=''
   take_restart_lock
 }
 
 # Sends one blocking request for the restart lock. The lock's name is "bundlegen", encoded in base64.
 request_restart_lock() {
+  require_effect leadership
   etcd_write_json "${CONF[ADDRESS]}" /v3/lock/lock "{\"name\":\"YnVuZGxlZ2Vu\",\"lease\":\"${RESTART_LEASE_ID}\"}"
 }
 
 # Releases the restart lock by revoking this host's lease, if there is one. Errors are ignored.
 release_restart_lock() {
+  require_effect leadership
   if [[ -n ${RESTART_LEASE_ID} ]]; then
     etcd_write_json "${CONF[ADDRESS]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
   fi
@@ -131,6 +138,7 @@ release_restart_lock() {
 
 # Releases the restart lock through the first member that answers, because this run may have stopped the local one.
 release_restart_lock_anywhere() {
+  require_effect leadership
   local member
   [[ -n ${RESTART_LEASE_ID} ]] || return 0
   release_restart_lock
@@ -144,6 +152,7 @@ release_restart_lock_anywhere() {
 # Arguments: that member's address.
 # Globals: RESTART_LEASE_ID
 release_restart_lock_at() {
+  require_effect leadership
   local address=$1
   if [[ -n ${RESTART_LEASE_ID} ]]; then
     etcd_write_json "${address}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
@@ -155,6 +164,7 @@ release_restart_lock_at() {
 # Arguments: the address of the member to contact; the decimal ID of the member that the alarm names; the alarm's type.
 # Returns: 1 if etcd did not confirm the request.
 disarm_alarm() {
+  require_effect alarms
   local address=$1 member_id=$2 alarm_type=$3
   local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
   local request="{\"action\":\"DEACTIVATE\",\"memberID\":\"${member_id}\",\"alarm\":\"${alarm_type}\"}"

@@ -27,6 +27,7 @@ print_prepared_state() {
 
 # Saves the facts. A failure only makes the restore slower.
 save_prepared_facts() {
+  require_effect unpack
   is_live_system || return 0
   (list_prepared_checksums && list_prepared_answers) 2> /dev/null > "${PREPARED_FACTS_FILE}" || true
 }

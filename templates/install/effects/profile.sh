@@ -4,6 +4,7 @@
 # Creates the etcd group and user, unless they exist. Exits on failure.
 # They are never deleted, because data that was moved aside may still belong to them, and their IDs could be reused.
 create_etcd_account() {
+  require_effect profile
   if ! has_etcd_account group; then
     groupadd --system "${ETCD_ACCOUNT}" || fail "cannot create the group ${ETCD_ACCOUNT}" "$(print_etcd_account_hint)"
     log_effect "created the system group ${ETCD_ACCOUNT}"
@@ -19,6 +20,7 @@ create_etcd_account() {
 # Sets the kernel parameters that kubelet requires. Exits on failure.
 # A rollback leaves them, because a kubelet without the profile sets the same values itself.
 set_kernel_parameters() {
+  require_effect profile
   local setting name proc_file current_value
   for setting in "${KERNEL_SETTINGS[@]}"; do
     name=${setting%=*}
@@ -36,6 +38,7 @@ set_kernel_parameters() {
 # Changes the owner and mode of one of etcd's directories or kubelet's unit files, after journaling the previous ones.
 # Arguments: the owner as USER:GROUP; the mode; the path.
 change_access() {
+  require_effect profile
   local owner=$1 mode=$2 path=$3 previous_owner previous_mode
   read -r previous_owner previous_mode <<< "$(stat -L -c '%u:%g %a' -- "${path}")"
   journal_append access "${previous_owner}" "${previous_mode}" "${path}"
@@ -46,6 +49,7 @@ change_access() {
 # Reverses change_access.
 # Arguments: the fields of an `access` journal entry, as one string.
 undo_access_change() {
+  require_effect profile
   local owner mode path
   read -r owner mode path <<< "$1"
   [[ -e ${ROOT}${path} ]] || return 0
@@ -60,6 +64,7 @@ undo_access_change() {
 # Arguments: the owner as USER:GROUP; the mode; the path.
 # Returns: 1 if the path is not allowed or a command fails.
 set_access() {
+  require_effect profile
   local owner=$1 mode=$2 path=$3
   if ! is_kubelet_unit_file "${path}" \
     && { [[ ${path}/ != "${CONF[DATA_DIR]}"/* ]] || ! is_allowed_data_path "${path}"; }; then

@@ -10,6 +10,7 @@ RESTORE_PARENT_MTIME='' # The modification time that its parent had before.
 # the nearest directory above it, so that it is on the same file system.
 # Globals: sets RESTORE_WORK_DIR and RESTORE_PARENT_MTIME.
 create_restore_work_dir() {
+  require_effect restore
   local parent
   find_nearest_existing_dir "${CONF[DATA_DIR]}" parent
   RESTORE_PARENT_MTIME=$(stat -c %y -- "${parent}")
@@ -21,6 +22,7 @@ create_restore_work_dir() {
 # Deletes this run's work directory, if there is one. Before the transaction, that leaves no trace on the host.
 # Globals: clears RESTORE_WORK_DIR.
 discard_restore_work_dir() {
+  require_effect restore
   [[ -n ${RESTORE_WORK_DIR} ]] || return 0
   remove_helper_container
   remove_restore_work_dir "${RESTORE_WORK_DIR}"
@@ -32,6 +34,7 @@ discard_restore_work_dir() {
 
 # Deletes the work directory that a killed restore has left behind. No journal may list it. Take the lock first.
 remove_stale_restore_work_dir() {
+  require_effect leftovers
   local dir=${CONF[DATA_DIR]}/
   while [[ ${dir} == */* ]]; do
     dir=${dir%/*}
@@ -44,6 +47,7 @@ remove_stale_restore_work_dir() {
 
 # Deletes the given work directory of a restore. A path with another name is ignored.
 remove_restore_work_dir() {
+  require_effect leftovers
   local work_dir=$1
   if [[ ${work_dir} == */"${RESTORE_WORK_DIR_NAME}" ]]; then
     rm -rf -- "${ROOT}${work_dir}"
@@ -53,6 +57,7 @@ remove_restore_work_dir() {
 # Gives a snapshot a path that a container can mount, whatever characters its own path has.
 # Arguments: the snapshot file; result variable.
 link_snapshot() {
+  require_effect restore
   local _snapshot=$1 _result=$2
   create_private_dir
   printf -v "${_result}" '%s' "${PRIVATE_TMP_DIR}/snapshot.db"
@@ -62,6 +67,7 @@ link_snapshot() {
 # Copies a snapshot into the work directory, for a container runtime that cannot see the original.
 # Arguments: the snapshot file; result variable for the path of the copy.
 copy_snapshot_to_work_dir() {
+  require_effect restore
   local _snapshot=$1 _result=$2
   printf -v "${_result}" '%s' "${RESTORE_WORK_DIR}/snapshot.db"
   cp -- "${_snapshot}" "${!_result}"
@@ -70,12 +76,14 @@ copy_snapshot_to_work_dir() {
 # Records the cluster token in the restored data, so that it is placed together with that data.
 # Arguments: the work directory of the restore; the token.
 write_token_marker() {
+  require_effect restore
   local work_dir=$1 token=$2
   printf '%s\n' "${token}" > "${ROOT}${work_dir}/data/member/${TOKEN_MARKER}"
 }
 
 # Moves restored data from the given work directory to the data directory, then deletes the work directory.
 place_restored_data() {
+  require_effect restore
   local work_dir=$1 data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} wal_file
   chmod -R go= -- "${work_dir}/data"
   sync -f -- "${work_dir}/data"

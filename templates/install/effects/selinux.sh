@@ -6,6 +6,7 @@ readonly SELINUX_CONFIG_DIR=/etc/selinux
 # Sets the SELinux labels of the given paths and of all journaled paths in a --root tree, using that tree's policy.
 # Does nothing if the tree does not use SELinux or will be relabeled at boot. A failure only prints a warning.
 label_selinux_tree() {
+  require_effect files
   local tree=${ROOT%/.} policy policy_dir path output='setfiles is not installed'
   local -a paths=() options=()
   # In these cases restore_selinux_labels has done the work.

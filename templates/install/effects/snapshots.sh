@@ -4,6 +4,7 @@
 # Deletes the temporary snapshot files that killed runs left in the given directory.
 # Only this machine's files are deleted, because several hosts may share the directory.
 remove_stale_partial_snapshots() {
+  require_effect snapshots
   local dir=$1 file this_machine pid
   this_machine=$(machine_id)
   for file in "${dir}"/.*.db.*."${this_machine}"; do
@@ -17,12 +18,14 @@ remove_stale_partial_snapshots() {
 
 # Creates the given snapshot directory and its parents. The directory is not journaled, so a rollback keeps it.
 create_snapshot_dir() {
+  require_effect snapshots
   local dir=$1
   mkdir -p -- "${dir}"
 }
 
 # Records next to the given snapshot that it belongs to this member.
 mark_snapshot_owner() {
+  require_effect backups
   local file=$1
   (set -o noclobber && describe_snapshot_owner > "${file%/*}/.${file##*/}.owner") 2> /dev/null
 }
@@ -31,6 +34,7 @@ mark_snapshot_owner() {
 # for example with a compressed one, deletes the files that have its name and another extension instead.
 # Returns: 1 if the file is not one of this host's scheduled snapshots.
 remove_old_snapshot() {
+  require_effect backups
   local snapshot=$1 file
   local -a files=("${snapshot}")
   if [[ ${snapshot} != "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]]; then
@@ -52,6 +56,7 @@ remove_old_snapshot() {
 # Deletes the record of a snapshot's owner if nothing of the snapshot is left in its directory.
 # Arguments: the snapshot.
 forget_moved_snapshot() {
+  require_effect backups
   local snapshot=$1
   if ! compgen -G "${snapshot%db}*" > /dev/null; then
     rm -f -- "${snapshot%/*}/.${snapshot##*/}.owner"
@@ -60,6 +65,7 @@ forget_moved_snapshot() {
 
 # Creates and removes a directory in the given one. Unlike a read, that also blocks on a frozen file system.
 probe_snapshot_dir() {
+  require_effect snapshots
   local probe
   probe=$1/.probe.db.$$.$(machine_id)
   mkdir -- "${probe}" && rmdir -- "${probe}"
@@ -71,6 +77,7 @@ IS_SNAPSHOT_OUTCOME_NOTED=no # Whether this process has called note_scheduled_sn
 # the first call counts, because the program of backup.afterSnapshot has a record of its own. Errors are ignored.
 # Globals: sets IS_SNAPSHOT_OUTCOME_NOTED.
 note_scheduled_snapshot_outcome() {
+  require_effect snapshots
   local file=${HOST_STATE_DIR}/${FAILED_SNAPSHOT_RECORD} now
   [[ ${IS_SNAPSHOT_OUTCOME_NOTED} == no && -d ${HOST_STATE_DIR}/bundle ]] || return 0
   IS_SNAPSHOT_OUTCOME_NOTED=yes

@@ -37,6 +37,7 @@ is_original_data_back() {
 
 # Moves aside the data that etcd wrote to the given path during a change, unless the original data is already back.
 move_new_data_aside() {
+  require_effect move-data
   local path=$1
   if ! is_original_data_back "${path}"; then
     move_aside_and_forget_member "${path}"
@@ -46,6 +47,7 @@ move_new_data_aside() {
 # Moves the given data directories aside, and then deletes the member record. A failed move counts as a rollback error.
 # After any such error the record stays, because it may still describe the data in place.
 move_aside_and_forget_member() {
+  require_effect move-data
   local path
   for path in "$@"; do
     move_directory_aside "${path}" || report_rollback_error "cannot move ${path} aside"
@@ -58,6 +60,7 @@ move_aside_and_forget_member() {
 # Reverses the creation of the given data directory: removes it if it is empty, and otherwise moves it aside.
 # A separate WAL directory is moved aside too.
 undo_data_dir_creation() {
+  require_effect move-data
   local path=$1
   # A disk may have been mounted there since. A mount point cannot be moved, but etcd's directory inside it can.
   if is_mounted "${ROOT}${path}"; then
@@ -70,6 +73,7 @@ undo_data_dir_creation() {
 # Moves a data directory that was moved aside back to its original path. An uninstall leaves old etcd data aside.
 # Arguments: the original path; the path that it was moved to.
 undo_move_aside() {
+  require_effect move-data
   local original_path=$1 moved_path=$2
   [[ -d ${ROOT}${moved_path} ]] || return 0
   if [[ ${moved_path} == "${CONF[DATA_DIR]}/member" ]] && is_original_data_back "${moved_path}"; then
@@ -93,6 +97,7 @@ undo_move_aside() {
 # Does nothing if no member will run on this host after the rollback.
 # Arguments: the member ID; the previous peer URL.
 undo_peer_url_change() {
+  require_effect members
   local member_id=$1 previous_url=$2 member request MOVED_FROM_ADDRESS
   if ! is_live_system || [[ ${MEMBER_HAS_LEFT} != no || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     return 0

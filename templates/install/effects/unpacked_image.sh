@@ -5,6 +5,7 @@
 # Arguments: the archive's path in the payload; the image ID; a private work directory; the directory to unpack into.
 # Returns: 1 if the archive is unreadable or damaged, lacks a layer, or cannot be unpacked there.
 unpack_image() {
+  require_effect temporary-etcd
   local archive=$1 image_id=$2 work_dir=$3/image root=$4 file checksum config layer layers
   local -A file_by_digest=()
   rm -rf -- "${work_dir}"
@@ -38,6 +39,7 @@ unpack_image() {
 # Runs a command of an unpacked image, in a network namespace that has only a loopback interface.
 # Arguments: the image's root directory; the command and its arguments.
 run_in_unpacked_image() {
+  require_effect temporary-etcd
   # The bind mount exists only for this command, and lifts a noexec option of the directory's file system.
   # shellcheck disable=SC2016 # The inner shell expands these arguments.
   run_with_time_limit "${TRANSFER_TIME_LIMIT}" unshare --net --mount --propagation private -- bash -c \

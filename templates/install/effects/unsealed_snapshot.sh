@@ -7,6 +7,7 @@ SNAPSHOT_GUARD_FD='' # The pipe to the process that deletes the temporary copy i
 # Arguments: the secret of the sealed snapshot; result variable for the SHA-256 of the copy.
 # Returns: 1 if the snapshot cannot be read or written.
 write_unsealed_snapshot() {
+  require_effect unseal
   local _secret=$1 _result=$2 _file=${HOST_STATE_DIR}/${TEMPORARY_SNAPSHOT_NAME} _checksum
   if [[ -z ${SNAPSHOT_GUARD_FD} ]]; then
     at_exit remove_temporary_snapshot
@@ -21,6 +22,7 @@ write_unsealed_snapshot() {
 
 # Keeps the copy that this run has made, if any, for the restore.
 keep_unsealed_snapshot() {
+  require_effect unseal
   local file=${HOST_STATE_DIR}/${TEMPORARY_SNAPSHOT_NAME}
   if [[ -f ${file} ]]; then
     # Otherwise, the kernel would still be writing it during the downtime.
@@ -32,6 +34,7 @@ keep_unsealed_snapshot() {
 # Deletes the temporary copy of this run, or one that a power cut has left. Take the lock first.
 # Globals: clears SNAPSHOT_GUARD_FD.
 remove_temporary_snapshot() {
+  require_effect leftovers
   remove_unsealed_snapshot "${TEMPORARY_SNAPSHOT_NAME}"
   if [[ -n ${SNAPSHOT_GUARD_FD} ]]; then
     { printf '\n' >&"${SNAPSHOT_GUARD_FD}"; } 2> /dev/null || true
@@ -43,6 +46,7 @@ remove_temporary_snapshot() {
 # Deletes a plain copy, and the state directory if it was created only for that.
 # Arguments: the name of the copy.
 remove_unsealed_snapshot() {
+  require_effect leftovers
   local file=${HOST_STATE_DIR}/$1
   if [[ -f ${file} ]]; then
     rm -f -- "${file}"

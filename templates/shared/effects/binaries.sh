@@ -7,6 +7,7 @@
 # Globals: UNPACKED_BINARIES_DIR
 # Returns: 1 if the directory cannot be created.
 unpack_binaries() {
+  require_effect unpack
   local path parent
   local -a jobs=()
   find_nearest_existing_dir "${ROOT}${BINARY_DIR%/*}" parent
@@ -22,6 +23,7 @@ unpack_binaries() {
 # Makes the unpacked binaries executable and puts them first on the PATH. Call it only after verifying them.
 # Globals: PATH, and those of forget_tool_versions
 activate_unpacked_binaries() {
+  require_effect unpack
   chmod 0755 -- "${UNPACKED_BINARIES_DIR}"/*
   if is_live_system; then
     PATH=${UNPACKED_BINARIES_DIR}:${PATH}
@@ -34,6 +36,7 @@ activate_unpacked_binaries() {
 # Deletes the binaries that were unpacked but not installed.
 # Globals: UNPACKED_BINARIES_DIR, and those of forget_tool_versions
 remove_unpacked_binaries() {
+  require_effect unpack
   if [[ -n ${UNPACKED_BINARIES_DIR} ]]; then
     rm -rf -- "${UNPACKED_BINARIES_DIR}"
   fi
@@ -43,6 +46,7 @@ remove_unpacked_binaries() {
 
 # Stops and deletes all of kubelet's containers. They would otherwise outlive containerd. Errors are ignored.
 remove_pod_containers() {
+  require_effect runtime
   local container mount_point
   for container in $(list_containers || true); do
     kube_ctr tasks delete --force "${container}" > /dev/null 2>&1 || true
@@ -60,6 +64,7 @@ remove_pod_containers() {
 # Arguments: the directory.
 # Returns: 1, after printing an error, if the directory is not one of those.
 clear_runtime_state_dir() {
+  require_effect runtime
   local dir=$1 reason
   if [[ " ${RUNTIME_STATE_DIRS[*]} " != *" ${dir} "* ]]; then
     report_rollback_error "refusing to delete ${dir}, which does not belong to containerd or kubelet"

@@ -5,6 +5,7 @@
 # because some file systems have no owners.
 # Arguments: the path, which must contain a slash.
 give_to_directory_owner() {
+  require_effect drive report
   local path=$1
   chown --no-dereference --reference="${path%/*}/." -- "${path}" 2> /dev/null || true
 }
@@ -13,6 +14,7 @@ give_to_directory_owner() {
 # Arguments: the file, which must contain a slash; its content.
 # Returns: 1 on failure.
 write_carried_file() {
+  require_effect drive
   local file=$1 content=$2 staged_file=${1%/*}/.bundlegen-${CONF[HOST]:0:64}.$$
   if ! (
     # noclobber does not write through a symbolic link that another user has planted.
@@ -34,6 +36,7 @@ write_carried_file() {
 # Changes into the directory `receipts` next to the bundle, after creating it if necessary. Call it in a subshell.
 # Returns: 1 on failure, or if that path is a symbolic link.
 enter_carried_receipts_dir() {
+  require_effect drive
   local parent
   # After a drive has been unmounted, its mount point is a directory of this host.
   [[ -f ${BUNDLE_FILE} ]] || return 1

@@ -14,6 +14,7 @@ ETCDCTL_READ_ONLY_FILES=() # Further files that the container may read, such as 
 # Arguments: `none`, `pipe` or `terminal` for its standard input; a directory that it may write to, or an empty string;
 #   the name of the binary, and its arguments.
 run_etcd_tool() {
+  require_effect etcdctl
   local status=0
   remove_etcdctl_containers
   at_exit remove_etcdctl_containers
@@ -26,6 +27,7 @@ run_etcd_tool() {
 # Runs the container with the requested kind of standard input.
 # Arguments: the same as run_etcd_tool.
 connect_etcdctl_streams() {
+  require_effect etcdctl
   local input=$1
   if [[ ${input} == terminal ]]; then
     start_etcdctl_container "$@"
@@ -40,6 +42,7 @@ connect_etcdctl_streams() {
 # because ctr misses an end of input that arrives earlier (containerd, cmd/ctr/commands/tasks/tasks_unix.go).
 # Arguments: `none` or `pipe`.
 forward_etcdctl_input() {
+  require_effect etcdctl
   local input=$1 attempt
   [[ ${input} == pipe ]] || return 0
   cat || return 0
@@ -57,6 +60,7 @@ forward_etcdctl_input() {
 # Starts the container and waits for it to exit.
 # Arguments: the same as run_etcd_tool.
 start_etcdctl_container() {
+  require_effect etcdctl
   local input=$1 writable_dir=$2 tool=$3 image='' mount
   local -a options=(--rm) bind_mounts=("${CONF[PKI_DIR]}/etcd:ro" "${ETCDCTL_READ_ONLY_FILES[@]/%/:ro}")
   shift 3
@@ -93,6 +97,7 @@ start_etcdctl_container() {
 
 # Stops and deletes this run's etcdctl container, and those that killed runs left behind.
 remove_etcdctl_containers() {
+  require_effect etcdctl
   local names name pid
   if is_runtime crio; then
     names=$(run_podman "${COMMAND_TIME_LIMIT}" ps --all --format '{{.Names}}' 2> /dev/null) || true

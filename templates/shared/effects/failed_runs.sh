@@ -8,6 +8,7 @@ WATCHED_VERB='' # the name under which this run is noted
 #   snapshot-onto or snapshot-elsewhere.
 # Globals: sets WATCHED_VERB and IS_RUN_RECORDED.
 watch_run() {
+  require_effect records
   WATCHED_VERB=$1
   if is_live_system; then
     IS_RUN_RECORDED=yes
@@ -18,6 +19,7 @@ watch_run() {
 # Notes a failure, or discards the notes that a success has outdated. A snapshot or a stop repairs nothing, so it
 # discards only those of its own kind. A run that could not start or was interrupted shows nothing about the host.
 note_run_outcome() {
+  require_effect records
   local file line notes=''
   [[ ${IS_RUN_RECORDED} == yes ]] || return 0
   file=$(print_failed_runs_path)
@@ -45,6 +47,7 @@ note_run_outcome() {
 
 # Records that a run has succeeded after the failures in the receipts. One with nothing to change writes no receipt.
 resolve_failed_receipts() {
+  require_effect records
   local file=${HOST_STATE_DIR}/${RESOLVED_RECEIPT_FILE}
   if [[ ${WATCHED_VERB} == uninstall ]]; then
     if [[ -f ${file} ]]; then
@@ -70,11 +73,13 @@ describe_failed_run() {
 
 # Records a restart attempt, so that `bundlegen diagnose` does not advise it again.
 note_restart() {
+  require_effect records
   true 2> /dev/null > "$(print_restart_note_path)" || true
 }
 
 # Discards the note about a restart, because the member has served since.
 forget_restart() {
+  require_effect records
   local file
   file=$(print_restart_note_path)
   if [[ -f ${file} ]]; then

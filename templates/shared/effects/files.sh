@@ -7,6 +7,7 @@ FILE_MTIME='' # The modification time for written files, in seconds since 1970. 
 
 # Creates the given directory and any missing parents, and journals each one. Exits if a file is in the way.
 create_directory() {
+  require_effect files
   local path=$1 mode=0755
   if [[ -z ${path} || -d ${ROOT}${path} ]]; then
     return 0
@@ -39,6 +40,7 @@ require_effect_of_file() {
 # Arguments: four per file: the destination path; the mode; the owner as USER:GROUP; the source file.
 # Returns: 1, after printing an error, if a destination is not allowed or the CA would change.
 write_files() {
+  require_effect files
   local index path mode owner source staged_file
   local -a paths=() staged_files=()
   for ((index = 1; index <= $#; index += 4)); do
@@ -89,6 +91,7 @@ write_files() {
 # Deletes the given files, after disabling any timers among them and backing them up in the open journal.
 # Returns: 1, after printing an error and deleting nothing, if a path is not allowed.
 remove_files() {
+  require_effect files
   local path
   local -a parent_dirs=("${@%/*}")
   for path in "$@"; do
@@ -108,6 +111,7 @@ remove_files() {
 # Returns a path to the state recorded in ORIGINAL_FILES: restores the backup, or deletes a file that did not exist.
 # Returns: 1, after printing an error, on failure.
 restore_original_file() {
+  require_effect files
   local path=$1 cause
   local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
@@ -135,6 +139,7 @@ restore_original_file() {
 
 # Removes the given directory if it exists and is empty.
 remove_empty_dir() {
+  require_effect files
   local path=$1
   if [[ -n ${path} && -d ${ROOT}${path} ]]; then
     rmdir -- "${ROOT}${path}" 2> /dev/null || true
@@ -145,6 +150,7 @@ remove_empty_dir() {
 # Arguments: the file to copy, including any --root prefix; its path on the host.
 # Returns: 1, after printing an error, on failure.
 save_edited_copy() {
+  require_effect journal
   local file=$1 path=$2 copy
   printf -v copy '%s/edited/%(%Y%m%dT%H%M%SZ)T%s' "${HOST_STATE_DIR}" "${RUN_STARTED_AT}" "${path}"
   while [[ -e ${copy} ]]; do
@@ -162,6 +168,7 @@ save_edited_copy() {
 # Arguments: the file, including any --root prefix; its content.
 # Returns: 1 if the path is not allowed or the write fails.
 write_state_file() {
+  require_effect records
   local file=$1 content=$2 dir=${1%/*} leftover
   local staged_file=${dir}/.bundlegen-note.$$
   if [[ (${file} != "${HOST_STATE_DIR}"/?* || ${file#"${HOST_STATE_DIR}"} == */../*) && ${file} != /?*.prom ]]; then

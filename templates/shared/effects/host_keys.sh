@@ -11,6 +11,7 @@ KEY_ERROR='' # why a key could not be generated, saved or used
 # Globals: sets KEY_ERROR.
 # Returns: 1 on failure.
 generate_host_key() {
+  require_effect keys
   local _result=$1 _size=${CONF[HOST_KEYS]##*[-P]}
   if [[ ${CONF[HOST_KEYS]} == RSA-* ]]; then
     add_host_key "${_result}" openssl genpkey -algorithm RSA -pkeyopt "rsa_keygen_bits:${_size}"
@@ -26,6 +27,7 @@ generate_host_key() {
 # Globals: sets KEY_ERROR.
 # Returns: 1 on failure.
 save_host_key() {
+  require_effect keys
   local file=$1
   is_saved_host_key "${file}" || add_host_key _ cat -- "${file}"
 }
@@ -34,6 +36,7 @@ save_host_key() {
 # Arguments: the file; the command and its arguments.
 # Returns: 1 on failure.
 stage_host_key() {
+  require_effect keys
   local file=$1 dir=${1%/*}
   shift
   mkdir -p -- "${dir}" || return 1
@@ -48,6 +51,7 @@ stage_host_key() {
 # Arguments: the staged file; the final file.
 # Returns: 1 on failure.
 commit_host_key() {
+  require_effect keys
   local staged_file=$1 file=$2
   if [[ ! -e ${file} ]]; then
     mv -T -- "${staged_file}" "${file}" || return 1
@@ -60,6 +64,7 @@ commit_host_key() {
 # Globals: sets KEY_ERROR.
 # Returns: 1 on failure.
 add_host_key() {
+  require_effect keys
   local _result=$1 _dir=${HOST_STATE_DIR}/keys _staged_file=${HOST_STATE_DIR}/keys/.new _key_id _errors=''
   shift
   if _errors=$(stage_host_key "${_staged_file}" "$@" 2>&1) \

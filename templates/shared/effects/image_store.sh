@@ -7,18 +7,21 @@ readonly STORE_RESET_MARK=.bundlegen-reset DAMAGED_STORE_DIR=damaged
 # Records that the image store is being replaced, and whether kubelet has to be started afterward.
 # Arguments: the output of `systemctl is-active` for kubelet.
 mark_store_reset() {
+  require_effect runtime
   local kubelet_activity=$1 mark=${CONF[CONTAINERD_ROOT]}/${STORE_RESET_MARK}
   printf '%s' "${kubelet_activity}" > "${mark}" && flush_paths "${mark}" "${mark%/*}"
 }
 
 # Deletes the record that mark_store_reset wrote.
 clear_store_reset_mark() {
+  require_effect runtime
   rm -f -- "${CONF[CONTAINERD_ROOT]}/${STORE_RESET_MARK}"
 }
 
 # Stops containerd and kills its containers, without its help, and moves the image store aside. Stop kubelet first.
 # Returns: 1 if a container survives or the store cannot be moved.
 reset_image_store() {
+  require_effect runtime
   local root=${CONF[CONTAINERD_ROOT]} container mount_point path
   local -a runc=("${BINARY_DIR}/runc" --root /run/containerd/runc/k8s.io)
   control_unit containerd.service stop || return 1

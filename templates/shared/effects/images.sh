@@ -6,6 +6,7 @@
 # Arguments: the archive's path in ITEMS.
 # Returns: 1 if the runtime rejects the archive, 2 if it cannot be copied or its checksum is wrong.
 import_archive() {
+  require_effect images
   local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
   if ! read_item "${archive}" > "${copy}" 2> /dev/null || ! is_copy_of_item "${copy}" "${archive}"; then
     status=2
@@ -22,6 +23,7 @@ import_archive() {
 # Gives an image an additional name, replacing any image that has that name.
 # Arguments: the existing image; the new name.
 tag_image() {
+  require_effect images
   local image=$1 new_name=$2
   if is_runtime crio; then
     run_podman "${COMMAND_TIME_LIMIT}" tag "${image}" "${new_name}" > /dev/null 2>&1
@@ -33,6 +35,7 @@ tag_image() {
 # Removes the given image name from the container runtime. Other errors than the following are ignored.
 # Returns: 1 if a container of CRI-O uses the image, for which podman exits with status 2 (podman-rmi(1)).
 untag_image() {
+  require_effect images
   local name=$1
   if is_runtime crio; then
     run_podman "${COMMAND_TIME_LIMIT}" image rm "${name}" > /dev/null 2>&1 || (($? != 2))
@@ -45,6 +48,7 @@ untag_image() {
 # Failures only print a warning.
 # Arguments: the image name; optionally "DIGEST BACKUP_NAME" of the previous image, as journaled in a "tag" entry.
 undo_import() {
+  require_effect images
   local name=$1 previous_image=${2-} digest backup_name
   if ! is_live_system || is_runtime_removed_by_rollback; then
     return 0
@@ -80,6 +84,7 @@ undo_import() {
 # Pins the named image so that kubelet's garbage collection keeps it when the disk fills up.
 # This needs containerd 1.6.22 or later and does nothing with CRI-O. Errors are ignored.
 pin_image() {
+  require_effect images
   local name=$1
   if ! is_runtime crio; then
     get_full_image_name "${name}" name
@@ -91,6 +96,7 @@ pin_image() {
 # still in the page cache, so a power cut would leave a "complete" image of empty files.
 # Returns: 1 if the flush fails.
 flush_image_store() {
+  require_effect images
   local dir
   local -a dirs=()
   while read -r dir; do
@@ -108,6 +114,7 @@ flush_image_store() {
 # Prints the directories in which the running container runtime keeps images, one per line. They are configurable, and
 # may be on different file systems.
 list_image_store_dirs() {
+  require_effect images
   if is_runtime crio; then
     run_podman "${COMMAND_TIME_LIMIT}" info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
   else
@@ -117,6 +124,7 @@ list_image_store_dirs() {
 
 # Prints the IDs of containerd's expiring leases, one per line. An import or a pull holds such a lease while it runs.
 list_import_leases() {
+  require_effect images
   local lease details
   if is_runtime crio; then
     return 0
@@ -134,6 +142,7 @@ list_import_leases() {
 # Arguments: the archive's path in the payload.
 # Returns: 1 if the record cannot be written.
 mark_import_started() {
+  require_effect images
   local archive=$1 image_id name lease record=''
   while read -r image_id name; do
     if ! has_runtime_image_with_id "${image_id}" "${name}"; then
@@ -151,6 +160,7 @@ mark_import_started() {
 
 # Deletes the record that mark_import_started wrote.
 clear_import_mark() {
+  require_effect images
   rm -f -- "${HOST_STATE_DIR}/importing" && flush_paths "${HOST_STATE_DIR}"
 }
 
@@ -158,6 +168,7 @@ clear_import_mark() {
 # runtimes skip the layers that they have already unpacked. Does nothing if no import is unfinished.
 # Returns: 1 if the runtime does not respond or still has one of the images. The record is then kept.
 discard_unfinished_import() {
+  require_effect images
   local record='' keyword image_id name lease
   has_unfinished_import || return 0
   wait_for_runtime || return 1

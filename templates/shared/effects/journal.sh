@@ -7,6 +7,7 @@
 # Arguments: the journal's directory; one argument per entry.
 # Returns: 1, after printing an error, if the directory is not a journal directory or the write fails.
 write_journal() {
+  require_effect journal
   local dir=$1
   shift
   if [[ ${dir} != "${HOST_STATE_DIR}"/@(transaction|generations/+([0-9])) ]]; then
@@ -26,6 +27,7 @@ write_journal() {
 # Arguments: the entry's keyword; its fields, of which the first is the path or image that the entry is about.
 # Globals: JOURNALED_ITEMS
 journal_append() {
+  require_effect journal
   local keyword=$1 item=${2-}
   write_journal "${JOURNAL_DIR}" "$*" || return 1
   if [[ -n ${item} ]]; then
@@ -35,6 +37,7 @@ journal_append() {
 
 # Removes an incomplete last line from the journal in the given directory.
 truncate_torn_journal_line() {
+  require_effect journal
   local journal=$1/journal text='' torn_line
   read_text "${journal}" text
   torn_line=${text##*$'\n'}
@@ -43,6 +46,7 @@ truncate_torn_journal_line() {
 
 # Starts a new journal in JOURNAL_DIR with the given "begin" entry.
 create_journal() {
+  require_effect journal
   local first_entry=$1
   # The umask is 077, so only root can access these directories.
   mkdir -p -- "${JOURNAL_DIR}/kept"
@@ -55,6 +59,7 @@ create_journal() {
 # Paths that are already journaled are skipped. Exits if a path is a directory.
 # Globals: JOURNALED_ITEMS, CHECKSUM_BEFORE
 back_up_files() {
+  require_effect journal
   local path file backup number=0 mode checksum
   local -a entries=() backups=()
   cache_file_attributes "${@/#/"${ROOT}"}"
@@ -98,6 +103,7 @@ back_up_files() {
 
 # Renames the open journal's directory to the given directory under generations/.
 archive_journal() {
+  require_effect journal
   local generation_dir=$1
   mkdir -p -- "${HOST_STATE_DIR}/generations" || return 1
   mv -T -- "${HOST_STATE_DIR}/transaction" "${generation_dir}" || return 1
@@ -107,6 +113,7 @@ archive_journal() {
 # Deletes the given journal directories after they have been rolled back.
 # Returns: 1, after printing an error, if a directory cannot be deleted.
 discard_journals() {
+  require_effect journal
   # A control plane has no data directory.
   local dir data_dir=${CONF[DATA_DIR]-}
   local -a existing_dirs=() runtime_dirs=()
@@ -134,12 +141,14 @@ discard_journals() {
 
 # Deletes a discarded journal and the temporary copy of an image archive from the state directory.
 remove_state_leftovers() {
+  require_effect leftovers
   rm -rf -- "${HOST_STATE_DIR}"/{undone,archive}
 }
 
 # Deletes temporary state files, then removes the state directory and its subdirectories if they are empty. A host
 # without any journal has nothing installed, so it also forgets its unlock codes.
 remove_empty_state() {
+  require_effect journal
   if [[ -z $(list_undoable_journals) ]]; then
     rm -f -- "${HOST_STATE_DIR}/${REMEMBERED_CODES_FILE}"
   fi

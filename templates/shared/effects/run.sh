@@ -9,6 +9,7 @@ CREATED_RUN_DIR=no # Whether this run had to create /run under --root.
 # Calling this function again has no effect.
 # Globals: HOLDS_HOST_LOCK, CREATED_RUN_DIR
 take_lock() {
+  require_effect lock
   local lock_file=${ROOT}/run/bundlegen/lock holder_pid=''
   if [[ ${HOLDS_HOST_LOCK} == yes ]]; then
     return 0
@@ -44,6 +45,7 @@ take_lock() {
 # Deletes the lock file and the directories that take_lock created for it. Calling this function again has no effect.
 # Globals: HOLDS_HOST_LOCK
 release_lock() {
+  require_effect lock
   [[ ${HOLDS_HOST_LOCK} == yes ]] || return 0
   HOLDS_HOST_LOCK=no
   rm -f -- "${ROOT}/run/bundlegen/lock"
@@ -56,6 +58,7 @@ release_lock() {
 
 # Releases the lock if a child that this run has given up on still holds it. The next run then locks a new file.
 release_lock_of_child() {
+  require_effect lock
   local holder_pid=''
   read -r holder_pid 2> /dev/null < "${ROOT}/run/bundlegen/lock" || true
   if [[ ${holder_pid} == "$$" ]]; then
@@ -66,6 +69,7 @@ release_lock_of_child() {
 
 # Deletes the temporary directories of earlier runs that were killed, because they may contain private keys or binaries.
 remove_stale_unpack_dirs() {
+  require_effect leftovers
   local dir pid
   for dir in {/run,/dev/shm,/tmp,"${CALLER_TMPDIR:-/tmp}","${ROOT}"{,/opt,/opt/bundlegen}}/bundlegen-unpack.*; do
     [[ -d ${dir} && ! -L ${dir} && -O ${dir} ]] || continue

@@ -9,6 +9,7 @@ SAVED_SNAPSHOT_CHECKSUM='' # The SHA-256 of the snapshot that this run has saved
 # Globals: PARTIAL_SNAPSHOT
 # Returns: nonzero if the snapshot is incomplete or the path already exists.
 write_snapshot() {
+  require_effect snapshots
   local file=$1
   shift
   name_partial_snapshot "${file}"
@@ -29,6 +30,7 @@ write_snapshot() {
 # Globals: PARTIAL_SNAPSHOT, SAVED_SNAPSHOT_CHECKSUM
 # Returns: 1 if the snapshot was not saved. A warning then gives etcdctl's reason.
 write_snapshot_with_etcdctl() {
+  require_effect snapshots
   local file=$1 partial log_file part_fd pages_fd whole_fd pages_checksum='' status=0
   name_partial_snapshot "${file}"
   # The container can write only to this new directory, so it cannot damage other snapshots.
@@ -58,6 +60,7 @@ write_snapshot_with_etcdctl() {
 
 # Creates a private directory under the temporary name that name_partial_snapshot has chosen.
 create_partial_snapshot_dir() {
+  require_effect snapshots
   mkdir -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || return 1
   # A default ACL overrides the umask. A share with fixed modes refuses chmod, and decides about access by itself.
   chmod 0700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || true
@@ -67,6 +70,7 @@ create_partial_snapshot_dir() {
 # Arguments: the path of the new snapshot.
 # Globals: sets PARTIAL_SNAPSHOT.
 name_partial_snapshot() {
+  require_effect snapshots
   local file=$1
   PARTIAL_SNAPSHOT=${file%/*}/.${file##*/}.$$.$(machine_id)
   at_exit remove_partial_snapshot
@@ -77,6 +81,7 @@ name_partial_snapshot() {
 # Globals: sets SAVED_SNAPSHOT_CHECKSUM.
 # Returns: nonzero if the snapshot is incomplete or the path already exists.
 publish_snapshot() {
+  require_effect snapshots
   local partial=$1 file=$2 checksum_fd status=0
   # The checksum of the whole file is computed at the same time as the one that etcd embeds.
   exec {checksum_fd}< <(openssl dgst -sha256 -r 2> /dev/null < "${partial}")
@@ -90,6 +95,7 @@ publish_snapshot() {
 # Arguments: the temporary file; the final path.
 # Returns: nonzero if the path already exists.
 rename_snapshot() {
+  require_effect snapshots
   local partial=$1 file=$2
   mv -nT -- "${partial}" "${file}" || return 1
   # mv -n may report success without moving anything if the target exists.
@@ -99,6 +105,7 @@ rename_snapshot() {
 
 # Deletes the temporary file of this run's snapshot, if there is one.
 remove_partial_snapshot() {
+  require_effect snapshots
   if [[ -n ${PARTIAL_SNAPSHOT} ]]; then
     rm -rf -- "${PARTIAL_SNAPSHOT}"
   fi

@@ -6,6 +6,7 @@
 # Arguments: the file; its text, without the last newline.
 # Returns: 1 if the file was not written.
 write_support_report() {
+  require_effect report
   local file=$1 text=$2 staged_file=${1%/*}/.bundlegen-report.${BASHPID}
   # noclobber does not write through a symbolic link that another user has planted.
   if (set -o noclobber && printf '%s\n' "${text}" > "${staged_file}") 2> /dev/null \
@@ -23,6 +24,7 @@ write_support_report() {
 # Runs the health check of the installed bundle, which may be of an earlier release. That updates the member record.
 # Arguments: the installed copy of the installer.
 run_installed_health_check() {
+  require_effect report
   local installer=$1
   /bin/bash -p "${installer}" health --json 2>&1 < /dev/null 9>&-
 }

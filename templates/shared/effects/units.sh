@@ -7,6 +7,7 @@ readonly SHUTDOWN_UNIT=bundlegen-shutdown.service
 # Arguments: the unit; the systemctl command and its options.
 # Returns: 1 if the unit is refused or systemctl fails.
 control_unit() {
+  require_effect services
   local unit=$1 runtime_unit=kubelet.service
   if has_managed_binaries; then
     runtime_unit=containerd.service
@@ -20,6 +21,7 @@ control_unit() {
 
 # Works like control_unit, for the services and timers of bundlegen.
 control_bundlegen_unit() {
+  require_effect timers
   local unit=$1
   if [[ ${unit} != bundlegen-+([a-z]).@(service|timer) ]]; then
     log_refused_effect "control the systemd unit '${unit}'"
@@ -31,6 +33,7 @@ control_bundlegen_unit() {
 # Runs systemctl on a unit that the caller has checked, and records that for the receipt.
 # Arguments: the same as for control_unit.
 run_systemctl() {
+  require_effect timers services
   local unit=$1
   shift
   systemctl "$@" "${unit}" > /dev/null 2>&1 || return 1
@@ -43,12 +46,14 @@ run_systemctl() {
 
 # Makes systemd reload its unit files.
 reload_systemd() {
+  require_effect timers
   systemctl daemon-reload
 }
 
 # Asks systemd for more time to stop the unit in which this script runs. A failure is ignored.
 # Arguments: the number of seconds from now.
 extend_stop_timeout() {
+  require_effect snapshots
   local seconds=$1
   # clean_environment has only stopped exporting the variable.
   NOTIFY_SOCKET=${NOTIFY_SOCKET-} systemd-notify "EXTEND_TIMEOUT_USEC=${seconds}000000" 2> /dev/null || true
@@ -57,6 +62,7 @@ extend_stop_timeout() {
 # Enables or disables the health timer and the maintenance timer, if the installed unit file says that the specification
 # decides. Otherwise, a timer stays as the operator set it. A failure only prints a warning.
 apply_timer_settings() {
+  require_effect timers
   local timer action previous_action
   is_live_system || return 0
   for timer in "${OPTIONAL_TIMERS[@]}"; do
@@ -77,6 +83,7 @@ apply_timer_settings() {
 # Returns each timer that the restored unit files leave to the operator to its state before a rolled-back change.
 # Arguments: the directories of the journals, newest first.
 restore_timer_settings() {
+  require_effect timers
   local timer dir action
   is_live_system || return 0
   for timer in "${OPTIONAL_TIMERS[@]}"; do
@@ -96,6 +103,7 @@ restore_timer_settings() {
 # Starts or stops a timer, also for later boots. A failure only prints a warning.
 # Arguments: the timer; `enable` or `disable`.
 switch_timer() {
+  require_effect timers
   local timer=$1 action=$2
   # systemd has loaded the unit file, and another reload would hold up the start of a Pod.
   if ! control_bundlegen_unit "${timer}" "${action}" --now --no-reload; then
@@ -105,6 +113,7 @@ switch_timer() {
 
 # Stops and disables the timers and the shutdown unit among the given file paths. Other paths and errors are ignored.
 disable_units() {
+  require_effect timers
   local path
   for path in "$@"; do
     if is_live_system && [[ ${path} == /etc/systemd/system/@(*.timer|"${SHUTDOWN_UNIT}") ]]; then

@@ -6,6 +6,7 @@
 # Arguments: ALLOWED_SIGNERS or APPLY_COMMAND_PATH.
 # Returns: 1 on failure.
 install_verifier_file() {
+  require_effect verifier
   local path=$1 staged_file=${1%/*}/.${1##*/}.bundlegen source
   get_payload_path "${path}" source
   if [[ -e ${path} && $(sha256 "${path}") != "$(sha256 "${source}")" ]]; then
