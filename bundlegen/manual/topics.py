@@ -8,7 +8,6 @@ from itertools import takewhile
 from typing import Final
 
 from bundlegen.manual.markdown import PageTable, Section, make_anchor
-from bundlegen.manual.moved import list_current_names
 
 _REFERENCE_COLUMNS: Final = {("checks", "Check"), ("fields", "Field"), ("scripting", "Code")}
 """The tables in which each row is a topic, by their page and the title of their first column."""
@@ -17,15 +16,12 @@ _REFERENCE_COLUMNS: Final = {("checks", "Check"), ("fields", "Field"), ("scripti
 def find_topic(sections: Sequence[Section], topic: str) -> list[Section]:
     """Return everything that has the name ``topic``: a page, a section, a check, a field or an exit code.
 
-    A section is named ``PAGE/ANCHOR``, or by its heading alone if no page has that name. The paths of the source
-    repository, such as ``docs/recovery.md#a-host-is-down``, are accepted too, because earlier releases print them.
+    A section is named ``PAGE/ANCHOR``, or by its heading alone if no page has that name.
     """
-    name = re.sub(r"^docs/|\.md\b", "", topic).replace("#", "/").lower()
-    selected = (
-        [section for section in sections if section.topic == name]
-        or [section for section in sections if section.topic in list_current_names(name)]
-        or [section for section in list_task_sections(sections) if section.anchor == make_anchor(name)]
-    )
+    name = topic.lower()
+    selected = [section for section in sections if section.topic == name] or [
+        section for section in list_task_sections(sections) if section.anchor == make_anchor(name)
+    ]
     subtrees = [part for section in selected for part in _list_subtree(sections[sections.index(section) :])]
     return [*subtrees, *_find_reference_rows(sections, topic.lower())]
 

@@ -13,12 +13,9 @@ from bundlegen.bundle import install_script
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 from bundlegen.commands.options import DOCUMENTED_OPTIONS
 from bundlegen.commands.reference import render_generated_pages
-from bundlegen.manual.markdown import parse_page
 from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
-from bundlegen.manual.topics import find_topic, list_task_sections
-from bundlegen.upstream import parse_version
+from bundlegen.manual.topics import find_topic
 from tests.lint.tree import ROOT, project_files, text_of
-from tests.older import RELEASE_COMMITS, extract_release
 from tests.support import generated_pages, manual
 
 README = Path("README.md")
@@ -47,17 +44,6 @@ def test_every_pointer_names_a_topic_instead_of_starting_a_search() -> None:
     sections = load_sections(render_generated_pages())
     topics = set(manual.list_help_pointers()) - {*COMMAND_DEFINITIONS, *load_example_files()}
     assert {topic for topic in topics if not find_topic(sections, topic)} == set()
-
-
-@pytest.mark.parametrize("version", [version for version in RELEASE_COMMITS if parse_version(version) >= (0, 7)])
-def test_every_topic_of_a_release_still_names_a_part_of_the_manual(version: str, tmp_path: Path) -> None:
-    """If you rename a page or a heading, add it to bundlegen/manual/moved.py."""
-    extract_release(version, tmp_path, "docs")
-    former = [section for page in tmp_path.glob("docs/*.md") for section in parse_page(page.stem, page.read_text())]
-    topics = {section.topic for section in former} | {section.anchor for section in list_task_sections(former)}
-    sections = load_sections(render_generated_pages())
-    assert len(topics) > 400
-    assert sorted(topic for topic in topics if not find_topic(sections, topic)) == []
 
 
 def test_readme_shows_the_specification_of_the_demo() -> None:

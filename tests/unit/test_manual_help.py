@@ -110,7 +110,7 @@ def test_every_check_field_and_exit_code_is_a_topic(sections: list[Section]) -> 
         ("", "recovery end an outage", "Exit codes"),
         ("security", "A stolen store", "Recovery ===="),
         ("security/after-a-loss-or-theft", "A stolen store", "Threat model"),
-        ("docs/specification.md", "YAML syntax", "Threat model"),
+        ("former-page/after-a-loss-or-theft", "security/after-a-loss-or-theft", "Threat model"),
         ("13", "The run failed.", "etcd is unhealthy"),
         ("13", "[help installer/if-a-run-fails]", "etcd is unhealthy"),
         ("disk", "bundlegen help requirements/disk-space", "`node`"),
