@@ -144,7 +144,7 @@ def build_change(
     confirm_new_ca(loaded.cluster, settings.pki, request)
     downloads = preparation.load_downloads(loaded, request, settings)
     loaded = downloads.spec
-    stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name, settings.output / loaded.cluster.name)
+    stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name)
     now = clock.issuing_time(allow_skew=settings.source_date)
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:

@@ -71,7 +71,7 @@ def build_restore_test(
     require_output_outside_store(directory, settings.pki)
     _require_replaceable(directory, settings.pki / test_cluster.name)
     downloads = read_downloads(replace(loaded, cluster=test_cluster), None, directory.parent, are_optional=False)
-    stub = saved_stub.obtain_stub(real_store, settings.output / cluster.name)
+    stub = saved_stub.obtain_stub(real_store)
     now = clock.issuing_time(allow_skew=settings.source_date)
 
     with (

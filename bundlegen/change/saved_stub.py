@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.bundle.stub import MakeselfStub, make_stub, reuse_stub
-from bundlegen.errors import ToolError
 from bundlegen.store.private_files import replace_private_file
 from bundlegen.store.storage_states import normalize_text
 from bundlegen.system.files import open_regular_file
@@ -21,26 +20,13 @@ STUB_FILE: Final = "makeself-stub"
 _MAX_STUB_BYTES: Final = 256 * 1024
 
 
-def obtain_stub(store: Path, cluster_output: Path) -> MakeselfStub:
-    """Return the store's stub, or else that of the installed makeself, or else that of an earlier bundle.
-
-    Args:
-        store: The cluster's store, which need not exist.
-        cluster_output: The directory that contains the cluster's changes.
+def obtain_stub(store: Path) -> MakeselfStub:
+    """Return the stub in ``store``, which need not exist, or else that of the installed makeself.
 
     Raises:
         ToolError: makeself is missing, fails or is unsupported, and there is no copy of the stub.
     """
-    if stub := _read_stub(store / STUB_FILE):
-        return stub
-    try:
-        return _make_shared_stub()
-    except ToolError:
-        # Stores of release 0.4 have no copy. The pattern also matches renamed bundles and the parts of split ones.
-        for path in sorted(cluster_output.glob("*/*.run*")):
-            if stub := _read_stub(path):
-                return stub
-        raise
+    return _read_stub(store / STUB_FILE) or _make_shared_stub()
 
 
 def save_stub(store: Path, stub: MakeselfStub) -> None:

@@ -18,7 +18,6 @@ class CommandDefinition(NamedTuple):
         description: Further text for the command's own help page.
         options: The options that the command accepts, other than ``paired_options``.
         paired_options: Two options that must be given together or not at all.
-        option_aliases: Pairs of an option name from an earlier release and the current name.
         summarized_options: Further options, which the help only names because other commands describe them.
         operand_help: Pairs of an operand and its description, where that differs from the general one.
         module: The module that implements the command, if it is not named after the command.
@@ -31,7 +30,6 @@ class CommandDefinition(NamedTuple):
     description: str
     options: tuple[str, ...] = ()
     paired_options: tuple[str, ...] = ()
-    option_aliases: tuple[tuple[str, str], ...] = ()
     summarized_options: tuple[str, ...] = ()
     operand_help: tuple[tuple[str, str], ...] = ()
     module: str = ""
@@ -72,7 +70,6 @@ COMMAND_DEFINITIONS: Final = {
                 *("--from", "--name", "--kubernetes-version", "--production", "--create-signing-key", "--file"),
                 *("--quiet", "--verbose"),
             ),
-            option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
             "enroll",
@@ -302,7 +299,6 @@ COMMAND_DEFINITIONS: Final = {
             "header line, then one line per host with its name and its code, separated by spaces. With --change, "
             "the codes are those of that change instead of the current ones.",
             ("--pki", "--change", "--file", "--quiet", "--verbose"),
-            option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
             "encrypt-ca-key",
@@ -385,7 +381,7 @@ COMMAND_GROUPS: Final = {
 
 
 def list_options(definition: CommandDefinition) -> tuple[str, ...]:
-    """Return the names of all options that a command accepts, excluding aliases."""
+    """Return the names of all options that a command accepts."""
     return tuple(dict.fromkeys((*definition.paired_options, *definition.options, *definition.summarized_options)))
 
 

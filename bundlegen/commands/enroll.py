@@ -95,7 +95,7 @@ def run(arguments: Arguments, console: Console) -> int:
         console.info(f"imported {pluralize(len(imported), 'new enrollment')}{known_note}")
     else:
         require_output_outside_store(directory, arguments.pki)
-        stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
+        stub = obtain_stub(arguments.pki / cluster.name)
         if stolen := list(dict.fromkeys(arguments.stolen.replace(",", " ").split())):
             enrollment_import.record_stolen_keys(arguments.pki, cluster.name, stolen)
             console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")

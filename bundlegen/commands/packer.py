@@ -103,7 +103,7 @@ def _write_base_bundle(
             f"clones will run only bundles signed by {trust.signer}, with the keys that --require-signer gave "
             f"{previous.name}; to use other keys, set trust in the specification"
         )
-    stub = obtain_stub(arguments.pki / cluster.name, arguments.output / cluster.name)
+    stub = obtain_stub(arguments.pki / cluster.name)
     with closing(console.progress_bars()) as progress:
         written = write_base_bundle(downloads, directory, stub, progress, trust=trust, sign_key=arguments.sign_key)
     for warning in list_refusal_warnings(directory, arguments.sign_key, trust):

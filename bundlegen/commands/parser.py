@@ -29,17 +29,12 @@ def parse_command_line(words: Sequence[str]) -> ParsedCommandLine | None:
     definition = _find_command(argv)
     if definition is None:
         return None
-    metavars = _list_option_metavars(definition)
     try:
-        values = dict(docopt(_render_grammar(definition, metavars), argv=argv, default_help=False))
+        values = dict(docopt(_render_grammar(definition), argv=argv, default_help=False))
     except (DocoptExit, DocoptLanguageError):  # docopt raises the latter for an ambiguous abbreviation.
         return None
     if not _meets_additional_rules(definition, values, argv):
         return None
-    for alias, name in definition.option_aliases:
-        alias_value = values.pop(alias)
-        if alias_value is not None:
-            values[name] = alias_value
     return ParsedCommandLine(definition.command, values)
 
 
@@ -61,15 +56,9 @@ def _find_command(argv: Sequence[str]) -> CommandDefinition | None:
     return None
 
 
-def _list_option_metavars(definition: CommandDefinition) -> dict[str, str]:
-    """Map each option of a command, including aliases, to the name of its value. That name is empty for a flag."""
-    metavars = {name: OPTIONS[name].metavar for name in list_options(definition)}
-    return metavars | {alias: OPTIONS[name].metavar for alias, name in definition.option_aliases}
-
-
-def _render_grammar(definition: CommandDefinition, metavars: Mapping[str, str]) -> str:
+def _render_grammar(definition: CommandDefinition) -> str:
     """Render a command's docopt grammar. It omits the help text, in which docopt could mistake prose for options."""
-    options = [f"  {name} {metavar}".rstrip() for name, metavar in metavars.items()]
+    options = [f"  {OPTIONS[name].syntax}" for name in list_options(definition)]
     usage = f"{definition.command} {definition.grammar or definition.operands} [options]"
     return "\n".join([f"Usage: bundlegen {usage}", "", "Options:", *options, ""])
 
@@ -83,8 +72,6 @@ def _meets_additional_rules(definition: CommandDefinition, values: Mapping[str, 
     if any(values[name] == "" for name in given if name not in OPTIONS_ALLOWING_EMPTY_VALUE):
         return False
     if len(given.intersection(definition.paired_options)) == 1:
-        return False
-    if any(alias in given and name in given for alias, name in definition.option_aliases):
         return False
     # docopt reads a negative number as an operand, where bundlegen reports an unknown option.
     operand_values = [value for name, value in values.items() if name.isupper() and value]

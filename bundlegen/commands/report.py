@@ -46,7 +46,7 @@ def run(arguments: Arguments, console: Console) -> int:
     cluster, archives = _load_cluster(arguments)
     directory = arguments.output / cluster.name / layout.REPORT_DIR
     require_output_outside_store(directory, arguments.pki)
-    stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
+    stub = obtain_stub(arguments.pki / cluster.name)
     warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "report")
     checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, "report", archives)
     warnings += list_refusal_warnings(directory, arguments.sign_key, cluster.trust)

@@ -11,7 +11,6 @@ from typing_extensions import TypedDict
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.multi_spec import MultiSpecOutput
-from bundlegen.commands.schema_names import apply_published_names
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.host_files.enrollment_import import Enrollment
 from bundlegen.record import receipts, schema
@@ -102,7 +101,7 @@ def run(arguments: Arguments, console: Console) -> int:
     if arguments.schema:
         console.print_json(build_output_schema(arguments.schema))
     else:
-        console.print_json(apply_published_names(build_json_schema()))
+        console.print_json(build_json_schema())
     return EXIT_OK
 
 
@@ -123,4 +122,4 @@ def build_output_schema(name: str) -> dict[str, Any]:
         if definition.operands.startswith("[SPEC...]"):
             generic_type: Any = MultiSpecOutput  # mypy rejects a type argument that is known only at run time.
             output_type |= generic_type[output_type]
-    return apply_published_names({"$schema": _DIALECT, **TypeAdapter(output_type).json_schema()})
+    return {"$schema": _DIALECT, **TypeAdapter(output_type).json_schema()}

@@ -98,14 +98,13 @@ def _split_words(words: Sequence[str]) -> tuple[list[str], list[str]]:
 
 def _check_options(definition: CommandDefinition, names: Sequence[str]) -> None:
     """Raise UsageError if an option belongs to another command, is repeated, or lacks its paired option."""
-    aliases = dict(definition.option_aliases)
-    names = [aliases.get(name, name) for name in names]
     for name in names:
         if name not in list_options(definition):
             commands = [other.command for other in COMMAND_DEFINITIONS.values() if name in list_options(other)]
-            raise UsageError(
-                f"{definition.command} does not accept {name}", hint=f"this option is accepted by {', '.join(commands)}"
-            )
+            hint = f"this option is accepted by {', '.join(commands)}"
+            if name == "--output" and "--file" in definition.options:
+                hint = "to write to a file, use --file"
+            raise UsageError(f"{definition.command} does not accept {name}", hint=hint)
     for name in names:
         if names.count(name) > 1 and name not in REPEATABLE_OPTIONS:
             raise UsageError(f"{name} is given {names.count(name)} times", hint="specify the option only once")

@@ -13,7 +13,6 @@ from bundlegen.errors import UsageError
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.system.invocation import get_invocation
-from bundlegen.system.text import strip_invisible_characters
 
 DIGEST_PREFIX: Final = "sha256:"
 """What precedes the checksum when ``--snapshot`` names a snapshot that is already on the hosts."""
@@ -27,13 +26,7 @@ _BASE_OPERATIONS: Final = ("", "restore")
 
 def merge_with_recorded_request(request: Request, recorded: Request) -> Request:
     """Return ``request`` with the selection fields of ``recorded``, and with any ticket fields that it omits."""
-    # Releases up to 0.3 recorded the text without invisible characters, so the same option is still a repeat.
-    ticket_fields = {
-        name: text
-        for name, text in request.ticket
-        if text and strip_invisible_characters(text) != getattr(recorded.ticket, name)
-    }
-    ticket = recorded.ticket.model_copy(update=ticket_fields)
+    ticket = recorded.ticket.model_copy(update={name: text for name, text in request.ticket if text})
     return request.model_copy(update={**_get_selection(recorded), "ticket": ticket})
 
 

@@ -101,9 +101,3 @@ def clean_free_text(text: str) -> str:
         return any(not char.isascii() and unicodedata.category(char) != "Cf" for char in neighbors)
 
     return "".join(char for index, char in enumerate(line) if is_needed(index)).strip(" ")
-
-
-def strip_invisible_characters(text: str) -> str:
-    """Collapse whitespace to single spaces and remove invisible characters, which could hide or reorder words."""
-    words = ("".join(char for char in word if unicodedata.category(char)[0] != "C") for word in text.split())
-    return " ".join(words)

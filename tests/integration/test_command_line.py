@@ -48,12 +48,6 @@ def test_command_help_fits_one_page_and_lists_its_options(
     assert sorted(shown) == sorted(definitions.list_documented_options(COMMAND_DEFINITIONS[command]))
 
 
-def test_init_accepts_output_option_of_release_0_1(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    assert call_main(["init", *HOSTS, "--output", "cluster.yaml"]) == 0
-    assert [path.name for path in tmp_path.iterdir()] == ["cluster.yaml"]
-    assert "wrote cluster.yaml" in capsys.readouterr().err
-
-
 def test_init_refuses_existing_or_unwritable_file(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     assert call_main(["init", *HOSTS, "--file", "cluster.yaml", "--name", "prod-etcd"]) == 0
     assert capsys.readouterr().err == (

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle.stub import make_stub, reuse_stub
-from tests.older import OldRelease
 from tests.support.builds import (
     BUNDLED_MAKESELF_REASON,
     STANDALONE_BINARY,
@@ -72,16 +71,6 @@ def test_hosts_can_be_enrolled_without_makeself(site: Path) -> None:
     (site / "pki/prod").mkdir(parents=True, mode=0o700)
     (site / SAVED_STUB).write_text(make_stub().original)
     run_ok(site, remove_makeself(site), "enroll cluster.yaml")
-
-
-@pytest.mark.long("it needs two faults: a store of 0.4, and no usable makeself")
-def test_cluster_of_release_0_4_takes_the_stub_from_its_bundles(site: Path) -> None:
-    OldRelease(site / "release", "0.4.0").run(["build", "cluster.yaml"], site)
-    environment = remove_makeself(site)
-    run_ok(site, environment, "renew cluster.yaml")
-    shutil.rmtree(site / "out")
-    run_ok(site, environment, "replace cluster.yaml infra1")
-    run_ok(site, environment, "verify out/prod/3-replace")
 
 
 def test_edited_stub_is_never_used_and_makeself_replaces_it(site: Path) -> None:

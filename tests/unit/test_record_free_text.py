@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from bundlegen.plan.request import merge_with_recorded_request
 from bundlegen.record import blocks, html_page, markdown, plain_text
 from bundlegen.record.formatting import make_verbatim
-from bundlegen.store.entries import Request, Ticket
 from bundlegen.system.text import clean_free_text
 from tests.support.document_facts import parse_html_blocks, parse_markdown_blocks
 
@@ -50,8 +48,3 @@ def test_markdown_escapes_formulas_mentions_and_entities():
 @pytest.mark.parametrize("hidden", ["\u202e", "\u2067", "\u200b", "\x1b", "\udcff", "\U000e0041"])
 def test_characters_that_hide_or_reorder_words_are_removed(hidden):
     assert clean_free_text(f"ap{hidden}proved\r\ntoday") == "approved today"
-
-
-def test_option_that_an_earlier_release_recorded_in_simplified_form_is_a_repeat():
-    recorded = Request(ticket=Ticket(window="22 h"))
-    assert merge_with_recorded_request(Request(ticket=Ticket(window="22\u00a0h")), recorded) == recorded

@@ -77,11 +77,6 @@ def test_operands_are_assigned_to_their_fields() -> None:
     assert (parse("status").clusters, parse("status", "a", "b").clusters) == ((), ("a", "b"))
 
 
-def test_option_names_of_version_0_1_are_accepted() -> None:
-    assert parse("init", "a=10.0.0.1", "--output", "c.yaml").file == Path("c.yaml")
-    assert parse("unlock-codes", "prod", "--output=codes").file == Path("codes")
-
-
 @pytest.mark.parametrize("command", COMMAND_DEFINITIONS)
 def test_every_option_changes_the_arguments(command: str) -> None:
     definition = COMMAND_DEFINITIONS[command]
@@ -96,8 +91,6 @@ def test_every_option_changes_the_arguments(command: str) -> None:
             for word in (other, "y")
         ]
         assert parse(command, *words, name, *value, *pair) != defaults, name
-    for alias, name in definition.option_aliases:
-        assert parse(command, *words, alias, "7") == parse(command, *words, name, "7")
 
 
 @pytest.mark.parametrize(
@@ -134,7 +127,8 @@ def test_every_option_changes_the_arguments(command: str) -> None:
         (["build", "a", "--output="], "the value of --output is empty", "--output DIR: output directory"),
         (["build", "a", "--pki", ""], "the value of --pki is empty", "--pki DIR"),
         (["build", "a", "--seal", "--seal"], "--seal is given 2 times", "only once"),
-        (["init", "a=b", "--file", "x", "--output", "y"], "--file is given 2 times", "only once"),
+        (["init", "a=b", "--file", "x", "--file", "y"], "--file is given 2 times", "only once"),
+        (["init", "a=b", "--output", "y"], "init does not accept --output", "use --file"),
         (["verify", "a", "--signer", "x"], "--signer requires --allowed-signers", "--allowed-signers FILE"),
         (["build", "a", "--jobs", "0"], "--jobs 0: not a number from 1 to 1024", "omit --jobs"),
         (["build", "a", "--jobs", "1025"], "--jobs 1025: not a number from 1 to 1024", "omit --jobs"),
