@@ -94,7 +94,6 @@ def build_host_conf(
         "LISTEN_ON": cluster.etcd.listen_on,
         "METRICS_ON": cluster.etcd.metrics_on,
         "METRICS_URL": member.metrics_url(cluster, host),
-        "IMAGES_FILE": metadata.images_file,
         "INITIAL_CLUSTER": bootstrap.initial_cluster,
         "INITIAL_STATE": bootstrap.state,
         "INITIAL_CLUSTER_TOKEN": token,

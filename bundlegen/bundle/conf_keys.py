@@ -274,14 +274,6 @@ _SETUP_KEYS: Final = (
         pattern=rf"http://([0-9.]+|\[[0-9a-f:]+\]):{_PORT}",
         base_value="",
     ),
-    # The shared image file next to the bundle. Empty if the images are embedded or there are none.
-    ConfKey(
-        "IMAGES_FILE",
-        example="",
-        pattern="(images[.]tar[.]gz)?",
-        diff_label="images carried in",
-        for_control_planes=True,
-    ),
     # The value of `--initial-cluster`, fixed when the member is bootstrapped.
     ConfKey(
         "INITIAL_CLUSTER",

@@ -95,7 +95,6 @@ class BundleMetadata(NamedTuple):
         position: The position of the bundle in the history.
         dates: The dates of its certificates, or None if it has none, like the base bundle.
         architecture: The architecture of its images as ``uname -m`` prints it, or empty for any.
-        images_file: The name of the shared images file, or empty if the bundle does not use one.
         sealed: Whether its private keys are encrypted.
         items: The binaries and image archives that it names.
     """
@@ -103,6 +102,5 @@ class BundleMetadata(NamedTuple):
     position: ChangePosition = FIRST_POSITION
     dates: CertificateDates | None = None
     architecture: str = ""
-    images_file: str = ""
     sealed: bool = False
     items: tuple[PayloadItem, ...] = ()

@@ -25,7 +25,7 @@ def build_item_entry(item: PayloadItem) -> BundleEntry:
 
 
 def build_carrier_entries(
-    items: Sequence[PayloadItem], pieces_by_path: Mapping[str, PayloadPiece], *, has_images_file: bool
+    items: Sequence[PayloadItem], pieces_by_path: Mapping[str, PayloadPiece]
 ) -> list[BundleEntry]:
     """Return the entries for the embedded image archives, and the indexes of the pieces that come with a bundle.
 
@@ -34,14 +34,13 @@ def build_carrier_entries(
     Args:
         items: The items that the bundle names.
         pieces_by_path: The compressed items. A preview has none.
-        has_images_file: Whether the image archives are in the shared images file.
     """
-    archives = [item for item in items if not item.is_binary and (has_images_file or item.place == "bundle")]
+    archives = [item for item in items if not item.is_binary and item.place == "bundle"]
     binaries = [item for item in items if item.is_binary and item.place == "bundle"]
     archive_pieces, binary_pieces = (
         {item.name: pieces_by_path.get(item.path, _UNPACKED) for item in group} for group in (archives, binaries)
     )
-    entries = [] if has_images_file else [build_item_entry(item) for item in archives]
+    entries = [build_item_entry(item) for item in archives]
     indexes = []
     if archives:
         lines = {f"{image_id} {item.name} {name}\n" for item in archives for image_id, name in item.images}
@@ -49,7 +48,7 @@ def build_carrier_entries(
         indexes.append((layout.IMAGE_LIST, "".join(sorted(lines)).encode(), "list of the images in each archive"))
         indexes.append((layout.IMAGE_PIECES, image_index, "index of the compressed image archives"))
     if binaries:
-        offset = 0 if has_images_file else sum(piece.size for piece in archive_pieces.values())
+        offset = sum(piece.size for piece in archive_pieces.values())
         binary_index = pieces.render_binary_index(binary_pieces.items(), offset)
         indexes.append((layout.BINARY_PIECES, binary_index, "index of the compressed binaries"))
     return entries + [make_entry(path, text, layout.MODE_PLAIN, description) for path, text, description in indexes]

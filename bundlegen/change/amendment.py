@@ -24,7 +24,7 @@ from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command
 
-_PAYLOAD_PLACEMENTS: Final = ("thin", "embed_payload", "shared_images")
+_PAYLOAD_PLACEMENTS: Final = ("thin", "embed_payload")
 _MAX_SUGGESTED_CHANGES: Final = 3
 """A longer series of changes without receipts suggests a running cluster whose operators do not import them."""
 

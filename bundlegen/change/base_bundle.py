@@ -64,7 +64,7 @@ def write_base_bundle(
     with staging_directory(directory) as staging:
         with staging.scratch_dir() as scratch:
             embedded = downloads.obtain_pieces(items, scratch, progress)
-            entries = build_carrier_entries(items, embedded, has_images_file=False)
+            entries = build_carrier_entries(items, embedded)
             bundle = plan_bundle(None, Renderer(cluster, ""), metadata, entries)
             pieces = [build_configuration_piece(bundle.entries), *(embedded[item.path] for item in items)]
             header = stub.render_header(format_bundle_label(cluster.name, layout.FIRST_CHANGE, ""), pieces)

@@ -135,8 +135,5 @@ def _add_payload(
     if payload is None:
         return metadata, []
     items = payload.plan.base if host is None else payload.plan.by_host[host.name]
-    images_file = payload.get_images_file(items, layout.ROLE_MEMBER if host is None else host.role)
-    entries = build_carrier_entries(items, payload.pieces, has_images_file=bool(images_file))
-    return metadata._replace(
-        architecture=payload.get_architecture(items), images_file=images_file, items=items
-    ), entries
+    entries = build_carrier_entries(items, payload.pieces)
+    return metadata._replace(architecture=payload.get_architecture(items), items=items), entries

@@ -41,7 +41,6 @@ from bundlegen.record.schema import (
     RecordHost,
     RecordMember,
     RecordPayloadFile,
-    SharedImages,
 )
 from bundlegen.spec.model import HostSpec
 from bundlegen.store.entries import EarlierBuild
@@ -61,7 +60,6 @@ class _WrittenBundles(NamedTuple):
 
     hosts: list[RecordHost]
     base: RecordBundle | None
-    shared_images: SharedImages | None
     contents: list[BundlePlan]
     extras: BundleExtras
     payload: ChangePayload
@@ -131,10 +129,6 @@ def _write_bundles(
     hosts, contents, base = [], [], None
     with staging.scratch_dir() as scratch:
         payload = pack_payload(staging, plan, payload, scratch, progress)
-        shared_images = None
-        if payload.shared_images:
-            shared_pieces = [payload.pieces[item.path] for item in payload.shared_images]
-            shared_images = parts.write_shared_images(staging, shared_pieces, request)
         codes = sealing.obtain_codes(plan, store.path)
         extras = BundleExtras(payload, codes if request.seal else {})
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
@@ -149,7 +143,7 @@ def _write_bundles(
                 if plan.previous_cluster is not None:
                     contents.append(bundle)
             progress("packing bundles", done, total)
-    return _WrittenBundles(hosts, base, shared_images, contents, extras, payload)
+    return _WrittenBundles(hosts, base, contents, extras, payload)
 
 
 def _write_bundle(
@@ -219,7 +213,6 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         issued_at=max(issued.issued_at[host] for host in plan.hosts),
         sealed=plan.request.seal,
         base=written.base,
-        images=written.shared_images,
     )
     edits = [SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences]
     if starts_sealing(plan):

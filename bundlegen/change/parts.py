@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import UsageError
 from bundlegen.output.directory import StagingDirectory
-from bundlegen.record.schema import RecordPart, SharedImages
+from bundlegen.record.schema import RecordPart
 from bundlegen.store.entries import Request
 
 MIN_PART_SIZE: Final = 1024
@@ -50,13 +49,6 @@ def write_parts(staging: StagingDirectory, name: str, request: Request) -> tuple
         size, digest = staging.write(part_name, _read_range(path, index * part_size, part_size), layout.MODE_SECRET)
         parts.append(RecordPart(name=part_name, size=size, sha256=digest))
     return tuple(parts)
-
-
-def write_shared_images(staging: StagingDirectory, pieces: Sequence[PayloadPiece], request: Request) -> SharedImages:
-    """Write the shared images file, which is the concatenation of ``pieces``, and its parts."""
-    name = layout.SHARED_IMAGES_FILE
-    size, digest = staging.write(name, (block for piece in pieces for block in piece.blocks()))
-    return SharedImages(file=name, size=size, sha256=digest, parts=write_parts(staging, name, request))
 
 
 def parse_split_size(argument: str) -> int:

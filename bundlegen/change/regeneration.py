@@ -105,7 +105,7 @@ def is_regeneration(change: HistoryEntry, request: Request) -> bool:
 
 def _has_same_bundle_options(first: Request, second: Request) -> bool:
     """Return whether both requests agree on the options that affect the content of a host's bundle."""
-    names = ("seal", "shared_images", "thin", "embed_payload")
+    names = ("seal", "thin", "embed_payload")
     return all(getattr(first, name) == getattr(second, name) for name in names)
 
 

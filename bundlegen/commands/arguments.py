@@ -89,7 +89,6 @@ class Arguments(NamedTuple):
     full: bool = False
     seal: bool = False
     base: bool = False
-    shared_images: bool = False
     thin: bool = False
     embed_payload: bool = False
     split: str | None = None

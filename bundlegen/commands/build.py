@@ -140,10 +140,8 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         raise UsageError(
             "--new builds another change, but --replace rebuilds the latest one", hint="remove one of them"
         )
-    if arguments.thin + arguments.embed_payload + arguments.shared_images > 1:
-        raise UsageError(
-            "--thin, --embed-payload and --shared-images each decide where the images go", hint="keep only one of them"
-        )
+    if arguments.thin and arguments.embed_payload:
+        raise UsageError("--thin and --embed-payload each decide where the images go", hint="keep only one of them")
     signer, signer_keys = _load_required_signer(arguments)
     digest = "" if arguments.snapshot is None else resolve_snapshot_digest(arguments.snapshot, arguments.spec)
     return Request(
@@ -157,7 +155,6 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         snapshot=digest,
         seal=arguments.seal,
         base=arguments.base,
-        shared_images=arguments.shared_images,
         thin=arguments.thin,
         embed_payload=arguments.embed_payload,
         split=None if arguments.split is None else parts.parse_split_size(arguments.split),

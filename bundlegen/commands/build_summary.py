@@ -187,13 +187,11 @@ def format_ca_round(ca_round: str) -> str:
 
 def _list_bundles(record: ChangeRecord) -> list[str]:
     """Return a table of a change's bundles and shared files, unless it is a first change with only the bundles."""
-    if not (record.after or record.base or record.images or record.payload):
+    if not (record.after or record.base or record.payload):
         return []
     rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
     if record.base is not None:
         rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
-    if record.images is not None:
-        rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
     if record.payload is not None:
         size = "-" if record.payload.size is None else format_size(record.payload.size)
         rows.append(("(shared)", record.payload.file, size, "-"))

@@ -47,7 +47,7 @@ BUILD_OPTIONS: Final = (
     "--amend",
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
-    *("--jobs", "--replace", "--sign-key", "--seal", "--shared-images", "--split", "--extension", "--source-date"),
+    *("--jobs", "--replace", "--sign-key", "--seal", "--split", "--extension", "--source-date"),
     *("--thin", "--embed-payload"),
     "--ca-passphrase-file",
     *_REPORTING_OPTIONS,

@@ -200,7 +200,7 @@ def _get_receipts_dir(cluster: Cluster) -> str:
 
 def _list_thin_rebuild_lines(change: str, request: Request, cluster: Cluster) -> list[str]:
     """Return the commands that build a change again without the payload of base.run, if it has one to drop."""
-    if not _list_thin_words(cluster) or request.thin or request.shared_images or request.embed_payload:
+    if not _list_thin_words(cluster) or request.thin or request.embed_payload:
         return []
     options = list_output_options(request.model_copy(update={"thin": True}))
     build = Command("build", SPEC, *options, *_list_key_words(is_signed=request.signed))

@@ -135,7 +135,6 @@ OPTIONS: Final = {
         ),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
         Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),
-        Option("--shared-images", "", "put the images in one file instead of every bundle", successor="--thin"),
         Option("--thin", "", "put binaries and images in payload.tar.gz only"),
         Option("--embed-payload", "", "put all binaries and images in every bundle"),
         Option("--split", "SIZE", "also write bundles as parts of at most SIZE, e.g. 10M"),

@@ -21,7 +21,7 @@ from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command, quote_path
 
 _UNSUPPORTED_OPTIONS: Final = (
-    *("--amend", "--encrypt-ca-key", "--thin", "--shared-images"),
+    *("--amend", "--encrypt-ca-key", "--thin"),
     *("--base", "--require-signer", "--allowed-signers"),
 )
 """The options that need a lasting store or golden images."""

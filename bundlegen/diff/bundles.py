@@ -24,7 +24,7 @@ from bundlegen.verify import certs
 from bundlegen.verify.reader import ManifestLine, list_declared_binaries
 
 _INDEX_FILES: Final = (layout.ITEMS, layout.IMAGE_LIST, layout.IMAGE_PIECES, layout.BINARY_PIECES)
-_PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
+_PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["ARCHITECTURE"],)
 _DOCUMENT_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
 _ALWAYS_COMPARED_BY_CHECKSUM: Final = (
     *(str(file.destination) for file in file_table.BINARY_FILES),
@@ -77,7 +77,6 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
         *(difference for document in _Document for difference in _diff_document(document, old, new)),
         *_diff_kubelet_dropin(old, new),
         *_diff_files(old, new),
-        *_diff_shared_images(old, new),
     )
     files = list_replaced_files(old, new)
     files += tuple(_list_generated_files(old, new, files))
@@ -266,18 +265,11 @@ def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
 
 def _list_manifest_lines(bundle: DiffInput) -> dict[str, ManifestLine]:
     """Return the lines of MANIFEST by destination, with the archives that the bundle only names."""
-    items = () if bundle.conf["IMAGES_FILE"] else parse_items(bundle.content(layout.ITEMS) or b"")
-    named = (ManifestLine(layout.MODE_PLAIN, layout.OWNER, item.sha256, item.path) for item in items)
+    # A bundle from before 0.5 has no ITEMS, and knows only the compressed form of an archive that it does not embed.
+    checksums = {f"{layout.IMAGES_DIR}/{image.archive}": image.sha256 for image in bundle.images}
+    checksums |= {item.path: item.sha256 for item in parse_items(bundle.content(layout.ITEMS) or b"")}
+    named = (ManifestLine(layout.MODE_PLAIN, layout.OWNER, checksum, path) for path, checksum in checksums.items())
     return {line.destination: line for line in (*named, *bundle.manifest)}
-
-
-def _diff_shared_images(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
-    """Compare the archives in the shared image file. A bundle knows only the checksums of their compressed form."""
-    old_checksums, new_checksums = (
-        {image.archive: image.sha256 for image in bundle.images if bundle.conf["IMAGES_FILE"]} for bundle in (old, new)
-    )
-    for archive, old_checksum, new_checksum in _diff_mappings(old_checksums, new_checksums):
-        yield _difference(SubjectKind.IMAGE, archive, old_checksum, new_checksum)
 
 
 def _list_files_compared_by_checksum(old: DiffInput, new: DiffInput) -> frozenset[str]:
@@ -297,10 +289,8 @@ def is_payload_only(difference: HostDifference) -> bool:
     subject = parse_subject(difference)
     if subject.kind is SubjectKind.SETTING:
         return subject.name in _PAYLOAD_ONLY_SETTINGS
-    if subject.kind is SubjectKind.FILE:
-        # Only files with an absolute destination are installed on the host.
-        return not subject.name.startswith("/")
-    return subject.kind is SubjectKind.IMAGE
+    # Only files with an absolute destination are installed on the host.
+    return subject.kind is SubjectKind.FILE and not subject.name.startswith("/")
 
 
 def list_replaced_files(old: DiffInput, new: DiffInput) -> tuple[ReplacedFile, ...]:

@@ -30,7 +30,7 @@ class PlannedBundle:
         made_by: The version of bundlegen that built the actual bundle. Empty means this version.
         files: The checksums that the history recorded for the installed files, excluding PKI files. Empty if unknown.
             If a recorded checksum differs from the plan, only the checksum of that file is known, not its content.
-        images: Empty by default, because a plan has no information about the shared image file.
+        images: Empty, because a plan does not know the compressed image archives.
     """
 
     plan: BundlePlan

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from bundlegen import layout
 from bundlegen.binaries.downloads import format_download_remedy
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
@@ -31,7 +30,6 @@ class ChangePayload:
         plan: The items of each bundle.
         downloads: The files that the items come from.
         archives: The image archives, or None if they are unknown.
-        shared_images: The items of the shared images file. Empty without ``--shared-images``.
         file: The size and checksum of the shared payload file, if they are known.
         pieces: The items that have been compressed, by path.
         omitted: The names of the items that a restore would embed if the workstation had them.
@@ -40,20 +38,14 @@ class ChangePayload:
     plan: planning.PayloadPlan
     downloads: Downloads
     archives: tuple[StoredArchive, ...] | None
-    shared_images: tuple[PayloadItem, ...]
     file: StoredFile | None
     pieces: Mapping[str, PayloadPiece] = field(default_factory=dict)
     omitted: frozenset[str] = frozenset()
 
     @property
     def carried_items(self) -> list[PayloadItem]:
-        """The items that a bundle or the shared images file contains."""
-        paths = self.plan.embedded_paths | {item.path for item in self.shared_images}
-        return [item for item in self.plan.items if item.path in paths]
-
-    def get_images_file(self, items: Sequence[PayloadItem], role: layout.Role) -> str:
-        """Return the name of the shared images file if the bundle with ``items`` uses it, or an empty string."""
-        return layout.SHARED_IMAGES_FILE if self.shared_images and items and role == layout.ROLE_MEMBER else ""
+        """The items that a bundle contains."""
+        return [item for item in self.plan.items if item.path in self.plan.embedded_paths]
 
     def get_architecture(self, items: Sequence[PayloadItem]) -> str:
         """Return the architecture of the images among ``items``, or an empty string if they suit several."""
@@ -96,10 +88,8 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     if _restores_existing_hosts(plan) and not request.embed_payload:
         omitted = _list_omitted_items(plan, payload_plan, downloads)
         payload_plan = _expect_on_hosts(payload_plan, omitted)
-    member_items = planning.list_items(plan.cluster, archives or (), layout.ROLE_MEMBER)
-    shared_images = tuple(item for item in member_items if request.shared_images and not item.is_binary)
     file = _find_recorded_file(plan, payload_plan)
-    payload = ChangePayload(payload_plan, downloads, archives, shared_images, file, omitted=omitted)
+    payload = ChangePayload(payload_plan, downloads, archives, file, omitted=omitted)
     if plan.outcome.name == "keep":
         return payload
     _require_available_items(plan, payload)
@@ -141,7 +131,7 @@ def _list_omitted_items(plan: Plan, payload_plan: planning.PayloadPlan, download
     existing = plan.existing_entry
     if plan.outcome.may_issue or existing is None or existing.payload is None:
         return frozenset(item.name for item in downloads.list_unavailable(items))
-    if existing.request.thin or existing.request.shared_images:
+    if existing.request.thin:
         return frozenset()
     return frozenset(item.name for item in items).difference(*existing.payload.embedded.values())
 
@@ -161,7 +151,7 @@ def _require_available_items(plan: Plan, payload: ChangePayload) -> None:
     request, downloads = plan.request, payload.downloads
     if downloads.error is not None:
         installs_images = plan.operation.installs_payload and not _restores_existing_hosts(plan)
-        needs_images = installs_images or request.base or request.shared_images or request.embed_payload
+        needs_images = installs_images or request.base or request.embed_payload
         is_upgrade = plan.existing_entry is None and any(edit.kind == "version" for edit in plan.differences)
         if is_upgrade or (needs_images and payload.archives is None):
             raise downloads.error
@@ -170,11 +160,7 @@ def _require_available_items(plan: Plan, payload: ChangePayload) -> None:
         return
     if downloads.error is None or plan.existing_entry is not None:
         raise downloads.explain_unavailable(unavailable[0])
-    options = {
-        "--base": request.base,
-        "--shared-images": request.shared_images,
-        "--embed-payload": request.embed_payload,
-    }
+    options = {"--base": request.base, "--embed-payload": request.embed_payload}
     used = " and ".join(option for option, is_used in options.items() if is_used)
     remedy = f"remove {used} and add --thin" if used else "add --thin"
     first, *others = downloads.error.problems
@@ -183,11 +169,6 @@ def _require_available_items(plan: Plan, payload: ChangePayload) -> None:
 
 def _require_effective_options(plan: Plan, payload: ChangePayload) -> None:
     request, spec = plan.request, payload.downloads.spec
-    if request.shared_images and not payload.archives:
-        raise UsageError(
-            f"--shared-images: {spec.path} lists no images",
-            hint="list the image archives under images, or remove the option",
-        )
     if (request.thin or request.embed_payload) and not payload.plan.items:
         raise UsageError(
             f"{'--thin' if request.thin else '--embed-payload'}: {spec.path} lists no binaries or images",

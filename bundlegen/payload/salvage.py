@@ -51,7 +51,7 @@ def _list_pieces(cluster_output: Path) -> Iterator[tuple[str, str, PayloadPiece]
 def _list_bundle_pieces(bundle: Bundle) -> Iterator[tuple[str, str, PayloadPiece]]:
     checksums = {line.destination: line.sha256 for line in bundle.manifest}
     offset = len(bundle.stub) + bundle.pieces[0].size
-    images_file = bundle.conf["IMAGES_FILE"]
+    images_file = bundle.images_file
     for image in bundle.images:
         path, start = (bundle.path.with_name(images_file), 0) if images_file else (bundle.path, offset)
         piece = PayloadPiece(image.size, image.sha256, 0, path=path, offset=start + image.offset)

@@ -1,7 +1,6 @@
 """The payload of a change: the binaries and image archives that each bundle names, and which of them it embeds.
 
-A bundle embeds the items that its host may not have yet. ``--thin``, ``--embed-payload`` and ``--shared-images`` change
-only that default.
+A bundle embeds the items that its host may not have yet. ``--thin`` and ``--embed-payload`` change only that default.
 """
 
 from __future__ import annotations
@@ -59,14 +58,14 @@ def plan_payload(plan: Plan, archives: Sequence[StoredArchive]) -> PayloadPlan:
         changes = _list_changes_for(plan.prior_history, name) if items else []
         by_host[name] = tuple(
             item._replace(
-                place=_select_place(item, role, request, is_new=_is_new_to_host(item, plan, name, changes)),
+                place=_select_place(request, is_new=_is_new_to_host(item, plan, name, changes)),
                 supplier=_find_supplier(item, name, changes),
             )
             for item in items
         )
     base_request = request.model_copy(update={"thin": False})
     base = tuple(
-        item._replace(place=_select_place(item, layout.ROLE_MEMBER, base_request, is_new=True))
+        item._replace(place=_select_place(base_request, is_new=True))
         for item in items_by_role[layout.ROLE_MEMBER]
         if request.base
     )
@@ -109,9 +108,7 @@ def describe_archive(name: str, size: int, checksum: str, images: Sequence[Image
     return StoredArchive(name=name, size=size, sha256=checksum, images=tuple(stored))
 
 
-def _select_place(item: PayloadItem, role: Role, request: Request, *, is_new: bool) -> Place:
-    if request.shared_images and role == layout.ROLE_MEMBER and not item.is_binary:
-        return "file"
+def _select_place(request: Request, *, is_new: bool) -> Place:
     if request.embed_payload:
         return "bundle"
     if not is_new:

@@ -38,7 +38,6 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
     """Return the facts on which the steps depend."""
     cluster, request = plan.cluster, plan.request
     hosts = tuple(_outline_host(plan, host, items_by_host.get(name, ())) for name, host in plan.host_plans.items())
-    has_images_file = request.shared_images and any(host.needs_shared_file for host in hosts)
     return Outline(
         cluster=cluster.name,
         operation=plan.operation.name,
@@ -65,8 +64,6 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         is_signed=request.signed,
         has_host_keys=cluster.pki.has_host_keys,
         has_plain_keys=not request.seal and not cluster.pki.has_host_keys,
-        images_file=layout.SHARED_IMAGES_FILE if has_images_file else "",
-        image_parts=_name_parts(plan, layout.SHARED_IMAGES_FILE) if has_images_file else (),
         payload_file=layout.PAYLOAD_FILE if request.thin else "",
         after_snapshot=(cluster.backup and cluster.backup.after_snapshot) or "",
         asking_hosts=list_asking_hosts(plan),

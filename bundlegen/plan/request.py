@@ -18,7 +18,7 @@ DIGEST_PREFIX: Final = "sha256:"
 """What precedes the checksum when ``--snapshot`` names a snapshot that is already on the hosts."""
 _SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
 _PROTECTION_FIELDS: Final = ("seal", "signed", "signer", "signers")
-_PLACEMENT_FIELDS: Final = ("thin", "shared_images", "embed_payload")
+_PLACEMENT_FIELDS: Final = ("thin", "embed_payload")
 """The options that decide where the binaries and images go. They exclude each other."""
 _BASE_OPERATIONS: Final = ("", "restore")
 """The values of ``Request.operation`` whose commands accept ``--base`` and ``--require-signer``."""
@@ -91,8 +91,6 @@ def _format_omitted_options(request: Request, cluster: Cluster, earlier_request:
     ignored = [*_PROTECTION_FIELDS, "ticket", "thin"]
     if any(getattr(request, name) for name in _PLACEMENT_FIELDS) or not (cluster.images or cluster.binaries):
         ignored += _PLACEMENT_FIELDS
-    elif not cluster.images:
-        ignored.append("shared_images")
     omitted = {
         name: value
         for name, value in strip_change_selection(restrict_to_operation(earlier_request, request.operation))
@@ -125,7 +123,6 @@ def format_options(request: Request, *, is_typed: bool = False) -> str:
         "--seal": request.seal,
         "--base": request.base,
         "--require-signer": request.signer,
-        "--shared-images": request.shared_images,
         "--thin": request.thin,
         "--embed-payload": request.embed_payload,
         "--split": request.split,

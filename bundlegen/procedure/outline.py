@@ -81,8 +81,6 @@ class Outline:
         next_signer: The identity whose signature the hosts require after the change, or empty.
         has_host_keys: Whether the hosts generate their keys, so that each has been checked by its enrollment.
         has_plain_keys: Whether the change directory may contain unencrypted private keys.
-        images_file: The name of the shared image archive, or empty.
-        image_parts: The names of that archive's split or renamed copies.
         control_planes_ready: In round 2 of a CA rotation, whether receipts show that every control plane has round 1.
         payload_file: The name of the shared payload file if the change directory has one, or empty.
         after_snapshot: The program that copies the scheduled snapshots off the hosts, or empty.
@@ -115,9 +113,7 @@ class Outline:
     is_signed: bool
     has_host_keys: bool
     has_plain_keys: bool
-    images_file: str
     payload_file: str
-    image_parts: tuple[str, ...] = ()
     control_planes_ready: bool = False
     after_snapshot: str = ""
     asking_hosts: tuple[str, ...] = ()
@@ -228,8 +224,6 @@ def outline_record(change: ChangeRecord) -> Outline:
         is_signed=change.signed,
         has_host_keys=change.has_host_keys,
         has_plain_keys=not change.sealed and not change.has_host_keys,
-        images_file=change.images.file if change.images else "",
-        image_parts=tuple(part.name for part in change.images.parts) if change.images else (),
         payload_file=change.payload.file if change.payload else "",
         after_snapshot=change.after_snapshot,
         asking_hosts=tuple(host.name for host in change.hosts if host.unlock_code == "needed"),

@@ -92,7 +92,6 @@ def deliver_files(change: Outline) -> list[Step]:
     copies = [
         Action(host=host.name, address=host.address, copy_files=_list_files(change, host)) for host in change.hosts
     ]
-    shared_files = [change.images_file] if change.images_file else []
     return [
         *do_at(
             "workstation",
@@ -110,11 +109,11 @@ def deliver_files(change: Outline) -> list[Step]:
             # With a signer, every command that runs a bundle verifies its checksum.
             () if change.signer else change.hosts,
             "Verify the checksums on the hosts.",
-            lambda host: bundle_commands.format_checksum_command([host.bundle, *shared_files]),
+            lambda host: bundle_commands.format_checksum_command([host.bundle]),
             kind="verify-checksums",
             optional=True,
             parallel=True,
-            expected_output=(f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK", *(f"{name}: OK" for name in shared_files)),
+            expected_output=(f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK",),
         ),
     ]
 
@@ -137,7 +136,6 @@ def _list_files(change: Outline, host: BundleHost) -> tuple[str, ...]:
     """Return the files that a host needs: its bundle, any shared file, the checksums and their signature."""
     names = [
         *(host.parts or [host.bundle]),
-        *(change.image_parts or [change.images_file]),
         change.payload_file if host.needs_shared_file else "",
         layout.SEALED_SNAPSHOT_FILE if change.seals_snapshot and host.role == layout.ROLE_MEMBER else "",
         layout.CHECKSUMS_FILE,
@@ -149,20 +147,13 @@ def _list_files(change: Outline, host: BundleHost) -> tuple[str, ...]:
 def _join_parts(change: Outline) -> list[Step]:
     """Return the steps that reassemble split or renamed files on the hosts."""
     is_split = any(_is_split(host.parts) for host in change.hosts)
-    steps = do_on_hosts(
+    return do_on_hosts(
         [host for host in change.hosts if host.parts],
         "Reassemble the bundle from its parts." if is_split else "Restore the bundle's file name.",
         lambda host: _format_join_command(host.bundle, host.parts),
         kind="join-parts",
         parallel=True,
     )
-    if change.image_parts:
-        command = _format_join_command(change.images_file, change.image_parts)
-        description = "Reassemble the image archive from its parts."
-        if not _is_split(change.image_parts):
-            description = "Restore the image archive's file name."
-        steps += do_on_hosts(change.hosts, description, command, kind="join-parts", parallel=True)
-    return steps
 
 
 def _is_split(parts: Sequence[str]) -> bool:

@@ -160,7 +160,6 @@ def derive_record_fields(
     issued_at: datetime,
     sealed: bool,
     base: schema.RecordBundle | None,
-    images: schema.SharedImages | None,
 ) -> dict[str, Any]:
     """Return the record fields that can be derived from the bundles.
 
@@ -175,7 +174,6 @@ def derive_record_fields(
         issued_at: When the newest certificate was issued.
         sealed: Whether the private keys in the bundles are encrypted.
         base: The base bundle, if the change has one.
-        images: The shared image archive, if the change has one.
     """
     return {
         "cluster": cluster.name,
@@ -213,7 +211,6 @@ def derive_record_fields(
         "installer": schema.RecordInstaller(file=layout.INSTALLER, sha256=installer_sha256),
         "hosts": tuple(hosts),
         "base": base,
-        "images": images,
         "binaries": tuple(
             schema.RecordBinary(**file._asdict()) for file in (cluster.binaries.executables if cluster.binaries else ())
         ),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, TypeAlias
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
 
 from bundlegen.bundle.restart_effects import RestartEffect
@@ -22,6 +22,15 @@ class RecordModel(BaseModel):
     def to_json_data(self) -> Any:
         """Return the model as JSON-compatible data with camelCase keys."""
         return self.model_dump(mode="json", by_alias=True)
+
+
+def drop_retired_keys(*keys: str) -> Any:
+    """Return a validator with which a model still reads the JSON ``keys`` that only earlier releases wrote."""
+
+    def drop_keys(data: Any) -> Any:
+        return {key: value for key, value in data.items() if key not in keys} if isinstance(data, dict) else data
+
+    return model_validator(mode="before")(drop_keys)
 
 
 class SpecEdit(RecordModel):

@@ -21,7 +21,6 @@ class SubjectKind(StrEnum):
 
     CERTIFICATE = "certificate"
     FILE = "file"
-    IMAGE = "image"
     MEMBER = "member"
     SETTING = "setting"
 
@@ -42,14 +41,12 @@ class CertificateField(StrEnum):
 
 _NAMED_KINDS: Final = {kind.value: kind for kind in SubjectKind if kind is not SubjectKind.SETTING}
 _CERTIFICATE_FIELDS: Final = {field.value: field for field in CertificateField}
-_IMAGE_SUFFIX: Final = ", compressed"
 
 # Identifiers that would be unclear in a report, and the label to display instead.
 _DISPLAY_LABELS: Final = {
     "bundlegen": "bundlegen version",
     "client port answers on": "client listen addresses",
     "data folder": "data directory",
-    "images carried in": "shared image file",
     "kind": "bundle kind",
     "Kubernetes": "Kubernetes version",
     "manifest": "manifest mode",
@@ -78,8 +75,6 @@ class DifferenceSubject(NamedTuple):
         """Return the value of ``HostDifference.what`` for this subject."""
         if self.kind is SubjectKind.SETTING:
             return self.name
-        if self.kind is SubjectKind.IMAGE:
-            return f"{self.kind} {self.name}{_IMAGE_SUFFIX}"
         if self.certificate_field is not None:
             return f"{self.kind} {self.name}, {self.certificate_field}"
         return f"{self.kind} {self.name}"
@@ -91,8 +86,6 @@ def parse_subject(difference: HostDifference) -> DifferenceSubject:
     kind = _NAMED_KINDS.get(prefix)
     if kind is None:
         return DifferenceSubject(SubjectKind.SETTING, difference.what)
-    if kind is SubjectKind.IMAGE:
-        return DifferenceSubject(kind, name.removesuffix(_IMAGE_SUFFIX))
     if kind is SubjectKind.CERTIFICATE:
         name, _, field = name.partition(", ")
         return DifferenceSubject(kind, name, _CERTIFICATE_FIELDS.get(field))

@@ -118,7 +118,7 @@ def _build_base_section(change: ChangeRecord) -> Iterator[DocumentSection]:
     if change.base is not None:
         signer = bundle_commands.get_signer(change)
         command = bundle_commands.format_bundle_command(change.base.bundle, "bake", signer=signer)
-        blocks = render_blocks("base", bundle=change.base, images=change.images, signer=signer, bake_command=command)
+        blocks = render_blocks("base", bundle=change.base, signer=signer, bake_command=command)
         caption = f"Files in {change.base.bundle} ({text.format_size(change.base.size)})"
         table = tables.build_file_table(caption, change.base.files)
         yield DocumentSection("base", "Base bundle for golden images", (*blocks, table))
@@ -146,8 +146,6 @@ def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
     if change.control_plane_hosts:
         note += "The control planes have an installer of their own, whose checksum is under “Files per host”. "
     note += f"The total size of the bundles is {text.format_size(sum(host.size for host in change.hosts))}."
-    if change.images:
-        note += f" Every bundle also needs `{change.images.file}` ({text.format_size(change.images.size)})."
     table = Table("Software used in this change", ("Component", "Version"), rows)
     return (
         table,

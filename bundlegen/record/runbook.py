@@ -22,7 +22,6 @@ from bundlegen.record.formatting import join_with_and
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.system import text
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 
 
@@ -78,7 +77,6 @@ def _introduce_preparation(change: ChangeRecord, narrative: Narrative) -> Iterat
     yield from render_blocks(
         "transfer",
         change=change,
-        images_size=text.format_size(change.images.size) if change.images else "",
         signer=bundle_commands.get_signer(change),
     )
     yield from narrative.preparation_notes

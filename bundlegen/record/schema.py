@@ -392,14 +392,11 @@ class ChangeRecord(RecordModel):
 
     @property
     def transfer_files(self) -> tuple[RecordPart, ...]:
-        """All files to transfer: the bundles, the shared image archive, and then the parts of both."""
+        """All files to transfer: the bundles, and then their parts."""
         bundles = [*self.hosts, *([self.base] if self.base else [])]
-        images = [self.images] if self.images else []
         return (
             *(RecordPart(name=bundle.bundle, size=bundle.size, sha256=bundle.sha256) for bundle in bundles),
-            *(RecordPart(name=archive.file, size=archive.size, sha256=archive.sha256) for archive in images),
             *(part for bundle in bundles for part in bundle.parts),
-            *(part for archive in images for part in archive.parts),
         )
 
     @property

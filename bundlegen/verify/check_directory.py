@@ -74,7 +74,7 @@ def check_change_directory(
         yield VerifyFinding(unreadable, f"has another format than {results[0].bundle.path.name}")
     bundles = [result.bundle for result in results]
     yield from _check_duplicates(bundles)
-    yield from _check_shared_image_file(files, bundles, check_content=not files.just_written and not unproven)
+    yield from shared_images.check_listed_images_file(files, bundles)
     if not files.just_written and not unproven:
         yield from payload_file.check_payload_file(files.directory, bundles)
     if unproven:
@@ -243,17 +243,3 @@ def _list_shared_values(result: BundleCheckResult) -> Iterator[tuple[str, Any]]:
     if bundle.is_control_plane:
         section = specification["controlPlane"]
         yield "controlPlane", section | {"hosts": [(host["name"], host["address"]) for host in section["hosts"]]}
-
-
-def _check_shared_image_file(
-    files: ChangeFiles, bundles: list[Bundle], *, check_content: bool
-) -> Iterator[VerifyFinding]:
-    """Check that the shared image file is listed exactly when a bundle needs it, and that it matches the bundles."""
-    name = layout.SHARED_IMAGES_FILE
-    dependents = shared_images.select_bundles_with_shared_images(bundles)
-    if dependents and name not in files.checksums:
-        yield VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}, but {dependents[0].path.name} needs it")
-    elif dependents and os.path.lexists(files.directory / name):
-        yield from shared_images.check_shared_images(files.directory / name, dependents, check_content=check_content)
-    elif name in files.checksums and not dependents:
-        yield VerifyFinding(name, "is not used by any bundle")

@@ -193,11 +193,8 @@ def is_host_removed(conf: Mapping[str, str]) -> bool:
 
 
 def _check_unexpected_files(files: ChangeFiles, bundles: Sequence[Bundle]) -> Iterator[VerifyFinding]:
-    """Report files in SHA256SUMS other than bundles, shared images, their parts, documents and API server files."""
-    splittable_names = [
-        layout.SHARED_IMAGES_FILE,
-        *(name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX)),
-    ]
+    """Report files in SHA256SUMS other than bundles, their parts, documents and API server files."""
+    splittable_names = [name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX)]
     known_names = (*layout.RECORD_FILES, layout.RECORD_ANNEX, *ca_rotation.list_api_server_files(bundles))
     snapshots = {bundle.conf.get("SNAPSHOT_SHA256", "") for bundle in bundles}
     if files.checksums.get(layout.TESTED_SNAPSHOT_FILE) in snapshots:
@@ -282,7 +279,6 @@ def _rebuild_record(
         issued_at=max(datetime.fromtimestamp(int(bundle.conf["ISSUED_AT"]), UTC) for bundle, _ in ordered),
         sealed=reference.conf["SEALED"] == "yes",
         base=base,
-        images=_rebuild_shared_images(files, reference),
     )
     bootstrap_configs = {
         member.name: BootstrapConfig(member.initial_cluster, member.state) for member in record.members
@@ -397,12 +393,3 @@ def _infer_plaintext_size(bundle: Bundle, destination: str, recorded_sizes: Mapp
     except ValueError:
         return recorded_size  # The check of the bundle reports the key.
     return recorded_size if recorded_size in sizes else sizes[-1]
-
-
-def _rebuild_shared_images(files: ChangeFiles, reference: Bundle) -> schema.SharedImages | None:
-    """Rebuild the record's description of the shared image file, or return None if there is none."""
-    name = reference.conf["IMAGES_FILE"]
-    if not name or name not in files.checksums:
-        return None
-    size, digest = sum(image.size for image in reference.images), files.checksums[name]
-    return schema.SharedImages(file=name, size=size, sha256=digest, parts=files.verify_split_parts(name, digest))

@@ -29,7 +29,7 @@ def parse_image_index(
 ) -> tuple[ImageIndexEntry, ...]:
     """Parse images/PIECES and check it against images/LIST, bundle.conf and the embedded pieces.
 
-    The shared image file is not read here. See ``shared_images.check_shared_images``.
+    The shared image file is not read here. See ``shared_images``.
 
     Args:
         files: The content of the bundle's files, by payload path.
@@ -47,7 +47,7 @@ def parse_image_index(
         raise ValueError(
             f"{layout.IMAGE_LIST} lists an archive that is not in {layout.IMAGE_PIECES}: {unknown_archives[0]}"
         )
-    if conf["IMAGES_FILE"]:
+    if conf.get("IMAGES_FILE"):
         if conf["IMAGES_FILE"] != layout.SHARED_IMAGES_FILE or embedded_pieces or not entries:
             raise ValueError(f"{layout.BUNDLE_CONF} has an unexpected value for IMAGES_FILE")
     elif [(entry.archive, entry.size, entry.sha256) for entry in entries] != [

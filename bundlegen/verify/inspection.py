@@ -137,7 +137,7 @@ def inspection_to_json(bundle: Bundle, now: datetime, result: BundleCheckResult)
                 "archive": image.archive,
                 "size": image.size,
                 "sha256": image.sha256,
-                "file": bundle.conf["IMAGES_FILE"] or None,
+                "file": bundle.images_file or None,
             }
             for image in bundle.images
         ],
@@ -188,7 +188,7 @@ def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) 
     """Return the text output of ``bundlegen inspect``."""
     conf = bundle.conf
     target = "golden images" if bundle.is_base else f"{conf['HOST']} ({conf['ADDRESS']})"
-    image_location = f"in {conf['IMAGES_FILE']} next to the bundle" if conf["IMAGES_FILE"] else "embedded"
+    image_location = f"in {bundle.images_file} next to the bundle" if bundle.images_file else "embedded"
     lines = [
         f"{bundle.path}: {format_size(bundle.size)}, SHA-256 {bundle.sha256}",
         f"for {target} of cluster {conf['CLUSTER']}, change {conf['CHANGE']}",
@@ -203,7 +203,7 @@ def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) 
         *(
             f"image {item.name}: {format_size(item.size)}, not embedded, SHA-256 {item.sha256}"
             for item in bundle.items
-            if not item.is_binary and item.place != "bundle" and not conf["IMAGES_FILE"]
+            if not item.is_binary and item.place != "bundle" and not bundle.images_file
         ),
         *(
             f"binary {file.name} {file.version or '(unknown version)'} for {file.architecture}: "

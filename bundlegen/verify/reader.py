@@ -128,9 +128,14 @@ class Bundle:
         return bool(self.conf.get("HOST_KEYS"))
 
     @property
+    def images_file(self) -> str:
+        """The file next to a bundle of 0.10 or earlier that has its image archives, or an empty string."""
+        return self.conf.get("IMAGES_FILE", "")
+
+    @property
     def is_thin(self) -> bool:
         """Whether the bundle expects an item in the shared payload file."""
-        return not self.conf["IMAGES_FILE"] and any(item.place == "file" for item in self.items)
+        return not self.images_file and any(item.place == "file" for item in self.items)
 
     @property
     def owner(self) -> str:

@@ -62,7 +62,6 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
         _read_change_position(bundle, cluster),
         None if host is None else _read_certificate_dates(bundle, cluster, host),
         contents.find_common_architecture(images_by_archive) if images_by_archive else bundle.conf["ARCHITECTURE"],
-        bundle.conf["IMAGES_FILE"],
         sealed=bundle.conf["SEALED"] == "yes",
         items=items,
     )
@@ -262,7 +261,7 @@ def _build_carrier_entries(bundle: Bundle, items: tuple[PayloadItem, ...]) -> li
     """Return the entries for the pieces that should come with the bundle, given the pieces that do."""
     pieces = {layout.binary_path(name): piece for name, piece in bundle.binaries.items()}
     pieces |= {f"{layout.IMAGES_DIR}/{file.archive}": PayloadPiece(file.size, file.sha256, 0) for file in bundle.images}
-    return build_carrier_entries(items, pieces, has_images_file=bool(bundle.conf["IMAGES_FILE"]))
+    return build_carrier_entries(items, pieces)
 
 
 def _get_scanned_images(bundle: Bundle) -> dict[str, tuple[Image, ...]]:

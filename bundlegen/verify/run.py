@@ -21,7 +21,7 @@ from bundlegen.verify.change_files import (
     warn_about_partial_check,
 )
 from bundlegen.verify.check_record import RecomputeComparison
-from bundlegen.verify.reader import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
+from bundlegen.verify.reader import EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 
 UNCHECKED_SCRIPT: Final = "is not a bundle, so only its checksums and signature were checked"
@@ -93,7 +93,7 @@ def _is_enroll_directory(files: ChangeFiles) -> bool:
 
 
 def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
-    """Verify one bundle, using the SHA256SUMS, signature and shared image file next to it if they exist."""
+    """Verify one bundle, using the SHA256SUMS, signature and shared payload file next to it if they exist."""
     directory = path.absolute().parent
     try:
         if os.path.lexists(directory / layout.CHECKSUMS_FILE) or allowed is not None:
@@ -127,21 +127,11 @@ def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) 
     result = check_bundle.check_bundle_contents(bundle)
     yield from check_directory.collect_bundle_findings(result, at)
     yield from (warn_about_partial_check(path.name, message) for message in result.unproven)
-    if shared_images.select_bundles_with_shared_images([bundle]):
-        yield from _verify_shared_images(directory / layout.SHARED_IMAGES_FILE, bundle)
+    yield from shared_images.check_images_file(bundle)
     if bundle.is_thin:
         yield from payload_file.check_payload_file(directory, [bundle])
     if CA_KEY_PATH in bundle.destinations:
         yield VerifyFinding(path.name, "contains the CA private key", fatal=False)
-
-
-def _verify_shared_images(images_file: Path, bundle: Bundle) -> Iterator[VerifyFinding]:
-    """Verify the shared image file of a bundle. Its absence is only a warning, as it may be delivered separately."""
-    if os.path.lexists(images_file):
-        yield from shared_images.check_shared_images(images_file, [bundle])
-    else:
-        message = f"its images were not verified: {images_file.name} is not in the same directory"
-        yield warn_about_partial_check(bundle.path.name, message)
 
 
 def _verify_signature(files: ChangeFiles, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, copy_bundle_to_host, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, run_bundle, run_bundlegen
 
 pytestmark = pytest.mark.long("test_bare_host.py imports images, and test_control_plane.py unseals keys")
 
@@ -76,26 +76,6 @@ def test_rerun_recovers_a_host_that_rebooted_without_its_images(cluster: BuiltCl
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).stdout == ""
     run_bundle(host, cluster.bundle(0))
     host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"])
-
-
-def test_shared_images_are_imported_from_the_file_next_to_the_bundle(
-    make_cluster: Callable[..., BuiltCluster], image_glob: str, boot: Callable[..., list[Host]]
-) -> None:
-    options = ["--shared-images"]
-    shared = make_cluster("shared", addresses=GUIDE_ADDRESSES[:1], images=[image_glob], build_options=options)
-    file = shared.change_dir / "images.tar.gz"
-    # The installer alone takes a few hundred KiB, and each image takes megabytes.
-    assert all(shared.bundle(member.name).stat().st_size < 512 << 10 for member in shared.hosts)
-    hosts = boot(shared, with_images=False)
-    result = run_bundle(hosts[0], shared.bundle(0), expect=PREFLIGHT_FAILED)
-    assert "cannot find images.tar.gz, which contains this bundle's images" in result.stderr
-    assert not hosts[0].path("/etc/kubernetes/pki").exists()
-    for host in hosts:
-        copy_bundle_to_host(host, file)
-        run_bundle(host, shared.bundle(host.name))
-    for host in hosts:
-        assert any("/etcd:" in image for image in _list_images(host))
-        host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"])
 
 
 def _write_code_file(host: Host, code: str) -> str:

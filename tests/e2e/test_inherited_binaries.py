@@ -94,16 +94,15 @@ def test_small_renewal_and_its_rollback_restart_nothing(running: RunningCluster)
     assert _list_processes(running) == processes
 
 
-def test_change_of_settings_with_shared_images_does_not_restart_containerd(running: RunningCluster) -> None:
+def test_change_of_settings_does_not_restart_containerd(running: RunningCluster) -> None:
     """infra0 has rolled back the renewal, so this change replaces the installer of 0.4 there."""
     processes = _list_processes(running)
     running.cluster.edit(etcd={"extraArgs": {"snapshot-count": "20000"}})
-    change = running.cluster.build_next("--shared-images")
+    change = running.cluster.build_next()
     record = json.loads((change.change_dir / "change.json").read_text())
     assert [host["restarts"] for host in record["comparedWith"]["hosts"]] == [["etcd"]] * 3
     with running.background_writer() as writer:
         for name in running.hosts_leader_last():
-            copy_bundle_to_host(running.hosts[name], change.change_dir / IMAGES_FILE)
             running.run(change, name)
     assert writer.report.harm() == "", writer.report
     for name, listing in _list_processes(running).items():

@@ -33,11 +33,11 @@ RIG_PATHS = ("/etc/hostname", "/etc/hosts", "/etc/testhost", "/etc/network")
 def cluster(
     make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
 ) -> BuiltCluster:
-    """Build a cluster with a base bundle, a shared images file and the Packer templates."""
+    """Build a cluster with a base bundle, a shared payload file and the Packer templates."""
     directory = tmp_path_factory.mktemp("images")
     for archive in archives:
         (directory / f"{archive.parent.name}.tar").symlink_to(archive)
-    cluster = make_cluster("golden", images=[f"{directory}/*.tar"], build_options=["--base", "--shared-images"])
+    cluster = make_cluster("golden", images=[f"{directory}/*.tar"], build_options=["--base", "--thin"])
     run_bundlegen(["packer", "cluster.yaml"], cluster.directory)
     return cluster
 
@@ -183,7 +183,7 @@ def clones(baked: Baked, cluster: BuiltCluster, session: Session, layers: tuple[
 
     def plain(index: int) -> Host:
         [host] = session.boot([specs[index]], layers)
-        copy_bundle_to_host(host, cluster.change_dir / "images.tar.gz")
+        copy_bundle_to_host(host, cluster.change_dir / "payload.tar.gz")
         run_bundle(host, cluster.bundle(index))
         return host
 

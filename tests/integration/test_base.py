@@ -92,7 +92,7 @@ def test_base_bundle_contains_no_key_certificate_or_host_identity(change: Path) 
 def test_base_conf_has_every_key_with_identity_values_empty(change: Path) -> None:
     base, host = read_host_bundle(change, "base").conf, read_host_bundle(change).conf
     assert base.keys() == host.keys()
-    unset_in_spec = {"ARCHITECTURE", "IMAGES_FILE", "WAL_DIR", "AFTER_SNAPSHOT"}
+    unset_in_spec = {"ARCHITECTURE", "WAL_DIR", "AFTER_SNAPSHOT"}
     identity = {key.name for key in MEMBER_KEYS if key.base_value == ""}
     assert {name for name, value in base.items() if not value} - unset_in_spec == identity
     differing = {name for name in base if base[name] != host[name]} - identity

@@ -132,7 +132,7 @@ def test_only_bundles_that_need_the_binaries_carry_them(site: Path) -> None:
     assert list_carriers(site / "out/prod/5-rotate-ca") == []
     edit_spec(site, hosts=make_spec_data()["hosts"])
     assert list_carriers(build(site)) == []
-    run_bundlegen(site, "restore", "cluster.yaml", "--snapshot", f"sha256:{'0' * 64}", "--shared-images")
+    run_bundlegen(site, "restore", "cluster.yaml", "--snapshot", f"sha256:{'0' * 64}")
     assert list_carriers(site / "out/prod/7-restore") == ["infra0", "infra1", "infra2"]
     run_bundlegen(site, "verify", *map(str, site.glob("out/prod/*")))
 

@@ -84,7 +84,7 @@ def test_packer_validates_templates_of_each_builder(tmp_path: Path, spec: str, n
 def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path: Path) -> None:
     image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
     builds.write_spec(tmp_path, builds.make_spec_data(hosts=1, images=["*.tar"]))
-    builds.build_cluster_in_process(tmp_path, "--base", "--shared-images")
+    builds.build_cluster_in_process(tmp_path, "--base")
     assert builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml").returncode == 0
     directory = tmp_path / "out/prod/packer/null"
     result = validate(directory)
@@ -92,7 +92,7 @@ def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path
     assert run_check_script(directory.parent, tmp_path / "out/prod/create").returncode == 0
     # Let Packer evaluate the list of files to upload.
     result = run_packer(directory, "console", "-var-file=example.pkrvars.hcl", ".", stdin='join(" ", local.files)\n')
-    assert result.stdout.split() == ["base.run", "images.tar.gz"]
+    assert result.stdout.split() == ["base.run"]
     key = f"ssh_private_key_file={directory}/builder"
     assert (
         run_packer(

@@ -225,7 +225,7 @@ def test_binaries_without_any_image_are_reported_by_verify_and_the_record(tmp_pa
     assert "missing from the payload" in (change / "CHANGE.md").read_text()
 
 
-@pytest.mark.parametrize("options", [["--thin"], ["--embed-payload"], ["--thin", "--shared-images"]])
+@pytest.mark.parametrize("options", [["--thin"], ["--embed-payload"], ["--thin", "--embed-payload"]])
 def test_option_that_cannot_take_effect_is_refused(tmp_path: Path, options: list[str]) -> None:
     write_spec(tmp_path, make_spec_data())
     run_bundlegen(tmp_path, "plan", "cluster.yaml", *options, expect=2)

@@ -182,7 +182,7 @@ def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(
             assert run_json(tmp_path, f"{command} {arguments}")["outcome"] == "keep"
 
     signer = "--require-signer ops --allowed-signers signers"
-    edits = [f"{original} {option}" for option in (signer, "--extension txt", "--shared-images", "--seal")]
+    edits = [f"{original} {option}" for option in (signer, "--extension txt", "--thin", "--seal")]
     for arguments in (*edits, original.replace("9M", "50K"), original.replace("key key", "key other")):
         run(tmp_path, f"build {arguments}", 4)
     run(tmp_path, f"build {original} --encrypt-ca-key", 2)

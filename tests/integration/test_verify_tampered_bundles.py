@@ -273,17 +273,13 @@ def test_stub_with_command_substitution_in_its_label_is_rejected(change: Path, m
 
 
 @pytest.fixture(scope="module")
-def single_host_changes(tmp_path_factory: pytest.TempPathFactory) -> dict[bool, Path]:
-    """Return two change directories, keyed by whether they were built with ``--shared-images``."""
+def single_host_change(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("images")
     image_archives.write_image_archive(
         directory / "etcd.tar", image_archives.make_docker_archive_files(content=image_archives.make_layer(size=9000))
     )
     spec = DETAILED_SPEC | {"hosts": PLAIN_SPEC["hosts"][:1]}
-    return {
-        shared_images: build_first_change(directory, spec, f"{shared_images}", shared_images=shared_images).directory
-        for shared_images in (False, True)
-    }
+    return build_first_change(directory, spec, "out").directory
 
 
 IMAGE_LIST_EDITS: dict[str, Callable[[str, str], str]] = {
@@ -294,13 +290,12 @@ IMAGE_LIST_EDITS: dict[str, Callable[[str, str], str]] = {
 }
 
 
-@pytest.mark.parametrize("shared_images", [False, True])
 @pytest.mark.parametrize("case", IMAGE_LIST_EDITS)
 def test_image_list_that_does_not_match_the_archives_is_rejected(
-    single_host_changes: dict[bool, Path], tmp_path: Path, shared_images: bool, case: str
+    single_host_change: Path, tmp_path: Path, case: str
 ) -> None:
     """Operators read images/LIST to learn what a host will import, so it must be accurate."""
-    change = Path(shutil.copytree(single_host_changes[shared_images], tmp_path / "create"))
+    change = Path(shutil.copytree(single_host_change, tmp_path / "create"))
     path = change / "infra0.run"
     image_list = (read_bundle(path).content(layout.IMAGE_LIST) or b"").decode()
     replace_bundle(

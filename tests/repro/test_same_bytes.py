@@ -15,7 +15,6 @@ from tests.support.builds import (
     BUNDLEGEN_ARGV,
     TIMEOUT,
     build_cluster,
-    clear_history,
     make_environment,
     make_spec_data,
     read_tree,
@@ -89,23 +88,6 @@ def test_output_does_not_depend_on_jobs_or_json(reference_build: Path, tmp_path:
     directory = copy_inputs(reference_build, tmp_path / "copy")
     build_cluster(directory, "--base", "--jobs", "1", "--json")
     assert read_tree(directory / "out") == read_tree(reference_build / "out")
-
-
-@pytest.mark.long("integration/test_images.py covers reproducible images")
-def test_shared_images_file_is_reproducible_and_equals_the_embedded_images(
-    reference_build: Path, tmp_path: Path
-) -> None:
-    one, two = copy_inputs(reference_build, tmp_path / "one"), copy_inputs(reference_build, tmp_path / "another place")
-    for copy in (one, two):
-        clear_history(copy / "pki/prod")
-    build_cluster(one, "--shared-images", "--base")
-    build_cluster(
-        two, "--shared-images", "--base", env=make_environment(TZ="Pacific/Kiritimati", PYTHONHASHSEED="0", GZIP="-1")
-    )
-    output = read_tree(one / "out")
-    assert output == read_tree(two / "out")
-    pieces = output["prod/create/images.tar.gz"]
-    assert read_tree(reference_build / "out")["prod/create/infra0.run"].endswith(pieces)
 
 
 def test_output_does_not_depend_on_path_names(reference_build: Path, tmp_path: Path) -> None:

@@ -42,7 +42,7 @@ def test_bake_refuses_damaged_images(host):
 
 def test_bake_requires_intact_external_images_file(host):
     payload = with_images(BasePayload())
-    payload.conf["IMAGES_FILE"] = "images.tar.gz"
+    payload.has_images_file = True
     directory = host.unpack(payload)
     host.path("/media/images.tar.gz").unlink()
     before = host.tree(times=True)

@@ -302,12 +302,6 @@ def test_install_refuses_a_binary_directory_of_another_user(bare):
     assert not bare.path("/var/stub/planted").exists()
 
 
-@pytest.mark.long("test_images.py covers the shared images file")
-def test_bare_host_takes_its_images_from_a_shared_images_file(bare):
-    bare.expect_exit(0, with_binaries(Payload(conf={"IMAGES_FILE": "images.tar.gz"})))
-    assert bare.read_stub("imported") == IMPORTED_NAMES
-
-
 @pytest.mark.long("it checks only a hint or a warning")
 def test_fapolicyd_causes_a_warning_until_its_hint_is_followed(bare):
     def list_warnings():

@@ -31,7 +31,9 @@ def payload():
 def external_images_dir(host):
     """Unpack a bundle with an external images file on a host without images, and return its directory."""
     host.set_stub("images", "")
-    return host.unpack(with_images(IMAGES_FILE=IMAGES_FILE_NAME))
+    payload = with_images()
+    payload.has_images_file = True
+    return host.unpack(payload)
 
 
 def list_image_references(host):

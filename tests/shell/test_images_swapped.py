@@ -21,7 +21,7 @@ COREDNS = "registry.k8s.io/dns:1"
 @pytest.fixture
 def payload():
     payload = Payload()
-    payload.conf["IMAGES_FILE"] = "images.tar.gz"
+    payload.has_images_file = True
     payload.add_image("images/etcd.tar", ETCD)
     payload.add_image("images/pause.tar", PAUSE)
     return payload

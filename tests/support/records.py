@@ -87,7 +87,6 @@ def make_record_data(cluster: Cluster, **options: Any) -> dict[str, Any]:
         issued_at=ISSUED,
         sealed=sealed,
         base=None,
-        images=None,
     )
     defaults = {
         "signed": False,

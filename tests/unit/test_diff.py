@@ -106,7 +106,6 @@ def test_helper_script_of_another_release_is_compared_by_checksum() -> None:
     [
         ("file install.sh", True),
         ("file images/etcd.tar", True),
-        ("image etcd.tar, compressed", True),
         ("file /etc/kubernetes/kubeadmcfg.yaml", False),
         ("etcd flag --snapshot-count", False),
     ],

@@ -221,8 +221,3 @@ def test_help_lists_every_command_once_and_starts_with_the_first_three() -> None
     listed = re.findall(r"^  ([a-z-]+) ", render_main_help(__version__), re.MULTILINE)
     assert listed[:3] == ["init", "downloads", "build"]
     assert sorted(listed) == sorted(COMMAND_DEFINITIONS) == sorted(sum(COMMAND_GROUPS.values(), ()))
-
-
-def test_replaced_option_works_but_is_not_in_the_help() -> None:
-    assert parse("build", "c.yaml", "--shared-images").shared_images
-    assert not [command for command in COMMAND_DEFINITIONS if "--shared-images" in render_command_help(command)]

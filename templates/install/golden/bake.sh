@@ -203,7 +203,7 @@ require_container_images() {
 }
 
 # Copies the bundle's container images to BAKED_IMAGES_ARCHIVE, unless they are already there.
-# The file has the format of the images file that accompanies bundles, so any bundle installed later can use it.
+# The file is a series of pieces, so any bundle installed later can use it.
 bake_container_images() {
   if ! has_unbaked_container_images; then
     return 0
@@ -215,7 +215,7 @@ bake_container_images() {
   fi
 }
 
-# Writes the pieces of the located image archives to standard output. A shared images file counts as one piece.
+# Writes the pieces of the located image archives to standard output. A file without an index is one piece.
 read_image_pieces() {
   local archive file piece
   local -A is_written=()

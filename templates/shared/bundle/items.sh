@@ -2,8 +2,9 @@
 # The binaries and image archives ("items") that this bundle names by checksum, and the files that can supply them.
 #
 # An item comes from the host if it is there, else from this bundle, else from another file: the shared payload file,
-# the shared images file, base.run or any other bundle. All of these are a series of gzip-compressed tar archives
-# ("pieces") of one item each. No such file is trusted or executed: an item is used only if it matches ITEMS.
+# a golden image's images.tar.gz, base.run or any other bundle. All of these are a series of gzip-compressed tar
+# archives ("pieces") of one item each. No such file is trusted or executed: an item is used only if it matches
+# ITEMS.
 
 readonly PAYLOAD_FILE=payload.tar.gz
 readonly MAX_STUB_BYTES=262144
@@ -132,7 +133,7 @@ list_pieces() {
   parse_number offset "$(stat --dereference --format %s -- "${file}" 2> /dev/null || true)" || return 0
   mapfile -t sizes < <(list_piece_sizes "${file}")
   if ((${#sizes[@]} == 0)); then
-    # The shared images file has no index, so all of it is read for each archive.
+    # A golden image's images.tar.gz has no index, so all of it is read for each archive.
     while read -r member; do
       print_piece "${member}" 0 "${offset}"
     done < <(read_bytes "${file}" 0 "${offset}" | gzip -dc 2> /dev/null | tar -tif - 2> /dev/null || true)
@@ -258,9 +259,6 @@ print_payload_hint() {
     supplier=${ITEM_SUPPLIER[${path}]-}
     if [[ -n ${supplier} && ${suppliers} != *" ${supplier}/"* ]]; then
       suppliers+=", ${supplier}/${CONF[HOST]}.run"
-    fi
-    if [[ -n ${CONF[IMAGES_FILE]} && ${path} == images/* && ${suppliers} != "${CONF[IMAGES_FILE]}"* ]]; then
-      suppliers="${CONF[IMAGES_FILE]}, ${suppliers}"
     fi
   done
   printf 'These files can supply them: %s, base.run, or another bundle that embeds the same versions.\n' "${suppliers}"

@@ -4,7 +4,7 @@
 # Checks that the bundle or another file contains every image archive that this host needs.
 # Call locate_image_archives first.
 check_image_file() {
-  local archive subject
+  local archive
   local -a unlocated=()
   for archive in $(list_unlocated_items "${IMAGE_ARCHIVES[@]}"); do
     if is_archive_required "${archive}"; then
@@ -12,11 +12,8 @@ check_image_file() {
     fi
   done
   if ((${#unlocated[@]} > 0)); then
-    subject="these image archives: ${unlocated[*]#images/}"
-    if [[ -n ${CONF[IMAGES_FILE]} ]]; then
-      subject="${CONF[IMAGES_FILE]}, which contains this bundle's images"
-    fi
-    fail_check "cannot find ${subject}$(describe_item_search)" "$(print_payload_hint "${unlocated[@]}")"
+    fail_check "cannot find these image archives: ${unlocated[*]#images/}$(describe_item_search)" \
+      "$(print_payload_hint "${unlocated[@]}")"
   elif [[ -n $(list_unlocated_items "${IMAGE_ARCHIVES[@]}") ]] && ! list_runtime_images > /dev/null; then
     record_unknown_runtime_images image-file
   fi

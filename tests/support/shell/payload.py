@@ -151,7 +151,9 @@ class Payload:
     days: float = 365
     issue: int = 0
     pieces: dict[str, bytes] = field(default_factory=dict)
-    """Compressed binaries and image archives by path. Archives travel in IMAGES_FILE if that is set."""
+    """Compressed binaries and image archives by path."""
+    has_images_file: bool = False
+    """Whether the archives are in images.tar.gz, as on a golden image, and not in the bundle."""
     images: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The names of the images in each archive, by path."""
     places: dict[str, str] = field(default_factory=dict)
@@ -240,13 +242,13 @@ class Payload:
         self.images[path] = names
 
     def get_place(self, path):
-        is_shared = self.conf["IMAGES_FILE"] and path.startswith("images/")
+        is_shared = self.has_images_file and path.startswith("images/")
         return self.places.get(path, "file" if is_shared else "bundle")
 
     @property
     def shared_pieces(self):
-        """The pieces that are in IMAGES_FILE rather than in the bundle."""
-        return {path: self.pieces[path] for path in self.images if self.conf["IMAGES_FILE"]}
+        """The pieces that are in images.tar.gz rather than in the bundle."""
+        return {path: self.pieces[path] for path in self.images if self.has_images_file}
 
     def make_bundle_file(self, *, everything=False):
         """Return a bundle file with the embedded pieces, or with all of them. Its stub only lists their sizes."""

@@ -185,8 +185,8 @@ class Sandbox:
         """Write the file that holds the image archives, and return the variables that the extraction stub would set."""
         if not payload.pieces:
             return {}
-        if name := payload.conf["IMAGES_FILE"]:
-            self.path(BUNDLE_PATH).with_name(name).write_bytes(b"".join(payload.shared_pieces.values()))
+        if payload.has_images_file:
+            self.path(BUNDLE_PATH).with_name("images.tar.gz").write_bytes(b"".join(payload.shared_pieces.values()))
         self.path(BUNDLE_PATH).write_bytes(payload.make_bundle_file())
         return {"BUNDLEGEN_FILE": BUNDLE_PATH}
 
