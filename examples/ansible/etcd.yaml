@@ -36,7 +36,7 @@
   vars:
     control_planes: "{{ record.hosts | selectattr('role', 'defined') | selectattr('role', 'eq', 'control-plane') | list }}"
     edited_fields: "{{ record.differences | default([]) | map(attribute='field') | list }}"
-    operation: "{{ record.operation | default('create') }}"
+    operation: "{{ record.operation }}"
     default_pki: "{{ 'pki' if ('pki/' ~ record.cluster) | realpath is directory else change_dir ~ '/../../../pki' }}"
     store: "{{ pki | default(default_pki) | realpath }}/{{ record.cluster }}"
   tasks:
@@ -51,14 +51,19 @@
         change_dir: "{{ change | realpath }}"
         record: "{{ lookup('ansible.builtin.file', (change ~ '/change.json') | realpath) | from_json }}"
 
-    # A change that was built before version 0.6 has no procedure. Its bundles run in the order of its hosts.
+    - name: Require the steps
+      ansible.builtin.assert:
+        that: record.procedure is defined
+        fail_msg: change.json has no steps. Delete this change directory, and repeat the command that built it.
+        quiet: true
+
     # Since ansible-core 2.19, a template returns a list only if it outputs nothing else, not even an empty string.
     - name: Number the steps
       ansible.builtin.set_fact:
-        is_restore: "{{ operation == 'restore' and record.procedure is defined }}"
+        is_restore: "{{ operation == 'restore' }}"
         steps: >-
           {%- set steps = [] -%}
-          {%- for part in ['preparation', 'implementation', 'verification'] if record.procedure is defined -%}
+          {%- for part in ['preparation', 'implementation', 'verification'] -%}
             {%- for step in record.procedure[part] -%}
               {%- set title = (steps | length + 1) ~ '. ' ~ step.description -%}
               {%- set _ = steps.append(step | combine({'part': part, 'number': steps | length + 1, 'title': title})) -%}
@@ -69,7 +74,6 @@
     - name: Show the steps
       ansible.builtin.debug:
         msg: "{{ steps | map(attribute='title') | list }}"
-      when: steps | length > 0
 
     # The bundles check what the step prepare-hosts lists. The tasks below read the codes and back up the store.
     - name: Find the steps that the playbook does not do
@@ -465,9 +469,6 @@
             'Import the receipts: bundlegen reconcile %s %s --pki pki'
               | format(change_dir | dirname | quote, (receipts | default('receipts') ~ '/' ~ record.cluster) | quote)
           ] + manual_steps | map(attribute='description') | map('regex_replace', '^', 'See CHANGE.md: ') | list + ([
-            'Update the API servers as the section "Post-change verification" of CHANGE.md describes.'
-          ] if not steps and record.operation | default('create') in ['create', 'renew', 'add']
-               and not record.controlPlanes | default([]) else []) + ([
             'The snapshot in %s contains all Secrets. Protect or delete it.' | format(snapshots | default('snapshots'))
           ] if is_restore and not record.snapshot else []) + [
             'Back up the store to another machine, because it may have the only CA key: bundlegen help backups'

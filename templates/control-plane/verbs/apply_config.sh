@@ -56,8 +56,7 @@ do_apply_config() {
 #   Those of load_stored_config.
 require_configurable_control_plane() {
   if [[ ! -f ${HOST_STATE_DIR}/${WANTED_CONFIG} ]]; then
-    refuse "the installed bundle was built by a release without apply-config" \
-      "Build its change again with this version of bundlegen, and run that bundle first."
+    refuse "the installed bundle has no ${WANTED_CONFIG##*/}" "Run a new bundle of this host first."
   elif ! has_api_server_manifest || ! is_api_server_ready; then
     refuse "the API server on this host is not ready" "For the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}" \
       "Any manifests that bundlegen has replaced are in ${HOST_STATE_DIR}/previous."

@@ -45,18 +45,13 @@ describe_alarms() {
 # Prints a command that runs etcdctl on a member's host.
 # Arguments: the member's address; the arguments for etcdctl.
 print_etcdctl_command() {
-  local address=$1 endpoint pki_dir=${CONF[PKI_DIR]}/etcd
+  local address=$1
   shift
   if [[ ${address} == "${CONF[ADDRESS]}" ]]; then
     print_tool_command etcdctl "$@"
-    return 0
+  else
+    printf '%s' "${SUDO}/usr/local/sbin/bundlegen-etcdctl $*"
   fi
-  # Another host may have been installed by a release without bundlegen-etcdctl, so use the binary in etcd's container.
-  # It is in /usr/local/bin, which sudo may have removed from PATH.
-  printf '%senv PATH=/usr/local/bin:/usr/bin:/bin ' "${SUDO}"
-  format_host_port "${address}" "${CONF[CLIENT_PORT]}" endpoint
-  printf '%s' "nsenter --mount --target \"\$(pgrep -xo etcd)\" etcdctl '--endpoints=https://${endpoint}'"
-  printf ' %s' "--cacert=${pki_dir}/ca.crt" "--cert=${pki_dir}/server.crt" "--key=${pki_dir}/server.key" "$@"
 }
 
 # Prints how to clear all alarms.

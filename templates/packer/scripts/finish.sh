@@ -64,8 +64,7 @@ find_network_files() {
 reset_network_config() {
   local mac_addresses netplan networkd profiles ifupdown site_files renderer
   mac_addresses=$({ grep -hs '[1-9a-f]' /sys/class/net/*/address || echo 'no address'; } | paste -sd '|')
-  # An image of release 0.8 has a definition named "any", which sorts before those of most sites.
-  netplan=$(find_network_files "${mac_addresses}|ethernets: \{any: " /etc/netplan/50-cloud-init.yaml)
+  netplan=$(find_network_files "${mac_addresses}" /etc/netplan/50-cloud-init.yaml)
   networkd=$(find_network_files "${mac_addresses}" /etc/systemd/network/10-cloud-init-*.network)
   ifupdown=$(find_network_files '^#.* provided by' /etc/network/interfaces.d/50-cloud-init*)
   profiles=$(find_network_files '^#.* by cloud-init' /etc/NetworkManager/system-connections/cloud-init-* \
