@@ -101,7 +101,7 @@ def render_checks_page() -> str:
         _select_checks(control_plane_table, "mandatory"),
     )
     control_plane_health_rows = _make_rows(
-        ["components", "kubeadm-config", "member-list", "timers"],
+        ["components", "kubeadm-config", "member-list", "timers", "unfinished"],
         control_plane_functions | _describe_verdicts(control_plane_script),
     )
     hygiene = _read_words(image_script, "HYGIENE_CHECKS")

@@ -61,7 +61,7 @@ CAUSES = {
     "report_revision_regression",
     "replaced-data data": "deny describe_data_loss; pass has_wal has_open_database find_replaced_data_file; check data",
     "alarms symptom": "pass has_no_alarm print_tool_command; ALARM=NOSPACE; report_alarms",
-    "api-server symptom": "pass is_switch_unfinished print_finish_switch_hint; report_api_server_readiness",
+    "api-server symptom": "pass is_switch_unfinished; report_api_server_readiness",
     "container symptom": "check container",
     "etcd symptom": "pass query_member_versions; MEMBERS=(a) MEMBER_ERRORS[a]=refused; report_etcd_connectivity",
     "kubelet symptom": "pass kubelet_version; say kubelet_state inactive; check kubelet",
@@ -78,9 +78,9 @@ CAUSES = {
     "profile note": "report_profile() { fail_check x; }; check profile",
     "reissued-certificates note": "entry a.crt; pass is_reissued_key_pair; check files",
     "unfinished-install note": "mkdir $DIR/transaction; echo 'begin install 0 0 x' > $DIR/transaction/journal\n"
-    "pass print_other_bundle_command; check files",
+    "pass print_other_bundle_command; check unfinished",
     "unfinished-rollback note": "mkdir -p $DIR/generations/0001; echo undo > $DIR/generations/0001/journal\n"
-    "INSTALLED_COMMAND=x; check files",
+    "INSTALLED_COMMAND=x; check unfinished",
 }
 
 

@@ -226,7 +226,7 @@ def test_adopted_manifest_cannot_bootstrap_while_the_data_is_away(by_hand):
     assert by_hand.run_with_fault(COPY_DIR, "rejoin", at=first_start, strike=fault_injection.kill_run).fault_injected
     assert not by_hand.path(WAL_FILE).exists()
     reboot_and_assert_no_impostor(by_hand)
-    assert "a rejoin is in progress or was interrupted" in by_hand.execute(HEALTH, "--wait", "0").stdout
+    assert "a rejoin has not finished" in by_hand.execute(HEALTH, "--wait", "0").stdout
     rejoin(by_hand)
     assert_rejoined(by_hand)
     assert by_hand.path(POD_MANIFEST).read_text() == manifest

@@ -38,7 +38,7 @@ def test_rollback_refuses_before_it_would_pair_the_previous_certificate_with_a_l
 def test_health_names_an_unfinished_rollback_whatever_it_has_changed_so_far(member):
     def assert_reported(exit_code):
         result = member.execute(HEALTH, "--json")
-        check = next(check for check in json.loads(result.stdout)["checks"] if check["name"] == "files")
+        check = next(check for check in json.loads(result.stdout)["checks"] if check["name"] == "unfinished")
         assert "an unfinished rollback" in check["text"]
         assert f"{INSTALLED_COPY}/install.sh rollback" in check["hint"]
         assert result.returncode == exit_code

@@ -8,6 +8,7 @@
 #   later-step   It predicts the refusal of a step after the install, so only the `preflight` verb fails for it.
 #   before-stop  It is slow, so the switch does not repeat it during the downtime if `stop` has just run it.
 readonly CHECK_TABLE='
+unfinished        report_unfinished_work
 files             report_installed_files
 expiry            report_certificate_expiry
 timers            report_timers                needs:systemctl

@@ -55,8 +55,7 @@ report_api_server_readiness() {
   METRIC_VALUES[api_server_ready]=0
   HAS_PENDING_STEP=no
   if is_switch_unfinished; then
-    record_verdict api-server failed "the switch of the API server to ${CONF[CLUSTER]} is unfinished" \
-      "$(print_finish_switch_hint)"
+    record_verdict api-server failed "the switch of the API server to ${CONF[CLUSTER]} is unfinished"
     return 0
   elif ! has_api_server_manifest; then
     record_verdict api-server warning "this host has no manifest for an API server" \
@@ -145,10 +144,6 @@ report_member_list() {
 #   Sets HAS_PENDING_STEP.
 report_components() {
   local component endpoint host
-  for component in $(list_pending_edits); do
-    warn_check "an interrupted run has replaced the manifest of ${component}, and has not seen the new Pod work" \
-      "To settle that edit, run that command again, or this host's bundle."
-  done
   if ! has_api_server_manifest; then
     record_not_applicable components "no API server runs on this host"
     return 0

@@ -17,6 +17,7 @@ do_health() {
     clear_verdicts
     find_unreachable_ports "${CONF[CLIENT_PORT]}"
     run_host_health_checks
+    point_to_unfinished_work
     exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
     get_uptime_seconds now
     if [[ ${exit_code} == 0 && ${HAS_PENDING_STEP} == no ]] || ((now - started_at >= wait_seconds)); then

@@ -5,6 +5,7 @@
 #
 # The health checks that query etcd depend on each other, and are listed in run_health_checks instead.
 readonly CHECK_TABLE='
+unfinished         report_unfinished_work      preflight mandatory tree needs:root
 files              report_member_files
 destinations       report_destinations         preflight advisory tree
 expiry             report_certificate_expiry
@@ -56,7 +57,6 @@ volatile-data      -                           preflight needs:findmnt
 member-data        -                           preflight mandatory
 history            -                           preflight tree needs:root
 release            -                           preflight tree needs:root
-unfinished         -                           preflight mandatory tree needs:root
 configuration      -                           preflight tree needs:root
 ca                 -                           preflight mandatory tree needs:root
 restart            -                           preflight

@@ -46,9 +46,13 @@ has_recent_maintenance_date() {
   return 1
 }
 
-# Tests whether a run holds the lock of this host. The holder writes its process ID into the lock file.
-is_run_in_progress() {
+# Tests whether the local etcd is writing the copy of its database (etcd server/storage/backend/backend.go, defrag).
+is_defragmenting() {
   local pid
-  pid=$(read_first_line /run/bundlegen/lock)
-  is_number "${pid}" && [[ -d /proc/${pid} ]]
+  for pid in $(list_etcd_pids); do
+    if [[ $(list_open_files "${pid}") == */member/snap/db.tmp* ]]; then
+      return 0
+    fi
+  done
+  return 1
 }

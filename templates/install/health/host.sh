@@ -52,7 +52,7 @@ report_data_mount() {
 # Records the "files" verdict, which on a member also warns about a CA key that could not be deleted.
 report_member_files() {
   local problem
-  if [[ ${VERB} == health ]] && ! has_unfinished_install && problem=$(describe_ca_key_leftovers); then
+  if [[ ${VERB} == health ]] && ! has_interrupted_transaction && problem=$(describe_ca_key_leftovers); then
     record_verdict files warning "${problem%%$'\n'*}" "${problem#*$'\n'}"
   fi
   report_installed_files

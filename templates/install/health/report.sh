@@ -29,18 +29,9 @@ report_kubelet() {
 
 # Records the "container" verdict: whether this member's etcd process is running.
 report_etcd_process() {
-  local command
   find_etcd_processes
   if ((${#ETCD_PIDS[@]} > 0)); then
     record_verdict container ok "etcd is running (process ${ETCD_PIDS[*]})"
-  elif is_stopped_for_restore; then
-    # This script may be the installed copy, which belongs to the change before the restore.
-    command=$(print_other_bundle_command "$(print_unfinished_change)")
-    record_verdict container failed "etcd was stopped on this host for a restore" \
-      "When all members are stopped, run: ${command}"$'\n'"To cancel the restore, run: ${command} -- rollback"
-  elif read_rejoin_state && [[ ! -e ${POD_MANIFEST} ]]; then
-    record_verdict container failed "etcd is not running, because a rejoin is in progress or was interrupted" \
-      "Starting kubelet does not help. Unless the rejoin is still running, finish it: $(print_verb_command rejoin)"
   else
     record_verdict container failed "no etcd is running with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
       "Check the Pod logs in ${POD_LOGS} and the kubelet log: ${SUDO}journalctl -u kubelet -n 50"
@@ -245,6 +236,8 @@ has_passed_health_checks() {
 print_health_result() {
   if [[ ${NEXT_START_VERDICT} == failed ]]; then
     print_reboot_result
+  elif [[ -n ${DISRUPTING_WORK} && ${HEALTH_LEVEL} == @(down|outage) ]]; then
+    printf 'This member is not healthy: %s. See the check "unfinished".' "${DISRUPTING_WORK}"
   elif has_passed_health_checks || [[ ${HEALTH_LEVEL} != @(cluster|member|waiting) ]]; then
     print_health_summary
   elif [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != cluster ]]; then

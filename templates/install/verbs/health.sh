@@ -63,6 +63,7 @@ run_health_checks() {
     report_reboot_readiness
   fi
   withdraw_unfounded_passes
+  point_to_unfinished_work
   update_member_record
   has_passed_health_checks
 }

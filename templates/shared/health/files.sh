@@ -7,7 +7,7 @@ readonly EXPIRY_WARNING_DAYS=30
 # keys. Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits,
 # and fails if the Pod manifest has --force-new-cluster.
 report_installed_files() {
-  local index path mode checksum change hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
+  local index path mode checksum hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
   local is_in_transition=no
   local -a broken_binaries=()
   if is_installed_copy_in_transition; then
@@ -66,12 +66,6 @@ report_installed_files() {
   elif [[ "${missing} " == *" ${ALLOWED_SIGNERS} "* ]]; then
     # Without that file, bundlegen-apply refuses every bundle.
     record_verdict files failed "missing files:${missing}${edits}" "$(print_diagnose_hint)"
-  elif [[ -n ${missing} ]] && has_interrupted_transaction; then
-    change=$(print_unfinished_change)
-    record_verdict files failed "missing files:${missing}" \
-      "Change ${change} is unfinished. To finish it, run: $(print_other_bundle_command "${change}")"
-  elif [[ -n ${missing} ]] && has_unfinished_rollback; then
-    record_unfinished_rollback failed "${missing}${modified}"
   elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}${edits}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
@@ -81,13 +75,8 @@ report_installed_files() {
   elif [[ ${modified} == *" ${POD_MANIFEST}"* ]] && has_force_new_cluster_flag; then
     record_verdict files failed "--force-new-cluster makes etcd drop all other members at every start${edits}" \
       "Remove that flag from ${POD_MANIFEST}. $(print_diagnose_hint 'If etcd has already started with it')"
-  elif [[ -n ${modified} ]] && has_interrupted_transaction; then
-    change=$(print_unfinished_change)
-    record_verdict files "${NEXT_START_VERDICT}" \
-      "the install of ${change} was interrupted after it modified:${modified}" \
-      "Run that bundle again, or use it to roll back: $(print_other_bundle_command "${change}") -- rollback"
-  elif [[ -n ${modified} ]] && has_unfinished_rollback; then
-    record_unfinished_rollback "${NEXT_START_VERDICT}" "${modified}"
+  elif [[ -n ${modified} && ${is_in_transition} == yes ]]; then
+    record_verdict files "${NEXT_START_VERDICT}" "an unfinished run has modified:${modified}"
   elif [[ -n ${modified} ]]; then
     hint="The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     hint+=$'\n'"If the edit was not intended, run the bundle again: $(print_bundle_command)"
@@ -102,31 +91,8 @@ report_installed_files() {
     PROBLEM_CODE=reissued-certificates record_verdict files warning \
       "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
-  elif [[ ${VERB} == health ]] && has_unfinished_rollback; then
-    PROBLEM_CODE=unfinished-rollback record_unfinished_rollback warning ''
-  elif [[ ${VERB} == health ]] && has_unfinished_install; then
-    change=$(print_unfinished_change)
-    PROBLEM_CODE=unfinished-install record_verdict files warning \
-      "the install of ${change} has not finished, so bundlegen's timers may be off" \
-      "Unless it is still running, run that bundle again: $(print_other_bundle_command "${change}")"
   fi
   pass_check_by_default files "all of the bundle's files are in place"
-}
-
-# Records the "files" verdict for a host whose rollback or uninstall has not finished.
-# Arguments: the verdict; the files that differ from the installed bundle's, each preceded by a space.
-record_unfinished_rollback() {
-  local verdict=$1 changed=$2
-  record_verdict files "${verdict}" \
-    "this host has an unfinished rollback or uninstall${changed:+, which has changed:${changed}}" \
-    "Unless it is still running, repair what has stopped it, and then run: ${INSTALLED_COMMAND} rollback"
-}
-
-# Tests whether an install has begun, and has been neither committed nor partly rolled back.
-has_unfinished_install() {
-  local dir=${HOST_STATE_DIR}/transaction
-  [[ $(read_journal_entry "${dir}" begin || true) == install\ * ]] || return 1
-  ! has_journal_entry "${dir}" commit && ! has_journal_entry "${dir}" undo
 }
 
 # Tests whether a key that this host should have generated is none of those in its key directory.
@@ -198,11 +164,4 @@ report_certificate_expiry() {
       "Renew the certificates before then: bundlegen renew cluster.yaml"
   fi
   pass_check_by_default expiry "the earliest certificate expiry is ${expiry_date}"
-}
-
-# Prints the name of the change whose transaction is open. Release 0.1 had only one change, and did not record it.
-print_unfinished_change() {
-  local change
-  read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
-  printf '%s' "${change:-create}"
 }

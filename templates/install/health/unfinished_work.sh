@@ -1,0 +1,37 @@
+# shellcheck shell=bash
+# The table of the work that can be running or unfinished on a member.
+
+# health/unfinished.sh explains the columns.
+readonly UNFINISHED_WORK='
+running              describe_running_work             disrupts
+defragmenting        describe_running_defragmentation  disrupts
+unfinished-rollback  describe_unfinished_rollback      disrupts
+stopped-for-restore  describe_stop_for_restore         disrupts
+unfinished-install   describe_unfinished_install       disrupts
+unfinished-import    describe_unfinished_import        harmless
+unfinished-rejoin    describe_unfinished_rejoin        disrupts
+'
+
+# Describes a defragmentation that etcdctl has requested, or that has outlived a canceled bundlegen-maintain.
+describe_running_defragmentation() {
+  is_defragmenting || return 1
+  printf 'etcd is defragmenting its database, which pauses the requests of this member\n'
+  printf 'Let it finish, and restart nothing meanwhile. Then run: %s' "${SUDO}${CONF[HEALTH_COMMAND]}"
+}
+
+# Describes a restore that `stop` has begun.
+describe_stop_for_restore() {
+  local command
+  is_stopped_for_restore && ! has_unfinished_rollback || return 1
+  # This script may be the installed copy, which belongs to the change before the restore.
+  command=$(print_other_bundle_command "$(print_unfinished_change)")
+  printf 'etcd was stopped on this host for a restore, which has not finished\n'
+  printf 'When all members are stopped, run: %s\nTo cancel the restore, run: %s -- rollback' "${command}" "${command}"
+}
+
+# Describes a rejoin that was killed or has failed.
+describe_unfinished_rejoin() {
+  read_rejoin_state || return 1
+  printf 'a rejoin has not finished, so this member cannot vote yet\n'
+  printf 'To finish it, run: %s' "$(print_verb_command rejoin)"
+}
