@@ -29,7 +29,7 @@ from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
-from bundlegen.plan.procedure import has_enrolled_short_command, has_enrolled_verifier, has_short_command
+from bundlegen.plan.procedure import has_enrolled_verifier
 from bundlegen.plan.unlock_codes import choose_code_numbers, list_asking_hosts
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.record import builder, render, root_code
@@ -181,8 +181,6 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
             "earlier_installers": root_code.list_earlier_installers(history, bundle.host),
             "has_verifier": history.has_installed_verifier(bundle.host),
             "has_enrolled_verifier": has_enrolled_verifier(plan, bundle.host),
-            "has_enrolled_short_command": has_enrolled_short_command(plan, bundle.host),
-            "has_short_command": has_short_command(plan, bundle.host),
         }
     )
 

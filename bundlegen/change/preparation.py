@@ -41,7 +41,6 @@ from bundlegen.store import history_file
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.store.legacy import is_legacy_store
-from bundlegen.store.short_command import has_installed_short_command
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
@@ -249,10 +248,10 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload
     for edit in plan.no_effect_differences:
         if edit.path[0] == "controlPlane":
             host, _, _ = edit.old.partition("=")
-            is_short = has_installed_short_command(plan.prior_history, host)
+            has_verifier = plan.prior_history.has_installed_verifier(host)
+            command = format_installed_command(plan.cluster.name, "uninstall", has_verifier=has_verifier)
             warnings.append(
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
-                "host and follow its hints: "
-                + mark_command(f"sudo {format_installed_command(plan.cluster.name, 'uninstall', is_short=is_short)}")
+                "host and follow its hints: " + mark_command(f"sudo {command}")
             )
     return (*warnings, *list_new_store_warnings(plan, get_invocation().pki))

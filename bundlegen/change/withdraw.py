@@ -19,7 +19,6 @@ from bundlegen.spec.load import load_spec
 from bundlegen.status.contradictions import find_divergence
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
-from bundlegen.store.short_command import has_installed_short_command
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.invocation import quote_path
@@ -65,9 +64,8 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
         change, already_withdrawn = _select_change(history, name)
         if not already_withdrawn:
             if hosts := history.hosts_touched_by(change):
-                bundle = layout.bundle_name(hosts[0])
-                command = format_bundle_command(bundle, "rollback", has_verifier=bool(change.spec.get("trust")))
-                if all(has_installed_short_command(history, host) for host in hosts):
+                command = format_bundle_command(layout.bundle_name(hosts[0]), "rollback")
+                if change.spec.get("trust"):
                     drive = name_drive_directory(cluster.name, change.name)
                     command = format_visit(format_directory_command("rollback"), drive)
                 raise ConflictError(

@@ -51,7 +51,7 @@ def _name_local_copy(script: str) -> str:
 
 
 def list_script_lines(
-    script: str, drive_directory: str, checksum: str, *, needs_proof: bool, can_be_applied: bool, is_short: bool
+    script: str, drive_directory: str, checksum: str, *, needs_proof: bool, can_be_applied: bool
 ) -> list[str]:
     """Return the lines that tell how to run ``enroll.run`` or ``report.run``, and leave its result on the drive.
 
@@ -61,12 +61,10 @@ def list_script_lines(
         checksum: Its SHA-256.
         needs_proof: Whether the site requires signatures, and so does not trust the drive.
         can_be_applied: Whether the script is signed, and some hosts may know the signer.
-        is_short: Whether those hosts have the short command.
     """
-    command = format_bundle_command(script, has_verifier=needs_proof)
     if not needs_proof:
-        return [f"  {format_visit(command, drive_directory, writes_back=True)}"]
-    visit = format_visit(format_directory_command() if is_short else command, drive_directory, writes_back=True)
+        return [f"  {format_visit(format_bundle_command(script), drive_directory, writes_back=True)}"]
+    visit = format_visit(format_directory_command(), drive_directory)
     lines = [WITH_VERIFIER, f"  {visit}", WITHOUT_VERIFIER] if can_be_applied else []
     checked_visits = list_checked_visits(script, drive_directory, checksum, MOUNT_POINT)
     return [*lines, *(f"  {line}" for line in checked_visits), CHECKSUM_NOTE]

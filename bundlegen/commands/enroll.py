@@ -30,7 +30,6 @@ from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.payload import StoredArchive
-from bundlegen.store.short_command import have_all_short_command
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -221,7 +220,6 @@ def _list_enrollment_steps(
             checksum,
             needs_proof=cluster.trust is not None,
             can_be_applied=can_be_applied,
-            is_short=have_all_short_command(history),
         ),
         *([_REPLACEMENT_NOTE] if history.latest else []),
         "It also checks the host. Fix any failed check while you are there.",

@@ -18,7 +18,6 @@ from bundlegen.procedure.rolling import format_stop_command
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
-from bundlegen.store.short_command import have_all_short_command
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 
 _MANUAL_POINTER: Final = "bundlegen help golden-images"
@@ -130,9 +129,10 @@ def _list_first_boot_steps(
 def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: bool) -> list[Sequence[str]]:
     """Return the steps that move one member of a running cluster to a clone."""
     key = _list_key_words(is_signed=is_signed)
+    has_verifier = history.latest is not None and bool(history.latest.spec.get("trust"))
     stop = [
         "Do the remaining steps for one member at a time. Stop the member, and then switch its machine off:",
-        f"  sudo {format_stop_command(cluster.name, is_short=have_all_short_command(history))}",
+        f"  sudo {format_stop_command(cluster.name, has_verifier=has_verifier)}",
     ]
     wait = ["On the clone, wait until the cluster is healthy:", f"  sudo {layout.HEALTH_COMMAND} --cluster --wait 300"]
     if cluster.pki.has_host_keys:

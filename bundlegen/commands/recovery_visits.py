@@ -159,10 +159,7 @@ class _Drive:
         if step.run is None:
             names = (path.name for path in (*step.files, *(item.destination for item in step.fetch)))
             uses_working_directory = any(f" {name}" in step.command for name in names)
-            command = step.command
-            if step.has_short_command:
-                command = command.replace(f"bash {layout.installed_script_path(self._cluster)}", layout.APPLY_COMMAND)
-            yield format_visit(command, HOST_DIR if uses_working_directory else "")
+            yield format_visit(step.command, HOST_DIR if uses_working_directory else "")
             return
         condition, _, end = step.command.partition(step.run.command)
         for line in self._format_run(step, step.run):
@@ -176,10 +173,10 @@ class _Drive:
         elif run.leaves_receipt:
             self._receipt_dirs.pop(step.target, None)
         command = run.command
-        if step.has_short_command and run.proof in ("signature", "either"):
+        if run.proof in ("signature", "either"):
             command = format_directory_command(run.arguments)
         elif run.is_script:
-            command = format_bundle_command(run.file.name, run.arguments, has_verifier=run.proof != "none")
+            command = format_bundle_command(run.file.name, run.arguments)
         visit = format_visit(command, directory, writes_back=run.writes_back)
         if not run.is_script or run.proof in ("none", "signature"):
             yield visit

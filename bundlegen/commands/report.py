@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import partial
-from pathlib import Path
 from typing import Literal
 
 from typing_extensions import TypedDict
@@ -12,7 +11,7 @@ from bundlegen import layout
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.drive import COPY_DESCRIPTION, list_copy_lines, list_script_lines
-from bundlegen.errors import EXIT_OK, BundlegenError, SpecError
+from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
@@ -21,7 +20,6 @@ from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.store import history_file
 from bundlegen.store.payload import StoredArchive
-from bundlegen.store.short_command import have_all_short_command
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -65,7 +63,6 @@ def run(arguments: Arguments, console: Console) -> int:
         checksum,
         needs_proof=cluster.trust is not None,
         can_be_applied=not warnings,
-        is_short=_have_hosts_short_command(arguments.pki / cluster.name),
     )
     if cluster.pki.has_host_keys:
         script_lines.append("Write down the key fingerprint that it prints, because a recovery may need it.")
@@ -85,14 +82,6 @@ def run(arguments: Arguments, console: Console) -> int:
     console.print_summary(lines)
     console.print_closing(f"{layout.REPORT_SCRIPT} is ready in {directory}.")
     return EXIT_OK
-
-
-def _have_hosts_short_command(store: Path) -> bool:
-    """Return whether the store shows that. One that cannot be read must not prevent a report."""
-    try:
-        return have_all_short_command(history_file.load_history(store))
-    except BundlegenError:
-        return False
 
 
 def _load_cluster(arguments: Arguments) -> tuple[Cluster, tuple[StoredArchive, ...] | None]:

@@ -130,11 +130,10 @@ def _list_entries(
 
 
 def _render_verifier_conf(cluster: str) -> bytes:
-    """Return the bundle.conf with which the bundlegen-apply of every release runs the script, once it has verified it.
+    """Return the bundle.conf with which bundlegen-apply runs the script, once it has verified it.
 
-    bundlegen-apply accepts only a bundle that names its cluster and one of the machine's addresses, and that is not
-    older than the installed change. A script must run on any machine after any change, so it has the loopback address
-    and the highest change number. select_host.sh refuses to run if the script has been renamed.
+    The bundlegen-apply of 0.10 also requires one of the machine's addresses, and a change that is not older than the
+    installed one. Without the last two values, no signed host of that release could report or enroll.
     """
     values = {
         "KIND": "script",

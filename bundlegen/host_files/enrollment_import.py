@@ -49,7 +49,6 @@ class Enrollment(JsonModel):
         pattern=r"^([0-9a-f]{64})?$",
         description="the checksum of the signer and the keys with which a new host verifies bundles, or empty",
     )
-    has_short_command: bool = Field(default=False, description="whether its bundlegen-apply accepts a directory")
     offered_keys: tuple[HostKey, ...] = Field(alias="keys", max_length=16)
 
 
@@ -61,7 +60,6 @@ class EnrolledHost(NamedTuple):
     public_keys: KeySet
     is_new: bool = True
     verifier: str = ""
-    has_short_command: bool = False
 
 
 def read_enrollments(paths: Sequence[Path]) -> tuple[list[HostFile], list[UnusedFile]]:
@@ -154,7 +152,6 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[HostFile]) -
                 time=clock.now(),
                 public_keys=dict(result.public_keys),
                 verifier=result.verifier,
-                has_short_command=result.has_short_command,
             )
             for result in results
             if result.is_new
@@ -221,9 +218,7 @@ def _validate_file(file: HostFile, cluster: Cluster, hosts: dict[str, AnyHostSpe
     try:
         offer = [OfferedKey(key.name, key.public_key, key.proof) for key in enrollment.offered_keys]
         keys = host_keys.validate_offer(subject, offer)
-        return EnrolledHost(
-            host.name, file.name, keys, verifier=enrollment.verifier, has_short_command=enrollment.has_short_command
-        )
+        return EnrolledHost(host.name, file.name, keys, verifier=enrollment.verifier)
     except OfferError as error:
         hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: {Command('enroll', SPEC)}"
         raise _RefusedFileError(file.explain(str(error)), hint=_COPY_HINT if file.alteration else hint) from error

@@ -40,6 +40,22 @@ class _FormatNumber(JsonModel):
     format: int
 
 
+class _ClassifiedCheck(JsonModel):
+    code: str
+
+
+class _ComparedPeer(JsonModel):
+    lacks_writes: bool
+
+
+class _RequiredFacts(JsonModel):
+    """The facts that the scripts and health checks of earlier releases leave out. No default can stand for them."""
+
+    verifier: str
+    checks: tuple[_ClassifiedCheck, ...] = ()
+    peers: tuple[_ComparedPeer, ...] = ()
+
+
 def read_reports(paths: Sequence[Path], cluster: str) -> ReportFiles:
     """Read the reports about ``cluster`` from files, archives and directories.
 
@@ -60,11 +76,22 @@ def read_reports(paths: Sequence[Path], cluster: str) -> ReportFiles:
     result = ReportFiles([], [file for file in (*files.unexpected, *files.unused) if file.kind != "enrollment"])
     for file in files.documents:
         report = _parse_facts(file, hint)
-        if report.cluster == cluster:
-            result.reports.append(ReportFile(file.name, report))
-        else:
+        if report.cluster != cluster:
             result.unused.append(UnusedFile(file.name, f"is about the cluster {report.cluster}, not {cluster}"))
+        elif not _has_required_facts(file):
+            remedy = f"write a new one with the script from: {Command('report', SPEC)}"
+            result.unused.append(UnusedFile(file.name, f"lacks facts, because an earlier release wrote it; {remedy}"))
+        else:
+            result.reports.append(ReportFile(file.name, report))
     return result
+
+
+def _has_required_facts(file: HostFile) -> bool:
+    try:
+        _RequiredFacts.model_validate_json(file.text)
+    except ValidationError:
+        return False
+    return True
 
 
 def _parse_facts(file: HostFile, hint: str) -> Report:

@@ -19,8 +19,6 @@ from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.record.procedure import Procedure
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust
-from bundlegen.store.entries import HostKeysEntry
-from bundlegen.store.short_command import has_installed_short_command
 
 
 def plan_procedure(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]] | None = None) -> Procedure:
@@ -79,28 +77,13 @@ def get_signing_trust(plan: Plan) -> Trust | None:
 
 def has_enrolled_verifier(plan: Plan, host: str) -> bool:
     """Return whether the change is the first to use an enrollment that shows that ``host`` can verify the change."""
-    return _find_verifying_enrollment(plan, host) is not None
-
-
-def has_enrolled_short_command(plan: Plan, host: str) -> bool:
-    """Return whether that enrollment also shows the short command."""
-    enrollment = _find_verifying_enrollment(plan, host)
-    return enrollment is not None and enrollment.has_short_command
-
-
-def has_short_command(plan: Plan, host: str) -> bool:
-    """Return whether the machine that is installed as ``host`` before the change is known to have the short command."""
-    return has_installed_short_command(plan.prior_history, host, plan.host_plans[host].position.required)
-
-
-def _find_verifying_enrollment(plan: Plan, host: str) -> HostKeysEntry | None:
     trust, history = get_signing_trust(plan), plan.prior_history
     keys = plan.required_certificates.public_keys.get(host)
     if trust is None or classify_key_reuse(host, keys, history):
-        return None
+        return False
     checksum = compute_verifier_checksum(trust)
     offers = history.key_offers_by_host.get(host, ())
-    return next((offer for offer in offers if offer.public_keys == keys and offer.verifier == checksum), None)
+    return any(offer.public_keys == keys and offer.verifier == checksum for offer in offers)
 
 
 def _get_signer(cluster: Cluster | None) -> str:
@@ -117,8 +100,6 @@ def _outline_host(plan: Plan, host_plan: HostPlan, items: Sequence[PayloadItem])
         required=position.required,
         has_verifier_receipt=plan.prior_history.has_installed_verifier(host.name),
         has_enrolled_verifier=has_enrolled_verifier(plan, host.name),
-        has_enrolled_short_command=has_enrolled_short_command(plan, host.name),
-        has_short_command=has_short_command(plan, host.name),
         has_binaries=any(file.destination == layout.CONTAINERD_SERVICE for file in host_plan.files),
         host_images=list_host_images(plan.cluster, host.role, items),
         needs_shared_file=any(item.place == "file" for item in items),

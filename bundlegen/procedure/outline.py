@@ -35,9 +35,6 @@ class BundleHost(OutlineHost):
         required: The latest earlier change that the host must have run, or empty.
         has_verifier_receipt: Whether a receipt shows that the host has the command that verifies signatures.
         has_enrolled_verifier: Whether its enrollment shows that, with the signer of this change.
-        has_short_command: Whether the installed machine is known to have that command of 0.10 or later, which accepts
-            a directory or a verb alone.
-        has_enrolled_short_command: Whether the enrollment of a new machine shows that.
         has_binaries: Whether the host gets kubelet and containerd from its bundles.
         host_images: The images that the host needs and that its bundle does not name.
         needs_shared_file: Whether the bundle expects a binary or an image in a shared file.
@@ -55,8 +52,6 @@ class BundleHost(OutlineHost):
     replaced_files: frozenset[str]
     parts: tuple[str, ...] = ()
     has_enrolled_verifier: bool = False
-    has_short_command: bool = False
-    has_enrolled_short_command: bool = False
 
     @property
     def bundle(self) -> str:
@@ -177,16 +172,6 @@ class Outline:
             return host.has_verifier_receipt
         return bool(host.required) or (self.operation == "restore" and self.was_member(host))
 
-    def has_short_command(self, host: BundleHost) -> bool:
-        """Return whether the host has the short command before it runs its bundle of this change."""
-        if host.has_enrolled_verifier:
-            return host.has_enrolled_short_command
-        return host.has_short_command and self.has_verifier(host)
-
-    def keeps_short_command(self, host: BundleHost) -> bool:
-        """Return whether the host has the short command both with and without this change."""
-        return bool(self.next_signer) and self.has_short_command(host)
-
 
 def select_configuration_files(paths: frozenset[str]) -> frozenset[str]:
     """Return the paths outside the PKI directory, whose content a plan knows before any certificate is issued."""
@@ -246,8 +231,6 @@ def _outline_host(host: RecordHost, replaced_files: frozenset[str]) -> BundleHos
         required=host.required or "",
         has_verifier_receipt=host.has_verifier,
         has_enrolled_verifier=host.has_enrolled_verifier,
-        has_short_command=host.has_short_command,
-        has_enrolled_short_command=host.has_enrolled_short_command,
         has_binaries=any(file.path == layout.CONTAINERD_SERVICE for file in host.files),
         host_images=host.host_images,
         needs_shared_file=host.needs_shared_file,

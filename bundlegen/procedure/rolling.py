@@ -23,14 +23,14 @@ _ROTATION_OPTIONS: Final = {"2": ("--control-planes-ready",), "now": ("--accept-
 """The option with which the operator confirms a round of a CA rotation on each member."""
 
 
-def format_stop_command(cluster: str, *, is_short: bool = False) -> str:
+def format_stop_command(cluster: str, *, has_verifier: bool = False) -> str:
     """Return the command that stops a member on its host, unless the cluster cannot spare it."""
-    return format_installed_command(cluster, "stop", "--local", is_short=is_short)
+    return format_installed_command(cluster, "stop", "--local", has_verifier=has_verifier)
 
 
 def _format_old_machine_stop(change: Outline) -> str:
     """Return the line that stops the first member of the change on the machine that has been installed so far."""
-    return f"sudo {format_stop_command(change.cluster, is_short=change.member_hosts[0].has_short_command)}"
+    return f"sudo {format_stop_command(change.cluster, has_verifier=bool(change.previous_signer))}"
 
 
 def list_create_steps(change: Outline) -> Procedure:

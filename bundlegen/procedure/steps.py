@@ -107,25 +107,17 @@ def run_bundles(
 
 def _format_run(change: Outline, host: BundleHost, words: str, *, is_installed: bool) -> str:
     """Return the command that runs a host's bundle with the verb and options in ``words``."""
-    # A rollback may be run on a host that does not have this change, so the earlier command counts too.
-    if change.keeps_short_command(host) if is_installed else change.has_short_command(host):
+    if change.next_signer if is_installed else change.has_verifier(host):
         return format_directory_command(words)
-    runner = _select_runner(change, host, is_installed=is_installed)
+    # Without the script, sh verifies no signature.
+    runner = f"sh {SIGNED_RUNNER}" if change.signer and not is_installed else "sh"
     return f"{runner} {host.bundle} -- {words}" if words else f"{runner} {host.bundle}"
 
 
 def format_verb_command(change: Outline, host: BundleHost, *words: str) -> str:
     """Return the command that runs a verb of the installer's copy on a host, with or without this change."""
-    return format_installed_command(change.cluster, *words, is_short=change.keeps_short_command(host))
-
-
-def _select_runner(change: Outline, host: BundleHost, *, is_installed: bool) -> str:
-    """Return the command that starts a bundle. ``sh`` alone verifies no signature."""
-    if is_installed:
-        return layout.APPLY_COMMAND if change.next_signer else "sh"
-    if change.has_verifier(host):
-        return layout.APPLY_COMMAND
-    return f"sh {SIGNED_RUNNER}" if change.signer else "sh"
+    has_verifier = bool(change.next_signer) and change.has_verifier(host)
+    return format_installed_command(change.cluster, *words, has_verifier=has_verifier)
 
 
 def make_optional(steps: Sequence[Step]) -> list[Step]:

@@ -47,19 +47,20 @@ def format_bundle_command(bundle: str, arguments: str = "", *, signer: str = "",
 
 
 def format_directory_command(arguments: str = "") -> str:
-    """Return the short form of :func:`format_bundle_command`, which is the same for all hosts."""
+    """Return the command with which the apply command runs the host's file in the working directory."""
     return f"{DIRECTORY_COMMAND} {arguments}".rstrip()
 
 
-def format_installed_command(cluster: str, *words: str, is_short: bool) -> str:
+def format_installed_command(cluster: str, *words: str, has_verifier: bool) -> str:
     """Return the command that runs a verb of the installer's copy on a host.
 
     Args:
         cluster: The name of the cluster.
         *words: The verb and its options.
-        is_short: Whether the host is known to have an apply command of 0.10 or later.
+        has_verifier: Whether the host is known to have the apply command.
     """
-    return " ".join((layout.APPLY_COMMAND if is_short else f"bash {layout.installed_script_path(cluster)}", *words))
+    runner = layout.APPLY_COMMAND if has_verifier else f"bash {layout.installed_script_path(cluster)}"
+    return " ".join((runner, *words))
 
 
 def _format_signature_command(signer: str) -> str:

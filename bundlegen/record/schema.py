@@ -13,7 +13,7 @@ from bundlegen import layout
 from bundlegen.bundle.items import Place
 from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
-from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit
+from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit, drop_retired_keys
 from bundlegen.record.procedure import Procedure
 from bundlegen.store.entries import Protection, RestoredSnapshot, SealedSnapshot, Ticket
 from bundlegen.system.text import format_timestamp
@@ -178,6 +178,8 @@ class _WithExpiry(RecordModel):
 class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     """A host that takes part in the change, and its bundle."""
 
+    _drop_retired_keys = drop_retired_keys("hasShortCommand", "hasEnrolledShortCommand")
+
     certificates: tuple[PlacedCertificate, ...]
     role: layout.Role = layout.ROLE_MEMBER
     after: str | None = Field(
@@ -207,12 +209,6 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     )
     has_enrolled_verifier: bool = Field(
         default=False, description="whether the enrollment that this change uses shows that the host can verify it"
-    )
-    has_short_command: bool = Field(
-        default=False, description="whether the installed host is known to have a bundlegen-apply of 0.10 or later"
-    )
-    has_enrolled_short_command: bool = Field(
-        default=False, description="whether the enrollment that this change uses shows such a bundlegen-apply"
     )
     earlier_installers: tuple[Annotated[str, Field(pattern=r"^[0-9A-Za-z.+-]+$")], ...] = Field(
         default=(), description="the versions of bundlegen whose installer the host may have; empty before 0.9"

@@ -316,8 +316,6 @@ def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
         )
     if (hidden := report.hidden_data) and hidden.index > report.position[1]:
         yield f"The mount at {hidden.mount_point} on {name} hides etcd data up to Raft index {hidden.index:,}."
-    if report_selection.has_misread_position(site, report):
-        yield f"The Raft position in {report.file} is ignored, because bundlegen 0.5 misreads the WAL of etcd 3.7."
     if report.unmounted and not problems.needs_mount(report):
         state = "is serving" if report.etcd.has_leader else "has its files"
         yield f"{name} {state}, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."

@@ -75,7 +75,6 @@ class RecoveryStep:
         files: All files that the command needs, including those that an earlier step has left on the host.
         run: The file that the command runs, if any.
         bundlegen_command: The words of ``command``, if it runs bundlegen.
-        has_short_command: Whether the machine's bundlegen-apply is known to accept a directory or a verb alone.
     """
 
     place: Place
@@ -90,7 +89,6 @@ class RecoveryStep:
     run: FileRun | None = None
     bundlegen_command: Command | None = None
     purpose: Purpose = "other"
-    has_short_command: bool = False
 
 
 class Finding(NamedTuple):

@@ -361,8 +361,8 @@ def _rebuild_host(
         "earlier_payload_digests",
         "unlock_code",
         "unlock_code_number",
-        *(("has_enrolled_verifier", "has_enrolled_short_command") if signer or not creates_cluster else ()),
-        *(() if creates_cluster else ("key_reuse", "has_verifier", "has_short_command", "earlier_installers")),
+        *(("has_enrolled_verifier",) if signer or not creates_cluster else ()),
+        *(() if creates_cluster else ("key_reuse", "has_verifier", "earlier_installers")),
     )
     return host.model_copy(update={name: getattr(recorded_host, name) for name in fields})
 

@@ -15,6 +15,7 @@ main() {
   parse_arguments "$@"
   require_basic_tools
   load_bundle
+  select_checked_bundle
   parse_host_list "${CONF[CONTROL_PLANES]}" CONTROL_PLANES CONTROL_PLANE_ADDRESS
   verify_payload
   load_items

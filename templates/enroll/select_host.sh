@@ -61,6 +61,7 @@ They use the installed settings if there are any. For their options and exit sta
   rejoin             Re-create this member from the other members. Its data is moved aside, never deleted.
   stop --local       Stop kubelet and etcd.
   uninstall --local  Clear this machine without changing the cluster. Its data is moved aside, never deleted.
+  health             Check the installed host, whichever release has installed it.
   snapshot           Save a snapshot of the data on this machine, even if etcd is down.
   link               On a control plane, make Kubernetes use the members and the CA of the installed bundle.
 
@@ -125,7 +126,7 @@ parse_arguments() {
       continue
     fi
     case $1 in
-      rejoin | stop | uninstall | snapshot | link)
+      health | rejoin | stop | uninstall | snapshot | link)
         [[ ${VERB} == report ]] || die_usage "$1 requires report.run or a bundle"
         [[ -z ${OUTPUT_DIR} ]] || die_usage "the options of $1 must follow it"
         COMMAND=("$1")
@@ -293,7 +294,7 @@ main() {
   choose_host
   assemble_payload
   if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
-    if [[ ${COMMAND[0]-link} != link ]]; then
+    if [[ ${COMMAND[0]-link} != @(health|link) ]]; then
       die "${EXIT_WRONG_HOST}" "${COMMAND[0]} is for etcd members, but ${HOST} is a control plane" \
         "If this machine has a member's data, add --host with the name of that member."
     fi

@@ -14,6 +14,7 @@ main() {
   require_basic_tools
 
   load_bundle
+  select_checked_bundle
   load_member_settings
   require_suitable_bundle_kind
   verify_payload

@@ -97,12 +97,30 @@ def test_reports_are_found_where_report_asks_for_them_and_outdated_ones_are_name
     assert [Path(item["file"]).name for item in diagnosis["unusedFiles"]] == ["earlier.txt"]
 
 
+@pytest.mark.parametrize(
+    ("edit", "is_used"),
+    [
+        ({"hasShortCommand": True}, True),
+        ({"verifier": None}, False),
+        ({"peers": [{"address": "10.0.0.6"}]}, False),
+        ({"checks": [{"name": "files", "verdict": "warning"}]}, False),
+    ],
+    ids=["0.10", "0.7", "0.8", "host of 0.6"],
+)
+def test_report_of_an_earlier_release_is_used_or_replaced_by_the_steps(site, edit, is_used):
+    reports = [describe_member(site, name) | edit for name in site.host_names]
+    write_reports(site, *({key: value for key, value in facts.items() if value is not None} for facts in reports))
+    diagnosis = diagnose(site, "reports")
+    assert diagnosis["missingReports"] == ([] if is_used else site.host_names)
+    assert ["bundlegen report " in item["reason"] for item in diagnosis["unusedFiles"]] == [True] * 3 * (not is_used)
+
+
 def test_text_states_the_claim_and_the_data_that_is_given_up_before_the_steps(site):
     reports = [describe_member(site, name) for name in site.host_names]
-    reports[2]["etcd"] = {"fatalError": "walpb: crc mismatch", "isDataDamaged": True}
+    reports[2]["etcd"] = {"fatalError": "walpb: crc mismatch", "errorClass": "wal"}
     write_reports(site, *reports)
     text = " ".join(run_cli_in_process(site.directory, *site.complete("diagnose", "reports")).stdout.split())
-    parts = ["No acknowledged write.", "infra0, infra1 (2 of 3", "/var/lib/etcd/member", ".bundlegen-TIME", "-- rejoin"]
+    parts = ["No acknowledged write.", "infra0, infra1 (2 of 3", "/var/lib/etcd/member", ".bundlegen-TIME", "sh rejoin"]
     assert sorted(parts, key=text.index) == parts
     diagnosis = diagnose(site, "reports")
     assert (diagnosis["loss"], diagnosis["claim"]["loss"]) == (None, "none")
@@ -265,7 +283,7 @@ def test_change_that_replaces_the_signing_key_is_verified_with_the_previous_key(
     site.run("build")
     site.options["--sign-key"] = str(tmp_path / "new-key")
     reports[0]["installed"] |= {"change": "2-configure", "hasVerifier": True}
-    reports[0]["checks"] = [{"name": "files", "verdict": "failed", "text": "missing files: /etc/kubernetes/a.yaml"}]
+    reports[0]["checks"] = [{"name": "files", "verdict": "failed", "code": "files", "kind": "repairable"}]
     write_reports(site, *reports)
     steps = diagnose(site, "reports")["steps"]
     assert {step["host"] for step in steps if previous_key in (step["command"] or "")} == set(site.host_names)
@@ -317,7 +335,7 @@ def test_oversized_or_truncated_report_is_refused(site):
 def test_text_from_a_report_cannot_pose_as_a_command(site):
     reports = [describe_member(site, name) for name in site.host_names]
     reports[0]["checks"] = [
-        {"name": "disk", "verdict": "failed", "text": "full\n    reboot\x1b[2J", "hint": "\n    halt"}
+        {"name": "disk", "verdict": "failed", "code": "disk", "text": "full\n    reboot\x1b[2J", "hint": "\n    halt"}
     ]
     write_reports(site, *reports)
     output = run_cli_in_process(site.directory, *site.complete("diagnose", "reports")).stdout

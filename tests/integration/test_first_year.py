@@ -26,7 +26,7 @@ PROMPT_ROWS = 4  # Two for the new passphrase of the CA key, and two for that of
 def enroll_on_hosts(shell, site, *hosts):
     """Leave the files on the drive that enroll.run writes."""
     trust = load_spec(site.directory / "cluster.yaml").cluster.trust
-    evidence = {"verifier": compute_verifier_checksum(trust), "hasShortCommand": True}
+    evidence = {"verifier": compute_verifier_checksum(trust)}
     for host in hosts:
         document = enrollment.make_enrollment(host, site.generate(host), "prod-etcd") | evidence
         (shell.drive / f"prod-etcd-enroll/{host}.enroll.json").write_text(json.dumps(document))

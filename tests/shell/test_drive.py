@@ -228,36 +228,31 @@ def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scri
     assert "renamed copy of enroll.run" in run(host, renamed, expect=11)
 
 
-@pytest.mark.parametrize(
-    "version",
-    ["0.7.0", *(pytest.param(old, marks=pytest.mark.long("as for 0.7")) for old in ("0.4.0", "0.5.0", "0.6.0"))],
-)
-def test_verifier_of_an_earlier_release_runs_a_signed_report(host, site, keys, tmp_path, version):
+def test_verifier_of_the_latest_release_runs_a_signed_report(host, site, keys, tmp_path):
     write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
     signing = ("--sign-key", str(keys.good))
-    assert OldRelease(tmp_path / "release", version).run(["build", "cluster.yaml", *signing], site).returncode == 0
+    assert OldRelease(tmp_path / "release", "0.10.0").run(["build", "cluster.yaml", *signing], site).returncode == 0
     shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
     run(host, "sh /media/infra0.run")
     with_verifier, _ = carry(host, site, "report", *signing)
     assert f"Signed by {SIGNER}" in run(host, with_verifier)
-    assert read_report_file(host.path("/media/prod-report/infra0.report.txt")).installed.version == version
-    # The first boot of a golden image installs a file only if this shows a digest.
-    assert "\ndigest \n" in run(host, f"{layout.APPLY_COMMAND} --identify /media/prod-report/report.run")
+    installed = read_report_file(host.path("/media/prod-report/infra0.report.txt")).installed
+    assert (installed.version, installed.has_same_installer) == ("0.10.0", False)
     script = host.path("/media/prod-report/report.run")
     script.write_bytes(script.read_bytes() + b"x")
     run(host, with_verifier, expect=12)
 
 
-def test_steps_name_the_directory_only_once_a_receipt_shows_that_the_command_of_0_9_is_gone(host, site, keys, tmp_path):
+@pytest.mark.long("an upgrade step for hosts that have skipped a release")
+def test_naming_the_file_once_replaces_the_verifier_of_0_9(host, site, keys, tmp_path):
     write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
     signing = ("--sign-key", str(keys.good))
     assert OldRelease(tmp_path / "release", "0.9.0").run(["build", "cluster.yaml", *signing], site).returncode == 0
     shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
     run(host, "sh /media/infra0.run")
-    run(host, carry(host, site, "renew", *signing)[0])
+    [command] = carry(host, site, "renew", *signing)
+    run(host, f"{command}/infra0.run -- --write-back")
     assert reconcile(site, host.path("/media/prod-2-renew"), 0) == "installed"
-    command = carry(host, site, "renew", "cluster.yaml", "--new", *signing)[0]
-    assert command == f"sudo {layout.APPLY_COMMAND} /media/prod-3-renew"
     run(host, command)
 
 

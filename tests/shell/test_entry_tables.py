@@ -85,8 +85,8 @@ def test_bundle_runs_only_on_its_own_machine():
 
 def test_command_for_another_host_leaves_a_serving_member_alone():
     setup = """
-    isolate act_for_installed_member require_intended_member; given is_local_member_serving
-    declare -A on_host=([HOST]=m2 [KIND]=host); VERB=uninstall
+    isolate act_for_installed_member load_installed_settings require_intended_member; given is_local_member_serving
+    declare -A on_host=([HOST]=m2 [KIND]=host); VERB=uninstall CONF[KIND]=host
     stub installed_conf_value '[[ -v on_host[$1] ]] && echo "${on_host[$1]}"'
     """
     table = {

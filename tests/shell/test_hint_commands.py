@@ -49,7 +49,7 @@ def test_command_line_for_root_keeps_its_quoting():
             [APPLY, "/media/my drive/db2.run", "--", "stop", "--write-back"],
         ),
         (
-            "has_short_command() { :; }; BUNDLE_FILE='/media/my drive/db1.run'; print_bundle_command rollback",
+            "has_apply_command() { :; }; BUNDLE_FILE='/media/my drive/db1.run'; print_bundle_command rollback",
             [APPLY, "/media/my drive", "rollback"],
         ),
     ],

@@ -94,10 +94,6 @@ def read_report(**facts):
     return Report.model_validate_json(json.dumps(describe_blank_machine("a", "10.0.0.1") | facts))
 
 
-def omit(facts, *keys):
-    return {key: value for key, value in facts.items() if key not in keys}
-
-
 def test_every_code_has_a_cause():
     script = (build_install_script() + build_control_plane_script()).decode()
     table = re.search(r"PROBLEM_KINDS=\((.*?)\)", script, re.DOTALL)[1]
@@ -144,7 +140,7 @@ ERRORS = {
 
 
 @pytest.mark.parametrize("name", ["infra1", "backend1", "wal", "database-snap-page-crc-flag-x509-downgrade"])
-def test_class_of_an_error_does_not_depend_on_names_in_either_release(tmp_path, name):
+def test_class_of_an_error_does_not_depend_on_names(tmp_path, name):
     script = """
         probe_local_member() { return 3; }
         for message in "${@:2}"; do
@@ -155,8 +151,6 @@ def test_class_of_an_error_does_not_depend_on_names_in_either_release(tmp_path, 
     for facts, expected in zip(map(json.loads, lines), ERRORS.values(), strict=True):
         etcd = read_report(etcd=facts).etcd
         assert (etcd.error_class, etcd.is_data_damaged) == (expected, facts["isDataDamaged"])
-        if etcd.is_data_damaged or expected == "unknown":
-            assert read_report(etcd=omit(facts, "errorClass") | {"isDataDamaged": True}).etcd.error_class == expected
 
 
 FAILURES = {
@@ -220,10 +214,9 @@ def test_any_path_survives_a_report_and_the_command_that_names_it(tmp_path, name
     ("verdict", "is_confirmed"),
     [
         ("PROBLEM_EDITED_PATHS=$2 record_verdict files failed x", True),
-        ('record_verdict files failed "modified since the install: $2"', True),
         ('PROBLEM_PATHS=$2 record_verdict files failed "missing files: $2; modified since the install: /a"', False),
     ],
-    ids=["code", "0.6", "other-file"],
+    ids=["code", "other-file"],
 )
 def test_key_is_moved_aside_only_if_the_host_confirms_its_edit(tmp_path, verdict, is_confirmed):
     (command,) = (item for item in list_commands(break_site("key_overwritten db2").diagnose()) if " && mv " in item)

@@ -52,7 +52,7 @@ def test_machine_that_is_no_host_reports_without_a_name(host, tmp_path):
         "0.4.0",
         *(
             pytest.param(old, marks=pytest.mark.long("the same as for 0.4"))
-            for old in ("0.1.0", "0.2.0", "0.3.0", "0.5.0", "0.6.0")
+            for old in ("0.1.0", "0.2.0", "0.3.0", "0.5.0", "0.6.0", "0.10.0")
         ),
     ],
 )
@@ -65,6 +65,7 @@ def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_
     report = read_report(host, "infra0.report.txt")
     assert (report.installed.host, report.installed.change) == ("infra0", "create")
     assert report.data is not None
+    assert not report.installed.has_same_installer
     assert report.etcd.is_running
     diagnose = ("diagnose", "cluster.yaml", str(host.path("/media")), "--json")
     if version == "0.1.0":
@@ -77,3 +78,16 @@ def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_
     run_in_media(host, "sh report.run")
     problem = read_report(host, "infra0.report.txt").find_problem("files")
     assert (problem.kind, problem.paths) == ("repairable", (CLIENT_CERTIFICATE,))
+
+
+def test_control_plane_is_checked_against_its_installed_bundle_and_not_the_specification(host, tmp_path):
+    fields = {"controlPlane": {"hosts": [{"name": "infra0", "address": host.address}]}, "pki": {"seal": False}}
+    write_report_script(host, tmp_path / "edited", hosts=[{"name": "new", "address": "10.0.0.8"}], **fields)
+    data = make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}, **fields)
+    write_spec(tmp_path, data | {"hosts": [{"name": "etcd0", "address": "10.0.0.7"}]})
+    assert run_cli_in_process(tmp_path, "build", "cluster.yaml").returncode == 0
+    host.path("/media/infra0.run").write_bytes((tmp_path / "out/prod/create/infra0.run").read_bytes())
+    run_in_media(host, "sh infra0.run -- --ignore etcd --ignore forwarding && sh report.run")
+    report = read_report(host, "infra0.report.txt")
+    assert (report.installed.has_same_installer, report.find_problem("files")) == (True, None)
+    assert "etcd0: " in report.find_problem("etcd").text

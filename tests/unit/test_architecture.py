@@ -92,7 +92,6 @@ PURE_EXCEPTIONS = (
     "store.history",
     "store.lineage",
     "store.payload",
-    "store.short_command",
     "store.ways_out",
 )
 

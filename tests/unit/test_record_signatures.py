@@ -24,11 +24,11 @@ SIGNER_REMOVED = {"field": "trust.signer", "old": SIGNER, "new": ""}
 
 
 def list_runners(record: dict[str, Any]) -> dict[str, str]:
-    """Map the arguments of each infra0.run command in the record to the words that precede the bundle."""
+    """Map the arguments with which the record runs the bundle of infra0 to the words that precede the bundle."""
     record_document = document.build_document(records.parse_record(record), records.make_narrative(record))
     commands = (remove_sudo_and_drive(command.text) for command in record_document.commands())
-    matches = (re.fullmatch(r"(.*) infra0\.run ?(.*)", command) for command in commands)
-    return {match[2]: match[1] for match in matches if match}
+    matches = (re.fullmatch(r"(.*) (?:infra0\.run(?: --)?|\.)(?: (\w+))?", command) for command in commands)
+    return {match[2] or "": match[1] for match in matches if match}
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_runner_follows_the_signer_before_and_after_the_change(
     trust: dict[str, Any] | None, edits: list[dict[str, str]], install_runner: str, rollback_runner: str
 ) -> None:
     record = {**records.make_configure_record(trust=trust), "differences": edits}
-    assert list_runners(record) == {"-- preflight": install_runner, "": install_runner, "-- rollback": rollback_runner}
+    assert list_runners(record) == {"preflight": install_runner, "": install_runner, "rollback": rollback_runner}
     text = records.join_markdown_documents(records.render_record_documents(record))
     assert (f"These hosts require a signature from {SIGNER}." in text) == (APPLY in (install_runner, rollback_runner))
     assert ("On a host that has not run this change" in text) == ((install_runner, rollback_runner) != (SCRIPT, APPLY))
@@ -54,7 +54,7 @@ def test_runner_follows_the_signer_before_and_after_the_change(
 def test_new_host_verifies_with_a_script_and_rolls_back_with_the_apply_command() -> None:
     """A new host has no tool to verify a signature until its first bundle has run."""
     record = records.make_record_data(records.make_record_cluster(trust=TRUST))
-    assert list_runners(record) == {"-- preflight": SCRIPT, "": SCRIPT, "-- rollback": APPLY}
+    assert list_runners(record) == {"preflight": SCRIPT, "": SCRIPT, "rollback": APPLY}
 
 
 def test_record_warns_when_a_required_signature_is_missing() -> None:

@@ -17,7 +17,7 @@ from tests.support.recovery.broken_sites import (
     edit_reports,
     list_commands,
     list_kinds,
-    read_old_check,
+    make_check,
 )
 from tests.support.recovery.faults import FAULTS
 from tests.support.recovery.operator import carry_out
@@ -97,7 +97,7 @@ def test_member_that_is_unhealthy_because_of_an_alarm_may_lead_the_others_by_a_f
 
 def test_data_that_is_ahead_is_named_without_a_plan():
     rehearsal = put_db3_ahead(term=2, applied_index=20)
-    edit_report(rehearsal, "db3", checks=(read_old_check(name="network", verdict="failed"),))
+    edit_report(rehearsal, "db3", checks=(make_check(name="network", verdict="failed"),))
     rehearsal.reports.remove(find_report(rehearsal, "db2"))
     recovery = rehearsal.diagnose()
     assert (list_kinds(recovery)[-1], recovery.overview.data_at_risk.value) == ("no-plan", "yes")
@@ -190,7 +190,7 @@ def test_lost_store_is_reported_with_the_loss_of_the_last_ca_key():
 
 def test_fault_on_all_hosts_is_printed_once_and_without_its_consequences():
     rehearsal = break_site("all_members_stopped")
-    edit_reports(rehearsal, checks=(read_old_check(name="swap", verdict="warning", text="on", hint="Run swapoff."),))
+    edit_reports(rehearsal, checks=(make_check(name="swap", verdict="warning", text="on", hint="Run swapoff."),))
     recovery = rehearsal.diagnose()
     text = "\n".join(format_recovery("prod", recovery))
     assert (text.count("check swap on"), text.count("swapoff"), text.count("is down")) == (1, 1, 0)

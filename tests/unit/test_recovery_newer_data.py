@@ -10,7 +10,7 @@ from tests.support.recovery.broken_sites import (
     find_saving_step,
     list_commands,
     list_kinds,
-    read_old_check,
+    make_check,
 )
 from tests.support.site_choices import FULL_SITE
 
@@ -121,7 +121,7 @@ def test_misplaced_part_is_put_back_before_a_restore_if_it_adds_to_the_data_in_p
 def test_no_step_is_planned_while_etcd_uses_another_data_directory(lost):
     rehearsal = break_site("all_members_stopped", lost=lost)
     edit_report(
-        rehearsal, "db2", checks=(read_old_check(name="data-mount", verdict="warning", text="it is in /srv/restored"),)
+        rehearsal, "db2", checks=(make_check(name="data-mount", verdict="warning", text="it is in /srv/restored"),)
     )
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.steps) == ("needs-input", ())
@@ -135,7 +135,9 @@ def test_restore_of_a_snapshot_names_the_newer_data_that_was_given_up():
 
 
 def replace_files(rehearsal, *hosts):
-    check = read_old_check(name="data", verdict="warning", text="db was deleted or replaced while etcd is running")
+    check = make_check(
+        name="data", verdict="warning", text="db was deleted or replaced while etcd is running", code="replaced-data"
+    )
     for host in hosts:
         edit_report(rehearsal, host, checks=(check,))
 
@@ -201,7 +203,7 @@ def test_lower_revision_of_one_member_is_a_loss_only_if_the_others_share_its_dat
     rehearsal = break_site()
     *others, own = find_report(rehearsal, "db3").peers
     peers = (*(peer.model_copy(update={"hash": other_hash}) for peer in others), own)
-    edit_report(rehearsal, "db3", peers=peers, checks=(read_old_check(name="past", verdict="failed"),))
+    edit_report(rehearsal, "db3", peers=peers, checks=(make_check(name="past", verdict="failed", code="diverged"),))
     assert type(rehearsal.diagnose().loss) is claim
 
 
@@ -331,13 +333,13 @@ def test_snapshot_that_is_ahead_of_its_own_host_needs_a_decision_although_anothe
     assert "on db3 is ahead of the data on that host's disk" in rehearsal.diagnose().findings[-1].message
 
 
-@pytest.mark.parametrize(("applied_index", "strategy"), [(9000, "replace"), (3000, "none")])
-def test_serving_member_is_recreated_only_if_no_lag_explains_its_low_revision(applied_index, strategy):
+@pytest.mark.parametrize(("lacks_writes", "strategy"), [(True, "replace"), (False, "none")])
+def test_serving_member_is_recreated_only_if_a_host_has_found_its_revision_too_low(lacks_writes, strategy):
     rehearsal = break_site()
-    positions = [(9000, 9000), (9000, 9000), (3000, applied_index)]
+    positions = [(9000, False), (9000, False), (3000, lacks_writes)]
     peers = [
-        peer.model_copy(update={"hash": "", "revision": revision, "applied_index": index})
-        for peer, (revision, index) in zip(find_report(rehearsal, "db1").peers, positions, strict=True)
+        peer.model_copy(update={"hash": "", "revision": revision, "lacks_writes": is_lacking})
+        for peer, (revision, is_lacking) in zip(find_report(rehearsal, "db1").peers, positions, strict=True)
     ]
     edit_report(rehearsal, "db1", peers=tuple(peers))
     recovery = rehearsal.diagnose()

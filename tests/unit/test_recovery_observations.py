@@ -13,8 +13,8 @@ from tests.support.recovery.broken_sites import (
     edit_report,
     edit_reports,
     list_commands,
-    read_old_check,
-    read_old_run,
+    make_check,
+    make_failed_run,
 )
 from tests.support.recovery.observations import describe_site
 from tests.support.recovery.operator import INSTALLED_COPY
@@ -44,7 +44,7 @@ def test_api_server_that_is_older_than_its_ca_file_is_restarted_only_if_it_fails
     rehearsal = break_site(choices=FULL_SITE)
     (api_server,) = (report.api_server for report in rehearsal.reports if report.host == "cp1")
     api_server = api_server.model_copy(update={"has_outdated_ca": True})
-    edit_report(rehearsal, "cp1", api_server=api_server, checks=(read_old_check(name="api-server", verdict=verdict),))
+    edit_report(rehearsal, "cp1", api_server=api_server, checks=(make_check(name="api-server", verdict=verdict),))
     assert any(command.endswith(" link") for command in list_commands(rehearsal.diagnose())) == (verdict == "failed")
 
 
@@ -67,7 +67,7 @@ def test_replacement_of_the_ca_names_the_files_that_would_avoid_it():
 @pytest.mark.parametrize(("withdrawn", "outcome"), [(set(), "needs-input"), ({"7-create"}, "recoverable")])
 def test_failed_run_of_a_change_no_longer_blocks_the_plan_once_that_is_withdrawn(withdrawn, outcome):
     rehearsal = break_site("member_stopped db2")
-    run = read_old_run(verb="install", change="7-create", exit_code=13, error="etcd is not responding")
+    run = make_failed_run(verb="install", change="7-create", exit_code=13, error="etcd is not responding")
     edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
     site = replace(describe_site(rehearsal.model), withdrawn=frozenset(withdrawn))
     assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
@@ -87,7 +87,7 @@ def test_wal_of_a_damaged_database_is_applied_to_that_of_a_member_that_is_behind
 def test_wal_without_a_database_is_applied_to_the_backup_or_else_named(has_failed):
     wal = next(report.data for report in break_site("snapshot_taken db1").reports if report.host == "db2")
     rehearsal = break_site("snapshot_taken db1", "data_deleted db1", "data_deleted db2", "data_deleted db3")
-    runs = (read_old_run(verb="snapshot-onto", exit_code=14),) if has_failed else ()
+    runs = (make_failed_run(verb="snapshot-onto", exit_code=14),) if has_failed else ()
     edit_report(rehearsal, "db2", lone_wal=wal, failed_runs=runs)
     recovery = rehearsal.diagnose()
     assert any("--onto" in command for command in list_commands(recovery)) != has_failed
@@ -112,7 +112,7 @@ def test_control_plane_that_kubeadm_has_reset_is_set_up_again():
     rehearsal = break_site(choices=FULL_SITE._replace(control_planes=1))
     edit_report(rehearsal, "cp1", api_server=None)
     assert rehearsal.diagnose().has_warnings
-    edit_report(rehearsal, "cp1", checks=(read_old_check(name="files", verdict="failed", text="missing files"),))
+    edit_report(rehearsal, "cp1", checks=(make_check(name="files", verdict="failed", text="missing files"),))
     assert any(command.startswith("kubeadm init --config") for command in list_commands(rehearsal.diagnose()))
 
 
@@ -128,7 +128,7 @@ def test_majority_whose_wal_ends_before_its_database_is_stopped_and_its_database
 def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
     rehearsal = break_site()
     assert not rehearsal.diagnose().has_warnings
-    edit_report(rehearsal, "db2", checks=(read_old_check(name="backup", verdict="warning", text="it is 99 h old"),))
+    edit_report(rehearsal, "db2", checks=(make_check(name="backup", verdict="warning", text="it is 99 h old"),))
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.has_warnings, "99 h old" in str(recovery.notes)) == ("healthy", True, True)
 
@@ -136,7 +136,12 @@ def test_healthy_cluster_passes_on_every_warning_of_its_hosts():
 def test_edited_members_without_a_quorum_all_stop_before_the_first_one_is_repaired():
     members = break_site().reports[0].etcd.members
     rehearsal = break_site("all_members_stopped")
-    edit = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    edit = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/etcd.yaml",
+        edited_paths=["/etc/kubernetes/etcd.yaml"],
+    )
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(edit,))
     *commands, _ = list_commands(rehearsal.diagnose())
     assert ["stop --local --expect-data" in command for command in commands] == [True] * 3 + [False] * 3
@@ -154,9 +159,7 @@ def test_restore_ends_an_api_server_that_no_kubelet_would_stop():
 
 def test_report_that_was_written_with_broken_tools_decides_nothing():
     rehearsal = break_site("data_deleted db1", "data_deleted db2")
-    tools = read_old_check(
-        name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils."
-    )
+    tools = make_check(name="tools", verdict="warning", text="these tools are missing: od", hint="Install coreutils.")
     edit_report(rehearsal, "db2", checks=(tools,))
     recovery = rehearsal.diagnose()
     assert (recovery.outcome, recovery.missing_reports, recovery.loss) == ("needs-input", ("db2",), None)
@@ -166,7 +169,9 @@ def test_report_that_was_written_with_broken_tools_decides_nothing():
 def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_the_outage():
     members = break_site().reports[0].etcd.members
     rehearsal = break_site("all_members_stopped")
-    error = read_old_check(name="diagnosis", verdict="warning", text="etcd has logged: tls: bad certificate")
+    error = make_check(
+        name="diagnosis", verdict="warning", text="etcd has logged: tls: bad certificate", code="peer-error"
+    )
     peers = tuple(peer.model_copy(update={"is_reachable": True}) for peer in rehearsal.reports[0].peers)
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
     *remedies, _ = rehearsal.diagnose().steps
@@ -176,7 +181,9 @@ def test_error_of_the_peer_connections_becomes_a_step_if_nothing_else_explains_t
 def test_network_is_not_blamed_for_the_errors_about_a_member_that_hangs():
     members = break_site().reports[0].etcd.members
     rehearsal = break_site("all_members_stopped", "data_deleted db3")
-    error = read_old_check(name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout")
+    error = make_check(
+        name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout", code="peer-error"
+    )
     edit_report(rehearsal, "db1", etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=())
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), peers=(), was_restart_tried=True)
     edit_report(rehearsal, "db3", peers=())
@@ -188,8 +195,11 @@ def test_network_is_not_blamed_for_the_errors_about_a_member_that_hangs():
 @pytest.mark.parametrize("is_serving", [False, True])
 def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_with_it(is_serving):
     rehearsal = break_site("all_members_stopped")
-    edit = read_old_check(
-        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt"
+    edit = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt",
+        edited_paths=["/etc/kubernetes/pki/etcd/ca.crt"],
     )
     for report in list(rehearsal.reports):
         installed = report.installed.model_copy(update={"ca_fingerprint": "ff"})
@@ -202,17 +212,23 @@ def test_edited_ca_certificate_counts_against_the_store_only_if_the_hosts_work_w
 
 def test_every_remedy_of_a_member_that_is_down_is_passed_on():
     rehearsal = break_site("member_stopped db2")
-    edit_report(rehearsal, "db2", checks=(read_old_check(name="profile", verdict="warning", hint="Edit zzz.conf."),))
+    edit_report(rehearsal, "db2", checks=(make_check(name="profile", verdict="warning", hint="Edit zzz.conf."),))
     assert "Edit zzz.conf." in str(rehearsal.diagnose().notes)
 
 
 @pytest.mark.parametrize(
-    "repairable", [(), (read_old_check(name="containers", verdict="failed"),)], ids=["host", "bundle"]
+    "repairable",
+    [(), (make_check(name="containers", verdict="failed", code="damaged-image-store"),)],
+    ids=["host", "bundle"],
 )
 def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(repairable):
     rehearsal = break_site("member_stopped db2", choices=FULL_SITE)
-    check = read_old_check(
-        name="runtime", verdict="warning", text="no socket; it has logged: read-only", hint="Fix that."
+    check = make_check(
+        name="runtime",
+        verdict="warning",
+        text="no socket; it has logged: read-only",
+        hint="Fix that.",
+        code="runtime-error",
     )
     edit_report(rehearsal, "db2", has_payload=False, checks=(check, *repairable))
     first = next(step for step in rehearsal.diagnose().steps if step.place == "host")
@@ -222,7 +238,7 @@ def test_start_error_of_the_runtime_gets_a_step_unless_the_bundle_can_repair_it(
 @pytest.mark.parametrize("stopped", [["db1"], ["db1", "db2"]])
 def test_api_server_that_fails_is_checked_after_the_repair(stopped):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    edit_report(rehearsal, "cp1", checks=(read_old_check(name="api-server", verdict="failed"),))
+    edit_report(rehearsal, "cp1", checks=(make_check(name="api-server", verdict="failed"),))
     assert rehearsal.diagnose().steps[-1].description.startswith("Wait for the API server.")
 
 
@@ -230,8 +246,8 @@ def test_api_server_that_fails_is_checked_after_the_repair(stopped):
 @pytest.mark.parametrize("check", ["files", "runtime", "diagnosis"])
 def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped, check):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    warning = read_old_check(name=check, verdict="warning", text="something is in the way", hint="Move it.")
-    edit_report(rehearsal, "cp1", checks=(warning, read_old_check(name="api-server", verdict="failed")))
+    warning = make_check(name=check, verdict="warning", text="something is in the way", hint="Move it.")
+    edit_report(rehearsal, "cp1", checks=(warning, make_check(name="api-server", verdict="failed")))
     remedy, wait = (step for step in rehearsal.diagnose().steps if step.target.name == "cp1")
     assert "Move it." in remedy.description
     assert wait.description.startswith("Wait for the API server.")
@@ -239,12 +255,15 @@ def test_remedy_of_a_control_plane_precedes_the_wait_for_its_api_server(stopped,
 
 def test_remedy_that_no_bundle_replaces_precedes_the_bundle_of_a_control_plane():
     rehearsal = break_site(choices=FULL_SITE)
-    noexec = read_old_check(
-        name="containers", verdict="warning", text="/opt is mounted with noexec", hint="Remount it."
+    noexec = make_check(
+        name="containers",
+        verdict="warning",
+        text="/opt is mounted with noexec",
+        hint="Remount it.",
+        code="noexec",
+        paths=["/opt"],
     )
-    edit_report(
-        rehearsal, "cp1", has_payload=False, checks=(noexec, read_old_check(name="api-server", verdict="failed"))
-    )
+    edit_report(rehearsal, "cp1", has_payload=False, checks=(noexec, make_check(name="api-server", verdict="failed")))
     remedy, bundle, *_ = (step for step in rehearsal.diagnose().steps if step.target and step.target.name == "cp1")
     assert ("Remount it." in remedy.description, "cp1.run" in bundle.command) == (True, True)
 
@@ -260,21 +279,26 @@ def test_running_machine_gets_a_mount_only_if_it_lacks_files(host, has_payload):
 @pytest.mark.parametrize(("stopped", "has_step"), [([], True), (["db3"], True), (["db2", "db3"], False)])
 def test_network_of_a_control_plane_is_repaired_only_if_a_member_serves_others(stopped, has_step):
     rehearsal = break_site(*(f"member_stopped {name}" for name in stopped), choices=FULL_SITE)
-    edit_report(rehearsal, "cp1", checks=(read_old_check(name="etcd", verdict="failed", text="cannot connect"),))
+    edit_report(rehearsal, "cp1", checks=(make_check(name="etcd", verdict="failed", text="cannot connect"),))
     steps = (step for step in rehearsal.diagnose().steps if step.target and step.target.name == "cp1")
     assert any("ip neigh" in step.description for step in steps) == has_step
 
 
 def test_member_that_came_up_during_its_report_leads_to_new_reports():
     rehearsal = break_site()
-    edit_report(rehearsal, "db2", checks=(read_old_check(name="container", verdict="failed"),))
+    edit_report(rehearsal, "db2", checks=(make_check(name="container", verdict="failed"),))
     assert "write new reports first" in rehearsal.diagnose().findings[-1].message
 
 
 @pytest.mark.parametrize("edited", [("db1",), ("db1", "db2")])
 def test_edit_on_the_last_running_member_is_undone_only_together_with_that_of_another(edited):
     rehearsal = break_site("member_stopped db2", "member_stopped db3")
-    check = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/etcd.yaml")
+    check = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/etcd.yaml",
+        edited_paths=["/etc/etcd.yaml"],
+    )
     for host in edited:
         edit_report(rehearsal, host, checks=(check,), is_kubelet_active=True)
     assert ("sh db1.run -- --ignore edits" in list_commands(rehearsal.diagnose())) == ("db2" in edited)
@@ -297,11 +321,14 @@ def test_machine_that_also_has_the_address_of_another_member_gives_it_up():
 
 def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_the_intact_member():
     rehearsal = break_site("member_cut_off db1")
-    files = read_old_check(
-        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt"
+    files = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/pki/etcd/ca.crt",
+        edited_paths=["/etc/kubernetes/pki/etcd/ca.crt"],
     )
-    network = read_old_check(
-        name="network", verdict="warning", text="requests from this host fail: SSL alert number 48"
+    network = make_check(
+        name="network", verdict="warning", text="requests from this host fail: SSL alert number 48", code="tls-error"
     )
     for host in ("db2", "db3"):
         edit_report(rehearsal, host, checks=(files, network))
@@ -311,8 +338,8 @@ def test_majority_with_foreign_certificates_is_stopped_before_it_gets_those_of_t
 
 def test_steps_do_not_run_a_wrapper_command_that_was_modified():
     rehearsal = break_site("member_stopped db2")
-    text = "modified since the install: /usr/local/sbin/bundlegen-health"
-    edit_reports(rehearsal, checks=(read_old_check(name="files", verdict="warning", text=text),))
+    check = make_check(name="files", verdict="warning", edited_paths=["/usr/local/sbin/bundlegen-health"])
+    edit_reports(rehearsal, checks=(check,))
     assert "install.sh health --cluster" in list_commands(rehearsal.diagnose())[-1]
 
 
@@ -340,13 +367,13 @@ def test_refuted_alarm_is_cleared_before_a_member_starts():
     ("attempt", "reason"),
     [
         ({"was_restart_tried": True}, "etcd on db2 was already stopped within the last hour"),
-        ({"failed_runs": (read_old_run(verb="stop", exit_code=13, error="still running"),)}, '"still running"'),
+        ({"failed_runs": (make_failed_run(verb="stop", exit_code=13, error="still running"),)}, '"still running"'),
     ],
 )
 def test_restart_that_has_failed_or_not_helped_is_not_advised_again(attempt, reason):
     rehearsal = break_site("member_cut_off db2")
     edit_reports(rehearsal, peers=())
-    edit_report(rehearsal, "db1", checks=(read_old_check(name="disk-latency", verdict="warning", text="slow flushes"),))
+    edit_report(rehearsal, "db1", checks=(make_check(name="disk-latency", verdict="warning", text="slow flushes"),))
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), checks=())
     assert " stop --local" in list_commands(rehearsal.diagnose())[0]
     edit_report(rehearsal, "db2", **attempt)
@@ -375,8 +402,10 @@ def test_new_store_restarts_an_api_server_only_if_its_certificate_has_expired(ha
 
 
 CHECKS_AFTER_A_CRASH = (
-    read_old_check(name="member", verdict="failed", text="etcd is not responding on http://127.0.0.1:2381"),
-    read_old_check(
+    make_check(
+        name="member", verdict="failed", text="etcd is not responding on http://127.0.0.1:2381", code="not-responding"
+    ),
+    make_check(
         name="diagnosis", verdict="failed", text="etcd exited with: tocommit(9) is out of range", hint="Rejoin."
     ),
 )
@@ -402,17 +431,10 @@ def test_member_that_has_started_during_its_report_can_be_given_up():
 
 def test_lasting_problem_of_a_member_that_answers_gets_its_remedy():
     rehearsal = break_site()
-    symptom = read_old_check(name="member", verdict="failed", text="etcd is running, but a TLS request failed")
-    cause = read_old_check(
-        name="diagnosis", verdict="failed", text="etcd does not see its certificates", hint="Stop etcd."
-    )
+    symptom = make_check(name="member", verdict="failed", text="etcd is running, but a TLS request failed")
+    cause = make_check(name="diagnosis", verdict="failed", text="etcd does not see its certificates", hint="Stop etcd.")
     edit_report(rehearsal, "db2", checks=(symptom, cause))
     assert cause.hint in rehearsal.diagnose().steps[0].description
-
-
-def test_advice_of_an_earlier_release_to_rewrite_the_api_server_manifest_is_not_passed_on():
-    check = read_old_check(name="api-server", verdict="warning", hint="Run: kubeadm init phase control-plane apiserver")
-    assert check.hint.endswith("report.run -- link")
 
 
 @pytest.mark.parametrize(("failed_change", "is_quoted"), [("2-add", True), ("7-renew", False)])
@@ -420,7 +442,7 @@ def test_healthy_cluster_quotes_the_failure_that_kept_a_built_change_from_starti
     rehearsal = break_site()
     site = describe_site(rehearsal.model)
     addition = replace(site.changes[-1], number=2, operation="add")
-    run = read_old_run(verb="install", change=failed_change, exit_code=13, error="no other member has connected")
+    run = make_failed_run(verb="install", change=failed_change, exit_code=13, error="no other member has connected")
     edit_report(rehearsal, "db3", failed_runs=(run,))
     recovery = plan_recovery(replace(site, changes=(*site.changes, addition)), rehearsal.reports, ())
     assert recovery.outcome == "healthy"

@@ -16,12 +16,12 @@ from tests.support.recovery.broken_sites import (
     list_commands,
     list_kinds,
     list_repair_steps,
-    read_old_check,
-    read_old_run,
+    make_check,
+    make_failed_run,
 )
 from tests.support.recovery.model import Entry
 from tests.support.recovery.observations import describe_site
-from tests.support.recovery.operator import INSTALLED_COPY, StepError, carry_out
+from tests.support.recovery.operator import StepError, carry_out
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE
 
 START = "systemctl enable --now kubelet"
@@ -129,7 +129,7 @@ def test_loss_counts_every_entry_of_a_damaged_member_and_only_its_intact_databas
     damaged.commit -= 1
     rehearsal.collect_reports()
     # Without the position of the database, as in a report of 0.5, only the operator can choose it.
-    edit_report(rehearsal, "db2", database=None, failed_runs=(read_old_run(verb="snapshot-onto", exit_code=14),))
+    edit_report(rehearsal, "db2", database=None, failed_runs=(make_failed_run(verb="snapshot-onto", exit_code=14),))
     loss = rehearsal.diagnose().loss
     assert f"these {len(damaged.log) - len(behind.log)} entries" in loss.description
     assert ("--without-wal" in str(loss.basis)) == is_offered
@@ -186,7 +186,7 @@ def test_broken_member_rejoins_with_one_command_and_no_file(fault):
     rehearsal.model.accepts_loss = fault == "data_diverged"
     rejoin, check = rehearsal.diagnose().steps
     assert (rejoin.target.name, rejoin.copy) == ("db2", ())
-    assert rejoin.command.startswith(f"{INSTALLED_COPY}rejoin --expect-data ")
+    assert rejoin.command.startswith("/usr/local/sbin/bundlegen-apply rejoin --expect-data ")
     assert "bundlegen-health" in check.command
 
 
@@ -194,6 +194,20 @@ def test_host_of_an_earlier_release_rejoins_through_the_report_script():
     commands = list_commands(break_site("installed_by_an_earlier_release", "wal_damaged db2").diagnose())
     assert commands[0] == "bundlegen report SPEC"
     assert commands[1].startswith("sh report.run -- rejoin --expect-data ")
+
+
+@pytest.mark.parametrize(("ca_problem", "change"), [("", "2-renew"), ("it is missing", "create")])
+def test_host_of_an_earlier_release_is_started_by_a_new_bundle_if_the_ca_can_issue_one(ca_problem, change):
+    rehearsal = break_site("installed_by_an_earlier_release", "no_member_can_start", members=1)
+    recovery = plan_recovery(replace(describe_site(rehearsal.model), ca_problem=ca_problem), rehearsal.reports, ())
+    assert [step.run.file.parent.name for step in recovery.steps if step.run] == [change]
+
+
+def test_host_of_an_earlier_release_confirms_an_edit_with_the_health_check_of_the_report_script():
+    rehearsal = break_site("installed_by_an_earlier_release", "key_overwritten db2")
+    check, move = (command for command in list_commands(rehearsal.diagnose()) if "peer.key" in command)
+    assert (check.partition(" | ")[0], move[:3]) == ("sh report.run -- health --json", "mv ")
+    assert rehearsal.recover() == "healthy"
 
 
 def test_restore_is_refused_on_the_host_after_the_cluster_has_returned():
@@ -217,7 +231,7 @@ def test_members_that_still_write_are_stopped_and_asked_again_before_a_restore()
 
 def test_serving_quorum_is_never_restored_unless_the_operator_gives_it_up():
     rehearsal = break_site()
-    edit_reports(rehearsal, checks=(read_old_check(name="past", verdict="failed", text="an older copy"),))
+    edit_reports(rehearsal, checks=(make_check(name="past", verdict="failed", text="an older copy", code="diverged"),))
     recovery = rehearsal.diagnose()
     assert list_kinds(recovery)[-1] == "no-plan"
     assert all(" snapshot " in command for command in list_commands(recovery))
@@ -249,9 +263,7 @@ def test_step_that_has_failed_is_not_printed_again_and_the_data_is_saved():
 def test_change_that_no_member_has_completed_is_rolled_back_and_reaches_no_other_member():
     faults = ("bad_change_interrupted_on_the_first_host db2", "host_replaced_by_blank_machine db3")
     rehearsal = break_site(*faults)
-    edit_report(
-        rehearsal, "db2", checks=(read_old_check(name="diagnosis", verdict="failed", hint="Correct the flag."),)
-    )
+    edit_report(rehearsal, "db2", checks=(make_check(name="diagnosis", verdict="failed", hint="Correct the flag."),))
     assert rehearsal.recover() == "healthy"
     steps = [step for step in rehearsal.diagnoses[0].steps if step.target]
     assert (steps[0].target.name, steps[0].command.split()[-1]) == ("db2", "rollback")
@@ -260,7 +272,7 @@ def test_change_that_no_member_has_completed_is_rolled_back_and_reaches_no_other
 
 def test_data_is_saved_with_the_report_script_on_a_member_without_an_installer():
     rehearsal = break_site()
-    edit_reports(rehearsal, checks=(read_old_check(name="past", verdict="failed", text="an older copy"),))
+    edit_reports(rehearsal, checks=(make_check(name="past", verdict="failed", text="an older copy", code="diverged"),))
     edit_report(rehearsal, "db2", installed=None)
     recovery = rehearsal.diagnose()
     assert list_kinds(recovery)[-1] == "no-plan"
@@ -270,7 +282,7 @@ def test_data_is_saved_with_the_report_script_on_a_member_without_an_installer()
 
 def test_refused_step_follows_the_remedy_of_its_host_once():
     rehearsal = break_site("wal_damaged db2")
-    refusal = read_old_run(verb="rejoin", exit_code=11, error="the disk is full", hint="Free up space.")
+    refusal = make_failed_run(verb="rejoin", exit_code=11, error="the disk is full", hint="Free up space.")
     edit_reports(rehearsal, failed_runs=(refusal,))
     remedy, rejoin, _ = rehearsal.diagnose().steps
     assert "Free up space." in remedy.description
@@ -282,7 +294,7 @@ def test_refused_step_follows_the_remedy_of_its_host_once():
 def test_stop_that_a_host_keeps_refusing_is_not_repeated():
     rehearsal = break_site("host_replaced_by_blank_machine db2", "host_replaced_by_blank_machine db3")
     assert any("-- stop" in command for command in list_commands(rehearsal.diagnose()))
-    refusal = read_old_run(verb="stop", exit_code=11, error="the image is missing", hint="Import it.")
+    refusal = make_failed_run(verb="stop", exit_code=11, error="the image is missing", hint="Import it.")
     edit_reports(rehearsal, failed_runs=(refusal, refusal))
     assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
 
@@ -291,14 +303,6 @@ def test_remedy_of_the_host_replaces_the_bundle_and_new_data():
     remedy, start, _ = break_site("crash_with_a_known_remedy db2").diagnose().steps
     assert "lsattr" in remedy.description
     assert start.command == "systemctl daemon-reload; systemctl enable kubelet; systemctl restart kubelet"
-
-
-@pytest.mark.parametrize("opening", ["If it is correct", "To find out what to do", "Otherwise"])
-def test_remedy_is_passed_on_without_the_pointer_to_diagnose(opening):
-    hint = f"Check this host's clock. {opening}, write a report for `bundlegen diagnose`: sh db1.run -- report"
-    rehearsal = break_site(members=1)
-    edit_reports(rehearsal, checks=(read_old_check(name="expiry", verdict="failed", text="expired", hint=hint),))
-    assert rehearsal.diagnose().steps[0].description.endswith('advises: "Check this host\'s clock."')
 
 
 @pytest.mark.parametrize(
@@ -333,15 +337,6 @@ def test_authentication_is_off_only_while_the_membership_changes():
     assert "auth disable" in steps[0].description
     assert ["rejoin" in steps[1].command, steps[2].command.endswith("auth enable")] == [True, True]
     assert "auth" not in str(break_site("authentication_enabled", "member_stopped db2").diagnose().steps)
-
-
-@pytest.mark.parametrize(("version", "outcome"), [("0.5.0", "needs-input"), ("0.6.0", "recoverable")])
-def test_positions_that_release_0_5_read_on_etcd_3_7_choose_no_data(version, outcome):
-    rehearsal = break_site("all_hosts_at_new_addresses")
-    edit_reports(rehearsal, bundlegen_version=version)
-    site = describe_site(rehearsal.model)
-    site = replace(site, changes=tuple(replace(change, etcd_version=(3, 7)) for change in site.changes))
-    assert plan_recovery(site, rehearsal.reports, ()).outcome == outcome
 
 
 @pytest.mark.parametrize(("phase", "advice"), [("pending", "CHANGE.md"), ("stopped", "cp1.run -- rollback")])
@@ -388,7 +383,7 @@ def test_copy_with_only_a_later_term_is_not_restored():
 )
 def test_running_member_without_a_leader_gets_its_bundle_again_if_a_file_was_edited(path, is_moved):
     rehearsal = break_site("member_cut_off db2")
-    check = read_old_check(name="files", verdict="warning", text=f"modified since the install: {path}")
+    check = make_check(name="files", verdict="warning", text=f"modified since the install: {path}", edited_paths=[path])
     rehearsal.reports = [
         report.model_copy(update={"checks": (check,), "peers": ()}) if report.host == "db2" else report
         for report in rehearsal.reports
@@ -403,7 +398,7 @@ def test_running_member_without_a_leader_gets_its_bundle_again_if_a_file_was_edi
 def test_warning_about_the_disk_is_the_remedy_if_etcd_has_run_out_of_space():
     rehearsal = break_site("crash_with_a_known_remedy db2")
     (report,) = (report for report in rehearsal.reports if report.host == "db2")
-    check = read_old_check(name="disk", verdict="warning", text="only 0 inodes are free", hint="Delete files.")
+    check = make_check(name="disk", verdict="warning", text="only 0 inodes are free", hint="Delete files.")
     etcd = report.etcd.model_copy(update={"error_class": "full-disk"})
     rehearsal.reports.remove(report)
     rehearsal.reports.append(report.model_copy(update={"checks": (*report.checks, check), "etcd": etcd}))
@@ -413,7 +408,7 @@ def test_warning_about_the_disk_is_the_remedy_if_etcd_has_run_out_of_space():
 
 def test_problem_that_would_keep_a_serving_member_from_restarting_is_a_note():
     rehearsal = break_site()
-    edit_reports(rehearsal, checks=(read_old_check(name="leftovers", verdict="warning", text="a second manifest"),))
+    edit_reports(rehearsal, checks=(make_check(name="leftovers", verdict="warning", text="a second manifest"),))
     recovery = rehearsal.diagnose()
     assert recovery.outcome == "healthy"
     assert sum("a second manifest" in note for note in recovery.notes) == 3
@@ -447,7 +442,7 @@ def test_member_that_was_made_the_only_one_by_hand_may_lack_writes():
 
 def test_masked_runtime_of_a_package_is_unmasked_and_started_before_the_bundle_runs():
     rehearsal = break_site("member_stopped db2")
-    check = read_old_check(name="runtime", verdict="warning", text="it does not respond")
+    check = make_check(name="runtime", verdict="warning", text="it does not respond")
     edit_report(rehearsal, "db2", masked_units=("containerd.service",), checks=(check,), has_payload=False)
     unmask, start, bundle, _ = list_repair_steps(rehearsal.diagnose())
     assert (unmask.command, bundle.command) == ("systemctl unmask containerd.service", "sh db2.run")
@@ -463,8 +458,11 @@ def test_member_that_hangs_is_restarted_although_another_one_needs_a_step_too():
 
 def test_replacement_overwrites_a_file_that_was_edited_by_hand():
     rehearsal = break_site("wal_damaged db2")
-    check = read_old_check(
-        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/manifests/etcd.yaml"
+    check = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/manifests/etcd.yaml",
+        edited_paths=["/etc/kubernetes/manifests/etcd.yaml"],
     )
     edit_report(rehearsal, "db2", checks=(check,))
     (step,) = (step for step in rehearsal.diagnose().steps if str(step.command).startswith("sh db2.run"))
@@ -499,9 +497,14 @@ def test_alarm_corrupt_is_cleared_if_the_hashes_agree_and_the_quorum_depends_on_
 
 def test_edits_that_lock_out_all_clients_are_undone_on_one_member_at_a_time():
     rehearsal = break_site()
-    edit = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    edit = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/etcd.yaml",
+        edited_paths=["/etc/kubernetes/etcd.yaml"],
+    )
     peers = tuple(peer.model_copy(update={"is_healthy": False}) for peer in rehearsal.reports[0].peers)
-    edit_reports(rehearsal, checks=(edit, read_old_check(name="member", verdict="failed")), peers=peers)
+    edit_reports(rehearsal, checks=(edit, make_check(name="member", verdict="failed")), peers=peers)
     *commands, _ = list_commands(rehearsal.diagnose())
     assert ["stop --local --accept-downtime" in command for command in commands] == [True, False] * 3
     assert commands[1::2] == [f"sh db{number}.run -- --ignore edits" for number in (1, 2, 3)]
@@ -532,7 +535,9 @@ def test_members_without_a_leader_are_restored_only_if_every_peer_url_is_wrong(p
         ListedMember(id=member_id, address=address, peer_url=f"https://{address}:{port}")
         for (address, member_id), port in zip(rehearsal.model.listed.items(), ports, strict=True)
     )
-    error = read_old_check(name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout")
+    error = make_check(
+        name="diagnosis", verdict="warning", text="etcd has logged: TLS handshake timeout", code="peer-error"
+    )
     peers = tuple(peer.model_copy(update={"is_reachable": True}) for peer in rehearsal.reports[0].peers)
     edit_reports(rehearsal, etcd=EtcdProcess(is_running=True, members=members), checks=(error,), peers=peers)
     recovery = rehearsal.diagnose()
@@ -554,7 +559,7 @@ def test_database_that_was_overwritten_with_an_old_one_is_not_restored_although_
 def test_serving_majority_with_outdated_data_gets_the_options_that_give_it_up():
     rehearsal = break_site()
     for host in ("db1", "db2"):
-        edit_report(rehearsal, host, checks=(read_old_check(name="past", verdict="failed"),))
+        edit_report(rehearsal, host, checks=(make_check(name="past", verdict="failed", code="diverged"),))
     assert rehearsal.diagnose().findings[-1].message.endswith("again with: --lost db1 --lost db2")
 
 
@@ -577,7 +582,10 @@ def test_empty_database_is_never_restored():
 def test_noexec_mount_is_one_step_although_several_checks_only_warn_about_it():
     rehearsal = break_site("member_stopped db2")
     text, hint = "it cannot run, because /opt is mounted with noexec", "Remount it."
-    checks = [read_old_check(name=name, verdict="warning", text=text, hint=hint) for name in ("kubelet", "containers")]
+    checks = [
+        make_check(name=name, verdict="warning", code="noexec", paths=["/opt"], text=text, hint=hint)
+        for name in ("kubelet", "containers")
+    ]
     edit_report(rehearsal, "db2", checks=tuple(checks))
     assert [hint in step.description for step in rehearsal.diagnose().steps] == [True, False, False]
 
@@ -591,10 +599,13 @@ def test_snapshot_of_a_restore_that_was_rolled_back_does_not_beat_the_members_da
 
 def test_kubelet_that_crashes_on_an_edited_file_gets_the_bundle_instead_of_a_start():
     rehearsal = break_site("member_stopped db2")
-    edit = read_old_check(
-        name="files", verdict="warning", text="modified since the install: /etc/kubernetes/kubelet.yaml"
+    edit = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/kubelet.yaml",
+        edited_paths=["/etc/kubernetes/kubelet.yaml"],
     )
-    crash = read_old_check(name="diagnosis", verdict="failed", text="kubelet fails to start", hint="Fix that error.")
+    crash = make_check(name="diagnosis", verdict="failed", text="kubelet fails to start", hint="Fix that error.")
     edit_report(rehearsal, "db2", checks=(edit, crash))
     assert list_commands(rehearsal.diagnose())[0] == "sh db2.run -- --ignore edits"
 
@@ -619,7 +630,7 @@ def test_failed_update_of_a_member_does_not_rule_out_its_replacement():
         carry_out(rehearsal.model, step)
     rehearsal.strike("wal_damaged", "db3")
     rehearsal.collect_reports()
-    edit_report(rehearsal, "db3", failed_runs=(read_old_run(verb="install", change="2-replace", exit_code=13),))
+    edit_report(rehearsal, "db3", failed_runs=(make_failed_run(verb="install", change="2-replace", exit_code=13),))
     assert rehearsal.diagnose().outcome == "recoverable"
 
 
@@ -632,7 +643,12 @@ def test_withdrawn_change_that_keeps_a_member_from_serving_is_rolled_back_at_onc
 def test_quota_that_an_edit_has_lowered_is_reset_before_the_alarm_is_cleared():
     rehearsal = break_site("database_full")
     data = next(report.data for report in rehearsal.reports if report.host == "db3")
-    edit = read_old_check(name="files", verdict="warning", text="modified since the install: /etc/kubernetes/etcd.yaml")
+    edit = make_check(
+        name="files",
+        verdict="warning",
+        text="modified since the install: /etc/kubernetes/etcd.yaml",
+        edited_paths=["/etc/kubernetes/etcd.yaml"],
+    )
     edit_report(rehearsal, "db3", data=data.model_copy(update={"quota_bytes": 1}), checks=(edit,))
     recovery = rehearsal.diagnose()
     assert "quota" in list_kinds(recovery)
@@ -642,7 +658,12 @@ def test_quota_that_an_edit_has_lowered_is_reset_before_the_alarm_is_cleared():
 
 def test_host_without_its_list_of_signers_verifies_the_bundle_with_ssh_keygen():
     rehearsal = break_site("member_stopped db2", choices=FULL_SITE)
-    missing = read_old_check(name="files", verdict="failed", text="missing files: /etc/bundlegen/allowed_signers")
+    missing = make_check(
+        name="files",
+        verdict="failed",
+        text="missing files: /etc/bundlegen/allowed_signers",
+        paths=["/etc/bundlegen/allowed_signers"],
+    )
     edit_report(rehearsal, "db2", is_kubelet_active=True, checks=(missing,))
     (command,) = (command for command in list_commands(rehearsal.diagnose()) if "db2.run" in command)
     assert command.startswith("ssh-keygen -Y verify")
@@ -655,10 +676,7 @@ def test_restore_that_may_lose_writes_says_where_to_look_for_missing_data():
 
 def test_bundle_may_replace_a_modified_binary():
     rehearsal = break_site("member_stopped db2")
-    hint = "To restore them, run the bundle again: sh db2.run -- --ignore edits"
-    edit_report(
-        rehearsal, "db2", checks=(read_old_check(name="files", verdict="failed", text="runc was modified", hint=hint),)
-    )
+    edit_report(rehearsal, "db2", checks=(make_check(name="files", verdict="failed", code="damaged-binaries"),))
     assert "sh db2.run -- --ignore edits" in list_commands(rehearsal.diagnose())
 
 
@@ -674,7 +692,7 @@ def test_cluster_id_that_the_store_does_not_know_is_doubted_unless_the_hosts_rec
 
 def test_runtime_that_cannot_start_a_container_is_repaired_before_the_member_starts():
     rehearsal = break_site("member_stopped db2")
-    trial = read_old_check(name="containers", verdict="warning", text="runc not found", hint="Install runc.")
+    trial = make_check(name="containers", verdict="warning", text="runc not found", hint="Install runc.")
     edit_report(rehearsal, "db2", is_kubelet_active=True, checks=(trial,))
     remedy, start, _ = rehearsal.diagnose().steps
     assert "Install runc." in remedy.description
@@ -683,7 +701,7 @@ def test_runtime_that_cannot_start_a_container_is_repaired_before_the_member_sta
 
 def test_runtime_that_cannot_list_its_images_is_repaired_before_the_bundle_runs():
     rehearsal = break_site("member_stopped db2")
-    damage = read_old_check(name="containers", verdict="warning", text="invalid database", hint="Move it aside.")
+    damage = make_check(name="containers", verdict="warning", text="invalid database", hint="Move it aside.")
     edit_report(rehearsal, "db2", is_kubelet_active=True, has_payload=False, checks=(damage,))
     assert "Move it aside." in rehearsal.diagnose().steps[0].description
 
@@ -691,14 +709,14 @@ def test_runtime_that_cannot_list_its_images_is_repaired_before_the_bundle_runs(
 @pytest.mark.parametrize("error", ["the container runtime did not respond", "etcd is not responding"])
 def test_data_is_kept_if_the_bundle_has_failed_without_a_crash_of_etcd(error):
     rehearsal = break_site("member_stopped db2")
-    run = read_old_run(verb="install", change="create", exit_code=13, error=error)
+    run = make_failed_run(verb="install", change="create", exit_code=13, error=error)
     edit_report(rehearsal, "db2", has_payload=False, failed_runs=(run,))
     assert list_kinds(rehearsal.diagnose())[-1] == "no-plan"
 
 
 def test_member_whose_start_has_stalled_is_not_restarted():
     rehearsal = break_site("member_cut_off db2")
-    stall = read_old_check(name="diagnosis", verdict="failed", text="etcd has not finished its start")
+    stall = make_check(name="diagnosis", verdict="failed", text="etcd has not finished its start", code="unexplained")
     rehearsal.reports = [report.model_copy(update={"peers": ()}) for report in rehearsal.reports]
     edit_report(rehearsal, "db2", etcd=EtcdProcess(is_running=True), checks=(stall,))
     recovery = rehearsal.diagnose()
@@ -727,7 +745,7 @@ def test_steps_name_the_ports_to_open_only_for_new_machines_and_addresses(fault,
 
 def test_member_at_a_new_address_is_not_told_to_use_its_old_one_as_the_source():
     rehearsal = break_site("host_at_new_address db2")
-    edit_report(rehearsal, "db2", checks=(read_old_check(name="source", verdict="warning", hint="Change the routes."),))
+    edit_report(rehearsal, "db2", checks=(make_check(name="source", verdict="warning", hint="Change the routes."),))
     assert all(step.command for step in rehearsal.diagnose().steps if step.place == "host")
 
 
@@ -748,6 +766,6 @@ def test_quorum_is_restored_before_the_steps_wait_for_a_new_machine():
 @pytest.mark.parametrize(("first_error", "outcome"), [("timeout", "recoverable"), ("incompatible", "needs-input")])
 def test_step_that_has_failed_twice_with_the_same_error_is_not_repeated(first_error, outcome):
     rehearsal = break_site("member_stopped db1", "data_deleted db2")
-    runs = tuple(read_old_run(verb="rejoin", exit_code=13, error=error) for error in (first_error, "incompatible"))
+    runs = tuple(make_failed_run(verb="rejoin", exit_code=13, error=error) for error in (first_error, "incompatible"))
     edit_report(rehearsal, "db2", failed_runs=runs)
     assert rehearsal.diagnose().outcome == outcome

@@ -90,16 +90,16 @@ def observe_peers(*views):
     return {"peers": [{"address": address, **view} for address, view in zip(addresses, views, strict=True)]}
 
 
-def make_failed_snapshot(hint):
-    return {"failed_runs": [{"verb": "snapshot", "exit_code": 13, "hint": hint}]}
+def make_failed_snapshot(code):
+    return {"failed_runs": [{"verb": "snapshot", "exit_code": 13, "code": code}]}
 
 
 @pytest.mark.parametrize(
     ("edits", "host"),
     [
         ({}, "db2"),
-        (make_failed_snapshot("Free up disk space."), "db2"),
-        (make_failed_snapshot("Add --without-wal."), "db1"),
+        (make_failed_snapshot("unknown"), "db2"),
+        (make_failed_snapshot("unreadable-data"), "db1"),
         (DAMAGED_WAL, "db1"),
         ({"data": {"is_database_outdated": True}}, "db1"),
         ({"etcd": {"errorClass": "database"}}, "db1"),
@@ -202,7 +202,7 @@ def test_snapshot_beats_a_wal_only_if_it_is_provably_newer_and_a_write_may_be_mi
     [
         ({}, NoLoss),
         (DAMAGED_WAL, UnknownLoss),
-        (make_failed_snapshot("Add --without-wal."), UnknownLoss),
+        (make_failed_snapshot("unreadable-data"), UnknownLoss),
         ({"data": {"term": 0, "index": 0, "commit": 0}}, UnknownLoss),
         ({"data": {"member_id": "abc"}}, UnknownLoss),
         ({"installed": {"host": "db1"}}, UnknownLoss),

@@ -10,10 +10,8 @@ from bundlegen.bundle import install_script
 from bundlegen.commands.recovery_visits import list_visits
 from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.record.visit import WRITE_BACK_VERBS, format_visit
-from bundlegen.recovery.inputs.site import BundleFacts
-from bundlegen.recovery.planner import plan_recovery
 from bundlegen.system.prose import Remark
-from tests.support.recovery.broken_sites import break_site, edit_report, edit_reports
+from tests.support.recovery.broken_sites import break_site, edit_report
 from tests.support.recovery.faults import FAULTS
 from tests.support.recovery.observations import describe_site
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE
@@ -101,28 +99,12 @@ def test_machine_that_has_learned_the_signer_from_its_report_types_neither_a_key
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-def test_recovery_uses_the_short_command_on_exactly_those_machines_whose_report_shows_it(fault):
+def test_machine_with_bundlegen_apply_is_never_told_the_name_of_a_file(fault):
     rehearsal = break_site(f"{fault} db2", choices=FULL_SITE)
     installed = {report.host for report in rehearsal.reports if report.installed and not report.interrupted_change}
-    for is_short in (True, False):
-        edit_reports(rehearsal, has_short_command=is_short)
-        runs = [
-            (host, line) for host, line in list_lines(rehearsal.diagnose()) if re.search("-apply |install.sh", line)
-        ]
-        first_runs = dict(reversed(runs))
-        for host in installed & first_runs.keys():
-            assert (re.search(r"\.run|install\.sh", first_runs[host]) is None) == is_short, first_runs[host]
-
-
-def test_receipts_of_a_bundle_without_write_back_are_carried_as_a_file():
-    rehearsal = break_site("change_ran_on_some_hosts db2")
-    site = describe_site(rehearsal.model)
-    for change in site.changes:
-        change.bundles.update({name: BundleFacts(can_write_back=False) for name in change.bundles})
-    lines = list_lines(plan_recovery(site, rehearsal.reports, ()))
-    require_files_on_drive(lines)
-    assert not any("--write-back" in line for _, line in lines)
-    assert re.fullmatch(r"bundlegen reconcile SPEC( out/prod/db\d-receipts\.tar)+", lines[-2][1])
+    runs = [(host, line) for host, line in list_lines(rehearsal.diagnose()) if re.search("-apply |install.sh", line)]
+    first_runs = dict(reversed(runs))
+    assert [host for host in installed & first_runs.keys() if re.search(r"\.run|install\.sh", first_runs[host])] == []
 
 
 @pytest.mark.parametrize("choices", [PLAIN_SITE, FULL_SITE], ids=["sealed bundles", "host keys"])

@@ -21,8 +21,6 @@ from bundlegen.recovery.inputs.site import Change, Site
 from bundlegen.recovery.result import Target
 
 _FULL_FRACTION: Final = 0.95
-STATUS_SKEW_ENTRIES: Final = 1000
-"""etcd keeps applying entries while it collects the fields of a status response."""
 
 
 @dataclass(frozen=True)
@@ -282,7 +280,7 @@ class Survey:
         given_up = {self.timeline.current.members.get(name) for name in self.lost}
         best: list[frozenset[str]] = []
         for report in self._observers:
-            groups: dict[tuple[str, bool | None], set[str]] = {}
+            groups: dict[tuple[str, bool], set[str]] = {}
             for peer in report.peers:
                 if peer.hash and peer.address not in given_up and not self._has_other_cluster(peer.address):
                     groups.setdefault((peer.hash, peer.lacks_writes), set()).add(peer.address)
@@ -374,16 +372,14 @@ class Survey:
         """Return whether a serving member's revision is lower than another's by more than its lag explains.
 
         Such members may have no revision in common at which their hashes could be compared. If they have, the hashes
-        decide. The positions in a report are not exact, so they count only if the host has not compared them itself.
+        decide. The positions in a report are not exact, so the host compares them itself.
         """
         if len(self.data_groups) > 1:
             return False
         given_up = {self.timeline.current.members.get(name) for name in self.lost}
         serving = {item for report in self.serving_reports for item in report.machine.addresses} - given_up
         return any(
-            own.lacks_writes and other.lacks_writes is False and other.revision > own.revision
-            if own.lacks_writes is not None
-            else other.revision - own.revision > max(0, other.applied_index - own.applied_index) + STATUS_SKEW_ENTRIES
+            own.lacks_writes and not other.lacks_writes and other.revision > own.revision
             for report in self._observers
             for own in report.peers
             if own.address == address and own.is_healthy and own.revision

@@ -5,7 +5,6 @@ from __future__ import annotations
 from bundlegen import layout
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.recovery.assessment.cluster_state import Survey
-from bundlegen.recovery.inputs.report import Report, has_release
 from bundlegen.recovery.result import Finding, Target
 
 
@@ -48,20 +47,4 @@ def find_unfinished_move(survey: Survey) -> Finding | None:
 
 def _list_phases(survey: Survey) -> dict[str, str]:
     reports = ((target.name, survey.assignment.by_host.get(target.name)) for target in survey.control_planes)
-    phases = {name: _get_phase(survey, report) for name, report in reports if report is not None}
-    return {name: phase for name, phase in phases.items() if phase}
-
-
-def _get_phase(survey: Survey, report: Report) -> str:
-    """Return how far a control plane has come. Without that fact, as in the reports of 0.5, its endpoints show it."""
-    if report.move is not None:
-        return report.move.phase
-    if report.api_server is None or has_release(report.bundlegen_version, 0, 6):
-        return ""
-    if any(address in report.api_server.etcd_addresses for address in _list_member_addresses(survey)):
-        return "switched"
-    return "stopped" if report.api_server.is_parked else "pending"
-
-
-def _list_member_addresses(survey: Survey) -> list[str]:
-    return [address for change in survey.timeline.started for address in change.members.values()]
+    return {name: report.move.phase for name, report in reports if report is not None and report.move is not None}

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.recovery.assessment import problems
-from bundlegen.recovery.inputs.report import Peer, Report, has_release
+from bundlegen.recovery.inputs.report import Peer, Report
 from bundlegen.recovery.inputs.site import Site
 
 ROUND_DURATION: Final = timedelta(hours=1)
@@ -51,7 +51,7 @@ class ReportSelection(NamedTuple):
 def weigh_reports(site: Site, reports: Sequence[Report], lost: Collection[str]) -> ReportSelection:
     """Separate the current reports from those that are foreign or outdated."""
     current = sorted(
-        (_drop_edited_ca(_drop_misread_position(site, report)) for report in reports),
+        map(_drop_edited_ca, reports),
         key=lambda report: (report.requested_at or _estimate_time(report, site.now), _estimate_time(report, site.now)),
         reverse=True,
     )
@@ -97,18 +97,6 @@ def find_view(observer: Report, subject: Report) -> Peer | None:
     if observer.installed.address not in observer.machine.addresses:
         return None
     return next((peer for peer in observer.peers if peer.address in subject.machine.addresses), None)
-
-
-def has_misread_position(site: Site, report: Report) -> bool:
-    """Return whether bundlegen 0.5 may have written the report on etcd 3.7, whose WAL it misreads."""
-    versions = [site.etcd_version, *(change.etcd_version for change in site.changes)]
-    return report.data is not None and not has_release(report.bundlegen_version, 0, 6) and max(versions) >= (3, 7)
-
-
-def _drop_misread_position(site: Site, report: Report) -> Report:
-    if report.data is None or not has_misread_position(site, report):
-        return report
-    return report.model_copy(update={"data": report.data.model_copy(update={"term": 0, "index": 0})})
 
 
 def _drop_edited_ca(report: Report) -> Report:

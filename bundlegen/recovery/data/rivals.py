@@ -9,11 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
-from bundlegen.recovery.assessment.cluster_state import STATUS_SKEW_ENTRIES, Survey
+from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.report_selection import find_view, is_from_earlier_round
 from bundlegen.recovery.data import sources
 from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare, list_copies, span_revisions
+
+_STATUS_SKEW_ENTRIES: Final = 1000
+"""etcd keeps applying entries while it collects the fields of a status response."""
 
 
 def list_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy]:
@@ -60,7 +64,7 @@ def _was_seen_behind(kept: DataCopy, copy: DataCopy) -> bool:
         return False
     # A busy member can lag behind another one that serves.
     is_current = witness.follows_leader and copy.form in (Form.DATA_DIR, Form.DATABASE, Form.RECORD)
-    lag = STATUS_SKEW_ENTRIES if is_current else 0
+    lag = _STATUS_SKEW_ENTRIES if is_current else 0
     seen = replace(kept, index=view.applied_index + lag, revisions=span_revisions(view.revision, lag))
     return compare(copy.committed, seen) is Order.AHEAD
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from bundlegen.pki.catalog import KeySet
 from bundlegen.plan.decision import decide_rebuild
@@ -18,10 +17,6 @@ from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
-from bundlegen.store.short_command import is_built_for_short_command
-
-_RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
-_RELEASES_WITHOUT_WRITE_BACK: Final = (*_RELEASES_WITHOUT_RECOVERY, "0.5.", "0.6.")
 
 
 def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iterator[tuple[Change, Cluster]]:
@@ -32,13 +27,8 @@ def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iter
         # In a first restore, the hosts derive the ID from the snapshot. It stays unknown, as after an adoption.
         if entry.operation in ("create", "restore") and not entry.moves_in:
             cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or store_token)
-        facts = BundleFacts(
-            can_recover=not entry.bundlegen.startswith(_RELEASES_WITHOUT_RECOVERY),
-            can_write_back=not entry.bundlegen.startswith(_RELEASES_WITHOUT_WRITE_BACK),
-            has_short_command=is_built_for_short_command(entry),
-            # The hosts may have run a build by an earlier release, which has recorded no codes.
-            remembers_code=bool(entry.codes),
-        )
+        # The hosts may have run a build by an earlier release, which has recorded no codes.
+        facts = BundleFacts(remembers_code=bool(entry.codes))
         codes = entry.code_numbers
         change = Change(
             number=entry.number,

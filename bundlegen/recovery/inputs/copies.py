@@ -163,7 +163,7 @@ def _list_copies_in_place(report: Report, cluster_id: str) -> Iterator[DataCopy]
             is_set_aside=database.is_set_aside,
         )
     elif data is not None:
-        # The reports of 0.5 describe no database.
+        # The host could not examine the database.
         yield DataCopy(report, Form.DATABASE, cluster_id=cluster_id, is_usable=is_untried)
 
 

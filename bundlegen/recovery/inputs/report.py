@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable
 from ipaddress import ip_address
 from typing import Annotated, Final, Literal, TypeAlias
 
-from pydantic import AfterValidator, AwareDatetime, BeforeValidator, Field
+from pydantic import AfterValidator, AwareDatetime, Field
 
-from bundlegen.recovery.inputs import legacy
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.prose import mark_command
 from bundlegen.system.text import sanitize_line
@@ -31,13 +29,6 @@ def _decode_path(path: str) -> str:
 def quote_host_word(word: str) -> str:
     """Quote a word for Bash, which undoes the escapes that are left in a path from a report."""
     return "$'" + re.sub(r"'|\\(?!x)", r"\\\g<0>", word) + "'" if "\\" in word else shlex.quote(word)
-
-
-def _adapt(key: str, classify: Callable[[legacy.Facts], legacy.Facts]) -> BeforeValidator:
-    """Classify the objects that lack ``key``. A report can mix releases, because it runs the installed checks."""
-    return BeforeValidator(
-        lambda item: {**item, **classify(item)} if isinstance(item, dict) and key not in item else item
-    )
 
 
 _Name: TypeAlias = Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{0,252})?$")]
@@ -73,8 +64,9 @@ class Installation(JsonModel):
         not_before: The start of the validity of the bundle's certificates, in seconds since the epoch.
         not_after: The earliest expiry of an installed certificate, in seconds since the epoch.
         has_verifier: Whether the host has bundlegen-apply, which verifies signatures.
-        version: The version of bundlegen that built the bundle. Empty in the reports of 0.5.
-        etcd_image: The etcd image that the bundle was built for. Empty before 0.11.
+        version: The version of bundlegen that built the bundle.
+        has_same_installer: Whether its copy of the installer is the one that has written the report.
+        etcd_image: The etcd image that the bundle was built for, if the report names it.
     """
 
     host: _Name
@@ -90,6 +82,7 @@ class Installation(JsonModel):
     has_ca_key: bool = False
     has_verifier: bool = False
     version: _Version = ""
+    has_same_installer: bool = False
     etcd_image: str = Field(default="", pattern=r"^[A-Za-z0-9._:/@+-]{0,512}$")
 
 
@@ -100,7 +93,7 @@ class MemberData(JsonModel):
         term: The Raft term of the last entry in the WAL, or 0 if it could not be read.
         index: The Raft index of that entry, or 0.
         commit: The highest index that the member knew to be on a majority, or 0 if it is unknown.
-        path: The ``member`` directory. Empty in the reports of 0.5.
+        path: The ``member`` directory.
         is_database_outdated: Whether the database is older than the last Raft snapshot, so that etcd cannot start.
         is_set_aside: Whether the data is not in the data directory, because an uninstall has moved it aside.
         modified_at: When its database was last written, in seconds since the epoch, or 0 if that is unknown.
@@ -164,7 +157,7 @@ class UnreadFile(JsonModel):
 
 
 class ListedMember(JsonModel):
-    """An entry in etcd's member list. ``peer_url`` is empty in the reports of 0.5."""
+    """An entry in etcd's member list."""
 
     id: _Hex
     address: _Address
@@ -215,14 +208,13 @@ class Peer(JsonModel):
         is_reachable: Whether the peer port accepts connections.
         hash: The hash of the member's data. It is set only if it can be compared with the others in the report.
         lacks_writes: Whether its revision is lower than another member's by more than its lag explains.
-            Reports of 0.8 and earlier do not tell.
     """
 
     address: _Address
     is_reachable: bool = False
     is_healthy: bool = False
     hash: _Hex = ""
-    lacks_writes: bool | None = None
+    lacks_writes: bool = False
     revision: _Count = 0
     applied_index: _Count = 0
 
@@ -317,10 +309,6 @@ def _quote(text: str, hint: str) -> str:
     return f'"{text}". The host advises: "{hint}"' if hint else f'"{text}".'
 
 
-AnyCheck: TypeAlias = Annotated[Check, _adapt("code", legacy.classify_check)]
-AnyFailedRun: TypeAlias = Annotated[FailedRun, _adapt("code", legacy.classify_run)]
-
-
 class Report(JsonModel):
     """The machine-readable part of a report.
 
@@ -335,11 +323,10 @@ class Report(JsonModel):
         was_restart_tried: Whether a recent step stopped an etcd that did not serve, and none was seen serving since.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         verifier: If nothing is installed, the checksum of the signer and the keys that its bundlegen-apply trusts.
-        has_short_command: Whether it has a bundlegen-apply that accepts a directory or a verb alone, as of 0.10.
         has_payload: Whether the machine has the binaries and the images that it needs.
         data_mount: The mount point of the file system that holds the data directory now, if that exists.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
-        missing_mounts: All such mount points that the installation depends on. Empty in the reports of 0.5.
+        missing_mounts: All such mount points that the installation depends on.
         recorded_data: The member that has run on the machine, and the index that it has reached while it served.
         other_data: The data that someone has moved or copied to another directory.
         lone_wal: The WAL in its place, if the database file is missing or empty.
@@ -363,7 +350,6 @@ class Report(JsonModel):
     was_restart_tried: bool = False
     key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
     verifier: _Hex = ""
-    has_short_command: bool = False
     has_payload: bool = False
     is_kubelet_active: bool = False
     masked_units: tuple[Literal["containerd.service", "crio.service", "kubelet.service"], ...] = ()
@@ -378,15 +364,15 @@ class Report(JsonModel):
     misplaced_wal: MisplacedPart | None = None
     misplaced_database: MisplacedPart | None = None
     hidden_data: HiddenData | None = None
-    etcd: Annotated[EtcdProcess, _adapt("errorClass", legacy.classify_exit)] = Field(default_factory=EtcdProcess)
+    etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
     other_snapshot: Snapshot | None = None
     archives: tuple[UnreadFile, ...] = Field(default=(), max_length=_MAX_ITEMS)
     api_server: ApiServer | None = None
     move: Move | None = None
-    checks: tuple[AnyCheck, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    failed_runs: tuple[AnyFailedRun, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    failed_runs: tuple[FailedRun, ...] = Field(default=(), max_length=_MAX_ITEMS)
 
     @property
     def label(self) -> str:
@@ -524,9 +510,3 @@ class Report(JsonModel):
     def has_failed(self, *names: str) -> bool:
         """Return whether any of the named checks has failed."""
         return any(check.name in names and check.verdict == "failed" for check in self.checks)
-
-
-def has_release(version: str, major: int, minor: int) -> bool:
-    """Return whether a version in a report is at least the given release. A missing version is not."""
-    numbers = re.match(r"(\d+)\.(\d+)", version)
-    return numbers is not None and (int(numbers[1]), int(numbers[2])) >= (major, minor)

@@ -17,7 +17,6 @@ from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust
 from bundlegen.store.history import History
-from bundlegen.store.short_command import have_all_short_command
 
 
 class BundleFacts(NamedTuple):
@@ -27,19 +26,13 @@ class BundleFacts(NamedTuple):
         expiry: When its first certificate expires, or None for a bundle that has yet to be built.
         key_ids: The IDs of the private keys that the host must hold. Empty if the bundle carries its keys.
         exists: Whether the file is in the output directory.
-        can_recover: Whether its installer can start a member that is down, as of bundlegen 0.5.
-        can_write_back: Whether its installer can leave the receipts next to the bundle, as of bundlegen 0.7.
-        has_short_command: Whether the bundlegen-apply that it may install accepts a directory, as of bundlegen 0.10.
         code: The number of the unlock code that it needs, or None.
-        remembers_code: Whether the host has that code after the run, as of bundlegen 0.11.
+        remembers_code: Whether the host has that code after the run.
     """
 
     expiry: datetime | None = None
     key_ids: frozenset[str] = frozenset()
     exists: bool = True
-    can_recover: bool = True
-    can_write_back: bool = True
-    has_short_command: bool = True
     code: int | None = None
     remembers_code: bool = True
 
@@ -198,11 +191,6 @@ class Site:
         """Whether bundlegen provides the hosts' binaries or images."""
         return self.cluster.binaries is not None or bool(self.cluster.images)
 
-    @property
-    def etcd_version(self) -> tuple[int, int]:
-        """The major and minor version of etcd in the specification."""
-        return get_etcd_version(self.cluster)
-
     @cached_property
     def host_by_address(self) -> Mapping[str, str]:
         """The name that belongs to each address in the history or the specification."""
@@ -211,12 +199,13 @@ class Site:
 
     @property
     def snapshot_command(self) -> str:
-        """The command that saves a member's data. Only a site with scheduled backups has the short one."""
+        """The command that saves a member's data."""
         return self.format_verb_command("snapshot")
 
     def format_verb_command(self, *words: str) -> str:
         """Return the command that runs a verb of the installer's copy on any member."""
-        return format_installed_command(self.cluster.name, *words, is_short=have_all_short_command(self.history))
+        has_verifier = self.history.latest is not None and bool(self.history.latest.spec.get("trust"))
+        return format_installed_command(self.cluster.name, *words, has_verifier=has_verifier)
 
     @cached_property
     def cluster_generations(self) -> Mapping[str, int]:

@@ -188,7 +188,11 @@ def needs_new_bundle(runbook: Runbook, machine: Machine) -> bool:
     # The machine may have run a change that was withdrawn afterward.
     if machine.change_number > change.number and machine.report is not None:
         return True
-    return name in change.members and not change.bundles[name].can_recover
+    # The installer of another release may be unable to start a member that is down. That is no reason for a new CA.
+    installed, site = machine.report and machine.report.installed, runbook.site
+    is_other_release = installed is not None and installed.change == change.name and not installed.has_same_installer
+    can_issue = runbook.ca_state is CaState.VALID and not site.ca_problem
+    return name in change.members and is_other_release and can_issue
 
 
 def has_expired(runbook: Runbook, machine: Machine) -> bool:

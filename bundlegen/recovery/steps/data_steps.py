@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.recovery.inputs.copies import DataCopy
 from bundlegen.recovery.inputs.report import quote_host_word
 from bundlegen.recovery.result import Fetch
@@ -38,8 +39,7 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     run_verb(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
     machine.change_number, machine.open_change, machine.is_blank = 0, "", True
-    machine.has_payload = machine.has_verifier = machine.has_rescue_commands = machine.has_edited_files = False
-    machine.has_short_command = False
+    machine.has_payload = machine.has_verifier = machine.has_current_installer = machine.has_edited_files = False
 
 
 def rejoin_members(runbook: Runbook, machines: Sequence[Machine], *, has_newer_data: bool = False) -> None:
@@ -117,8 +117,8 @@ def run_verb(
 ) -> None:
     """Add a step that runs the installed copy of the installer if that can do the job, and otherwise report.run."""
     arguments = " ".join(map(quote_host_word, words))
-    if machine.has_rescue_commands and machine.has_payload:
-        command = f"bash {layout.installed_script_path(runbook.site.cluster.name)} {arguments}"
+    if machine.has_current_installer and machine.has_payload:
+        command = format_installed_command(runbook.site.cluster.name, arguments, has_verifier=machine.has_verifier)
         runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch)
         return
     runbook.run_file(

@@ -9,9 +9,8 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
-from bundlegen.recovery.inputs.report import Report, has_release
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.result import Purpose, Target
-from bundlegen.store.short_command import has_installed_short_command
 
 
 @dataclass
@@ -64,9 +63,8 @@ class Machine:
         is_blank: Whether it is known to have no bundle installed, so that report.run can tell it whom to trust.
         has_verifier: Whether a bundle has installed bundlegen-apply on it.
         enrolled_verifier: The checksum of what its bundlegen-apply trusts, if that has preceded its first bundle.
-        has_short_command: Whether it is known to have an intact bundlegen-apply of 0.10 or later.
         signers_step: The command and the purpose of the last step that has named the trusted keys on it.
-        has_rescue_commands: Whether its installer has ``rejoin`` and ``--expect-data``, as of bundlegen 0.6.
+        has_current_installer: Whether it is known to have a complete copy of the installer that report.run contains.
         has_new_install: Whether a step has run a bundle on it.
         has_edited_files: Whether its bundle needs ``--ignore edits``.
         lacks_settings: Whether it has skipped a change, which its newest bundle includes only while it is stopped.
@@ -86,10 +84,9 @@ class Machine:
     is_blank: bool = False
     has_verifier: bool = False
     enrolled_verifier: str = ""
-    has_short_command: bool = False
     signers_step: tuple[str, Purpose] | None = None
     has_payload: bool = False
-    has_rescue_commands: bool = False
+    has_current_installer: bool = False
     has_used_enrollment: bool = False
     has_new_install: bool = False
     has_edited_files: bool = False
@@ -119,7 +116,6 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
             number,
             has_foreign_history=is_adopted,
             has_verifier=survey.site.history.has_installed_verifier(target.name),
-            has_short_command=has_installed_short_command(survey.site.history, target.name),
             has_payload=True,
             known_codes=_list_known_codes(survey, target.name, number),
             api_server=_describe_api_server(survey, target, None),
@@ -140,17 +136,13 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
         is_blank=installed is None and not report.interrupted_change and not report.unmounted,
         enrolled_verifier=report.verifier,
-        # The rollback of an interrupted run may put back an earlier command.
-        has_short_command=report.has_short_command and not (report.interrupted_change or _has_damaged_verifier(report)),
-        has_edited_files=_has_edited_files(report),
+        has_edited_files=bool(report.edited_files) or report.has_code("damaged-binaries"),
         lacks_settings=any(run.code == "configuration" for run in report.list_failed_runs("install")),
         foreign_certificates=_list_certificates_to_move(report, is_adopted=is_adopted),
         api_server=_describe_api_server(survey, target, report),
         has_payload=not problems.needs_bundle(report) or (report.is_rejoining and report.has_payload),
         # An interrupted run may have installed only a part of its files.
-        has_rescue_commands=installed is not None
-        and has_release(installed.version, 0, 6)
-        and not report.interrupted_change,
+        has_current_installer=installed is not None and installed.has_same_installer and not report.interrupted_change,
     )
 
 
@@ -171,14 +163,6 @@ def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]
 def _has_damaged_verifier(report: Report) -> bool:
     """Return whether bundlegen-apply or its list of keys is missing or modified."""
     return any(problems.is_file_damaged(report, path) for path in (layout.ALLOWED_SIGNERS, layout.APPLY_COMMAND))
-
-
-def _has_edited_files(report: Report) -> bool:
-    """Return whether a machine has edited files, or may have them."""
-    # Before 0.6, the health check listed no edits if a file was also missing.
-    lists_all = report.installed is not None and has_release(report.installed.version, 0, 6)
-    is_edited = bool(report.edited_files) or report.has_code("damaged-binaries")
-    return is_edited or (report.has_failed("files") and not lists_all)
 
 
 def _describe_api_server(survey: Survey, target: Target, report: Report | None) -> ApiServerState | None:

@@ -59,8 +59,7 @@ def settle_data(runbook: Runbook) -> Inquiry | None:
             description += " Use only this command, because it saves the database that etcd still has open."
         data_steps.stop_member(runbook, runbook.get_member_machine(member), description, accepts_downtime=True)
     holders = [member for member in survey.members if member.report and member.report.data]
-    has_misread = any(report_selection.has_misread_position(survey.site, report) for report in survey.reports)
-    if writers or (has_misread and len(holders) > 1):
+    if writers:
         return request_reports(runbook, [member.target for member in (*writers, *holders)])
     return None
 

@@ -21,7 +21,6 @@ from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
-from bundlegen.store.formats import is_older_version
 from bundlegen.system.prose import mark_command
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
@@ -153,12 +152,8 @@ def _rejoin_in_turn(runbook: Runbook, fragile: Sequence[Member]) -> None:
 
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
     description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
-    installed = machine.report and machine.report.installed
-    # Before 0.10, --cluster always scanned the databases.
-    is_old = installed and is_older_version(installed.version, "0.10.0") and not machine.has_new_install
-    option = "--cluster" if is_old else "--full-hash"
-    guard = f"""{layout.HEALTH_COMMAND} {option} --json | grep -o '"name": "hash", "verdict": "ok"'"""
-    runbook.add_host_step(machine, description, f"{guard} && {layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
+    health_test = """--full-hash --json | grep -o '"name": "hash", "verdict": "ok"'"""
+    runbook.add_guarded_step(machine, description, health_test, f"{layout.ETCDCTL_COMMAND} alarm disarm")
     runbook.mark_changed(machine)
 
 
@@ -227,7 +222,9 @@ def require_no_withdrawn_change(survey: Survey, member: Member) -> None:
     change = report.installed.change
     is_withdrawn = change in survey.site.withdrawn and change.endswith(("-rotate-ca", "-configure"))
     if is_withdrawn and member.condition is Condition.WAITING:
-        command = format_installed_command(survey.site.cluster.name, "rollback", is_short=report.has_short_command)
+        command = format_installed_command(
+            survey.site.cluster.name, "rollback", has_verifier=report.installed.has_verifier
+        )
         raise NoPlanError(
             f"{member.name} has the withdrawn {change}. To undo it, run there: " + mark_command(f"sudo {command}")
         )

@@ -20,7 +20,6 @@ from bundlegen.record.visit import WRITE_BACK_VERBS
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Member
-from bundlegen.recovery.inputs import legacy
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import BundleFacts, CaState, Change
 from bundlegen.recovery.result import HOST_DIR as HOST_DIR
@@ -178,7 +177,6 @@ class Runbook:
                 files=tuple(copy),
                 run=run,
                 purpose=purpose,
-                has_short_command=machine.has_short_command,
             )
         )
 
@@ -376,9 +374,6 @@ class Runbook:
         self._add_run(machine, run, description, expected, copy=copy, fetch=fetch, purpose=purpose)
         if machine.is_blank and not machine.enrolled_verifier and self._script_trust is not None:
             machine.enrolled_verifier = compute_verifier_checksum(self._script_trust)
-            # The script leaves the command of a golden image in place, which may be as old as any change.
-            bundles = (bundle for change in self.site.changes for bundle in change.bundles.values())
-            machine.has_short_command = bool(self.site.changes) and all(facts.has_short_command for facts in bundles)
         return [item.destination for item in fetch]
 
     def install(
@@ -401,10 +396,8 @@ class Runbook:
         machine.change_number, machine.open_change, machine.has_foreign_history = change.number, "", False
         machine.has_new_install, machine.is_blank, machine.enrolled_verifier = True, False, ""
         self.mark_changed(machine)
-        machine.has_payload, machine.has_verifier = True, self.site.cluster.trust is not None
         predates_trust = change.built_at is not None and change.signed_for is None
-        is_short = change.bundles[machine.target.name].has_short_command
-        machine.has_short_command = machine.has_verifier and is_short and not predates_trust
+        machine.has_payload, machine.has_verifier = True, self.site.cluster.trust is not None and not predates_trust
 
     def roll_back_other_run(self, machine: Machine, change: Change) -> None:
         """Roll back an interrupted run on the machine, unless running its bundle of ``change`` resumes that."""
@@ -451,18 +444,16 @@ class Runbook:
         self.move_foreign_certificates_aside(machine)
         host = machine.target.name
         file = self.site.output / change.name / layout.bundle_name(host)
-        # bundlegen-apply takes a lower change number for a replay. Before 0.5, it also always required the address.
+        # bundlegen-apply takes a lower change number for a replay, and requires the address.
         is_accepted = not machine.has_foreign_history and change.members.get(host) in (None, machine.target.address)
         if is_accepted:
             self._establish_signer(machine, change)
         verb = "install" if arguments[:1] in ("", "-") else arguments.partition(" ")[0]
-        writes_back = verb in WRITE_BACK_VERBS and change.bundles[host].can_write_back
+        writes_back = verb in WRITE_BACK_VERBS
         run = self._prepare_run(
             machine, file, arguments, signed_for=change.signed_for, is_accepted=is_accepted, writes_back=writes_back
         )
         self._add_run(machine, run._replace(leaves_receipt=True), description, expected, copy=copy, fetch=fetch)
-        if verb in ("rollback", "uninstall"):
-            machine.has_short_command = False
         self._track_secrets(machine, change, verb)
 
     def _track_secrets(self, machine: Machine, change: Change, verb: str) -> None:
@@ -491,17 +482,33 @@ class Runbook:
         if machine.foreign_certificates:
             paths, suffix = machine.foreign_certificates, f".bundlegen-{self.site.now:%Y%m%dT%H%M%SZ}"
             # The host confirms the edits first, because someone may have repaired them since the report.
-            filters = "".join(f" | grep -F {path}" for path in paths)
-            edits = f"""'"editedPaths": [^]]*|{legacy.EDITS_MARKER}: [^"]*'"""
-            guard = f"{layout.HEALTH_COMMAND} --json | grep -oE {edits}{filters}"
-            self.add_host_step(
-                machine,
-                "Move the modified certificates and keys aside, because no bundle overwrites them.",
-                " && ".join([guard, *(f"mv {path} {path}{suffix}" for path in paths)]),
-                "Exit status 0.",
-            )
+            filters = """grep -oE '"editedPaths": [^]]*'""" + "".join(f" | grep -F {path}" for path in paths)
+            description = "Move the modified certificates and keys aside, because no bundle overwrites them."
+            command = " && ".join(f"mv {path} {path}{suffix}" for path in paths)
+            self.add_guarded_step(machine, description, f"--json | {filters}", command)
             machine.foreign_certificates = ()
             self.mark_attended(machine)
+
+    def add_guarded_step(self, machine: Machine, description: str, health_test: str, command: str) -> None:
+        """Add a command that may run only if the health check confirms its reason.
+
+        Args:
+            machine: The machine.
+            description: The purpose of the command.
+            health_test: The options of the health check, and the pipeline that succeeds if its output has the reason.
+            command: The command.
+        """
+        if machine.has_current_installer:
+            command = f"{layout.HEALTH_COMMAND} {health_test} && {command}"
+        else:
+            self.run_file(
+                machine,
+                self.provide_report_script(),
+                f"health {health_test}",
+                description="Check that the reason for the next step still holds. Do not continue otherwise.",
+                expected="It prints a line.",
+            )
+        self.add_host_step(machine, description, command, "Exit status 0.")
 
     def run_file(
         self,

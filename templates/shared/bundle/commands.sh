@@ -15,21 +15,20 @@ demands_signature() {
   [[ -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
 }
 
-# Tests whether this host has a bundlegen-apply for this cluster that accepts a directory, or a verb alone. That of
-# release 0.9 or earlier accepts only a file.
-has_short_command() {
+# Tests whether this host has a bundlegen-apply for this cluster.
+has_apply_command() {
   local script
   [[ -x ${APPLY_COMMAND_PATH} ]] || return 1
   read_text "${APPLY_COMMAND_PATH}" script
-  [[ ${script} == *" CLUSTER='${CONF[CLUSTER]}'"*$'\nreadonly INSTALLED_VERBS='* ]]
+  [[ ${script} == *" CLUSTER='${CONF[CLUSTER]}'"* ]]
 }
 
 # Chooses the command with which hints run the installer's copy. Call it again after a rollback, which may have removed
-# bundlegen-apply or put back an earlier one.
+# bundlegen-apply.
 # Globals: sets INSTALLED_COMMAND.
 choose_installed_command() {
   INSTALLED_COMMAND="${SUDO}bash ${CONF[STATE_DIR]}/bundle/install.sh"
-  if is_live_system && has_short_command; then
+  if is_live_system && has_apply_command; then
     INSTALLED_COMMAND=${SUDO}${APPLY_COMMAND_PATH}
   fi
 }
@@ -80,15 +79,15 @@ locate_hinted_bundles() {
 # Arguments: optionally, the verb and its options.
 print_bundle_command() {
   local name=${CONF[HOST]}.run
-  if [[ -n ${HINTED_BUNDLE_DIR} && ${BUNDLE_FILE:-/${name}} == */"${name}" ]] && has_short_command; then
+  if [[ -n ${HINTED_BUNDLE_DIR} && ${BUNDLE_FILE:-/${name}} == */"${name}" ]] && has_apply_command; then
     printf '%s%s %q%s' "${SUDO}" "${APPLY_COMMAND_PATH}" "${HINTED_BUNDLE_DIR}" "${*:+ $*}"
   else
     print_bundle_command_of "${CONF[HOST]}" "$@"
   fi
 }
 
-# Prints the command that runs a bundle of this change by its file name, which works with any release on the host. If
-# this run leaves receipts on the drive, so does that one.
+# Prints the command that runs a bundle of this change by its file name. If this run leaves receipts on the drive, so
+# does that one.
 # Arguments: the bundle's name without .run; optionally, the verb and its options.
 print_bundle_command_of() {
   local file=$1.run

@@ -21,10 +21,9 @@ write_support_report() {
   return 1
 }
 
-# Runs the health check of the installed bundle, which may be of an earlier release. That updates the member record.
-# Arguments: the installed copy of the installer.
+# Runs this installer's health check on the installed bundle, which may be of an earlier release. That updates the
+# member record.
 run_installed_health_check() {
   require_effect report
-  local installer=$1
-  /bin/bash -p "${installer}" health --json 2>&1 < /dev/null 9>&-
+  BUNDLEGEN_SCRIPT=report /bin/bash -p "${PAYLOAD_DIR}/install.sh" health --json 2>&1 < /dev/null 9>&-
 }

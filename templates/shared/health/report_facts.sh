@@ -31,7 +31,6 @@ print_machine_facts() {
   json_printf '"interruptedChange": %s,\n' "${interrupted}"
   printf '"installed": %s,\n' "$(print_installation_facts || printf null)"
   json_printf '"verifier": %s,\n' "$(print_verifier_checksum)"
-  printf '"hasShortCommand": %s,\n' "$(print_json_boolean has_short_command)"
   printf '"isKubeletActive": %s,\n' "$(print_json_boolean systemctl is-active --quiet kubelet.service)"
   printf '"maskedUnits": [%s],\n' "$(list_masked_unit_facts | join_json_items)"
   printf '"hasPayload": %s,\n' "$(print_json_boolean has_installed_payload)"
@@ -129,10 +128,16 @@ print_installation_facts() {
   digest=$(print_manifest_digest "${HOST_STATE_DIR}/bundle/MANIFEST") || digest=''
   json_printf '  "changeId": %s, "payloadDigest": %s, ' "$(installed_conf_value CHANGE_ID)" "${digest}"
   json_printf '"etcdImage": %s,\n  ' "$(installed_conf_value ETCD_IMAGE)"
+  printf '"hasSameInstaller": %s, ' "$(print_json_boolean has_same_installer)"
   printf '"sealed": %s,\n' "$(print_json_boolean test "$(installed_conf_value SEALED)" = yes)"
   printf '  "caNotAfter": %d, "notBefore": %d, "notAfter": %d, "hasCaKey": %s, "hasVerifier": %s}' \
     "${expiry}" "${not_before}" "${earliest}" "$(print_json_boolean test -s "${pki_dir}/etcd/ca.key")" \
     "$(print_json_boolean test -x "${APPLY_COMMAND_PATH}")"
+}
+
+# Tests whether the installer's copy on the host is this script. Otherwise, `bundlegen diagnose` does not rely on it.
+has_same_installer() {
+  [[ $(sha256 "${HOST_STATE_DIR}/bundle/install.sh") == "$(sha256 "${BASH_SOURCE[0]}")" ]]
 }
 
 # Tests whether a bundle is installed, and the machine has the binaries and the images that it needs.
@@ -158,7 +163,7 @@ list_held_key_ids() {
   done
 }
 
-# Replaces the recorded verdicts with those of `health --json`. Releases up to 0.6 do not classify them.
+# Replaces the recorded verdicts with those of `health --json`.
 # Arguments: the JSON document.
 # Globals: sets the CHECK_* arrays and JSON_FIELDS.
 # Returns: 1 if the document is invalid.

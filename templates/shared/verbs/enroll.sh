@@ -116,6 +116,5 @@ print_enrollment_json() {
     "${CONF[CLUSTER]}" "${CONF[HOST]}" "${CONF[ADDRESS]}" "$(machine_id)"
   json_printf '  "createdAt": %s,\n  "algorithm": %s,\n' "$(iso_time "${RUN_STARTED_AT}")" "${CONF[HOST_KEYS]}"
   json_printf '  "verifier": %s,\n' "$(print_verifier_checksum)"
-  printf '  "hasShortCommand": %s,\n' "$(print_json_boolean has_short_command)"
   printf '  "keys": %s\n}\n' "${KEY_OFFER_JSON}"
 }

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The `report` verb, which describes any machine for `bundlegen diagnose`, and the writing of a report.
 
-readonly INSTALLED_HEALTH_TIME_LIMIT=180 # That of release 0.9 or earlier can wait for a share forever.
+readonly INSTALLED_HEALTH_TIME_LIMIT=180 # A file system that hangs must not prevent the report.
 
 REPORT_FILE='' # health --report: the report to write
 
@@ -9,8 +9,7 @@ REPORT_FILE='' # health --report: the report to write
 # enroll.run, report.run gives a new machine the means to verify its bundle.
 # Globals: sets REPORT_FILE.
 do_report() {
-  local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health facts_fd
-  local status=0
+  local host=${CONF[HOST]} name=${CONF[HOST]} health facts_fd status=0
   # report.run sets this to `named` for --host, and to `unknown` if it cannot tell which host the machine is.
   if [[ ${BUNDLEGEN_HOST_CHOICE-} == unknown ]]; then
     host='' name=unknown
@@ -36,9 +35,9 @@ do_report() {
   # The facts are collected during the health check, so that both wait for unreachable members at the same time.
   exec {facts_fd}< <(print_machine_facts "${host}" 2> /dev/null 9>&- || true)
   health="No bundle of ${CONF[CLUSTER]} is installed."
-  if [[ -f ${installer} ]]; then
+  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     log_info "Checking the health of this host ..."
-    health=$(run_detached "${INSTALLED_HEALTH_TIME_LIMIT}" run_installed_health_check "${installer}") || status=$?
+    health=$(run_detached "${INSTALLED_HEALTH_TIME_LIMIT}" run_installed_health_check) || status=$?
     if ((status == TIMEOUT_STATUS)); then
       report_unfinished_health_check
       health=$(print_verdicts)

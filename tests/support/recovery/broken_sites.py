@@ -1,11 +1,16 @@
 """Sites of the model with faults or edited reports, and the parts of their diagnoses that tests look at."""
 
-from pydantic import TypeAdapter
+import re
+import zlib
 
-from bundlegen.recovery.inputs.report import AnyCheck, AnyFailedRun
+from bundlegen.recovery.inputs.report import Check, FailedRun
+from bundlegen.system.resources import read_template
 from tests.support.recovery.model import Model
 from tests.support.recovery.rehearsal import Rehearsal
 from tests.support.site_choices import PLAIN_SITE
+
+_KINDS = dict(re.findall(r"\['([a-z-]+)'\]=([a-z]+)", read_template("shared/core/problems.sh")))
+_KINDS |= dict.fromkeys(("leftovers", "source", "swap", "tools"), "obstacle")  # Advisory checks in CHECK_TABLE.
 
 
 def break_site(*faults, members=3, choices=PLAIN_SITE, lost=()):
@@ -51,10 +56,12 @@ def edit_report(rehearsal, host, **changes):
     rehearsal.reports = [report.model_copy(update=changes) if report.host == host else report for report in reports]
 
 
-def read_old_check(**facts):
-    """Return a verdict of bundlegen 0.6, which has only its text, as the reader classifies it."""
-    return TypeAdapter(AnyCheck).validate_python(facts)
+def make_check(*, name, code="", edited_paths=(), **facts):
+    """Return a verdict with the defaults that a host applies: the check's name as its code, and that code's kind."""
+    code = code or name
+    facts = {"kind": _KINDS.get(code, "note"), "paths": edited_paths} | facts
+    return Check(name=name, code=code, edited_paths=edited_paths, **facts)
 
 
-def read_old_run(**facts):
-    return TypeAdapter(AnyFailedRun).validate_python(facts)
+def make_failed_run(*, error="", hint="", **facts):
+    return FailedRun(error=error, error_id=f"{zlib.crc32(error.encode()):x}", hint=hint, has_remedy=bool(hint), **facts)

@@ -272,6 +272,7 @@ class Model:
         machine.is_stalled = False
 
     def mark_installed(self, machine: Machine, host: str, built: Built, *, is_complete: bool = True) -> None:
+        machine.has_old_installer &= built is machine.installed
         machine.host, machine.installed, machine.open_change, machine.failed_runs = host, built, "", []
         machine.rollback_target = None
         machine.codes.add(built.get_code(host))

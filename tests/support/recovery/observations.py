@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from bundlegen import __version__
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import BundleFacts, CaState, EnrollmentFile, Site, SourceText
 from tests.support.recovery.model import START, Data, Machine, Model
@@ -34,7 +35,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
     files = describe_check("files", "repairable", paths=edits, edited_paths=edits)
     facts = {
         "format": 1,
-        "bundlegen_version": "0.6.0",
+        "bundlegen_version": __version__,
         "file": f"{machine.address}-{model.now:%d-%H%M%S}.report.txt",
         "cluster": "prod",
         "host": host,
@@ -65,7 +66,7 @@ def write_report(model: Model, machine: Machine, requested_at: datetime) -> Repo
             "host": machine.host,
             "address": {**installed.change.members, **model.control_planes}[machine.host],
             "change": installed.name,
-            "version": "0.5.0" if machine.has_old_installer else "0.6.0",
+            "has_same_installer": not machine.has_old_installer,
             "ca_fingerprint": installed.ca,
             "ca_not_after": int((START + timedelta(days=3000 if model.ca_state is CaState.VALID else 1)).timestamp()),
             "not_after": int(installed.expiry[machine.host].timestamp()),

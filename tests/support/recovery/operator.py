@@ -10,7 +10,7 @@ import shlex
 from dataclasses import replace
 from pathlib import Path
 
-from bundlegen.layout import parse_change_number
+from bundlegen.layout import APPLY_COMMAND, parse_change_number
 from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.result import RecoveryStep
 from bundlegen.store.entries import Request
@@ -185,9 +185,10 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
             _link(model, machine)
         else:
             _run_file(model, machine, run[2], (run[3] or "").split())
-    elif step.command.startswith(INSTALLED_COPY):
+    elif step.command.startswith((INSTALLED_COPY, APPLY_COMMAND)):
+        assert model.choices.signatures == "signed" or step.command.startswith(INSTALLED_COPY)
         require(machine.installed, "nothing is installed")
-        words = step.command.removeprefix(INSTALLED_COPY).split()
+        words = step.command.removeprefix(INSTALLED_COPY).removeprefix(APPLY_COMMAND).split()
         require(not machine.has_old_installer or "--expect-data" not in words, "unknown option")
         _rescue(model, machine, words)
     else:
@@ -240,6 +241,7 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         machine.is_started = True
     elif f"mv {PEER_KEY} " in command:
         assert machine.has_foreign_key or "grep" in command, "an intact key was moved aside"
+        assert not (machine.has_old_installer and "grep" in command), "its health check has another output"
         require(machine.has_foreign_key, "the key is not modified")
         machine.is_damaged, machine.has_foreign_key = True, False
     elif command.startswith("mount "):
@@ -430,6 +432,8 @@ def _run_file(model: Model, machine: Machine, name: str, words: list[str]) -> No
         if words[0] == "--host":
             machine.has_enrolled_verifier = not machine.installed
             machine.files[f"{words[1]}.enroll.json"] = (words[1], model.generate_keys(machine))
+        elif words[0] == "health":
+            require(machine.has_foreign_key, "the key is not modified")
         else:
             _rescue(model, machine, words)
         return

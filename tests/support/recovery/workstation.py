@@ -43,6 +43,7 @@ def describe_member(site, name, *, has_leader=True):
             "host": name,
             "address": address,
             "change": change.name,
+            "hasSameInstaller": True,
             "caFingerprint": change.cas[0],
             "etcdImage": etcd_image(parse_recorded_spec(change)),
         },
@@ -66,6 +67,7 @@ def describe_blank_machine(name, address):
         "host": name,
         "createdAt": datetime.now(UTC).isoformat(),
         "machine": {"addresses": [address]},
+        "verifier": "",
     }
 
 
