@@ -9,7 +9,10 @@ from bundlegen.recovery.assessment import problems, report_selection
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.assessment.timeline import has_expired_certificates
-from bundlegen.recovery.inputs.report import Check, EtcdProcess, Report, quote_host_word
+from bundlegen.recovery.inputs.etcd_facts import EtcdProcess
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.values import quote_host_word
+from bundlegen.recovery.inputs.verdicts import Check
 from bundlegen.recovery.result import Finding, GivenUpData
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
@@ -34,7 +37,7 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     if survey.is_database_full:
         alarm = "etcd has raised the alarm NOSPACE for a full database, so it rejects writes."
         yield Finding("", "database-full", alarm if survey.serving_reports else "A database is close to its quota.")
-    if survey.has_refuted_alarm:
+    if survey.comparison.has_refuted_alarm:
         yield Finding("", "check", "etcd has the alarm CORRUPT, but the hashes of the running members' data agree.")
     for member in survey.members:
         yield from _list_member_findings(runbook, member)

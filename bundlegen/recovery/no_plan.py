@@ -9,9 +9,9 @@ from pathlib import PurePosixPath
 from bundlegen.recovery import findings
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.inputs.report import Report
-from bundlegen.recovery.result import Finding, Recovery
+from bundlegen.recovery.result import HOST_DIR, Finding, Recovery
 from bundlegen.recovery.steps import data_steps
-from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.steps.runbook import Runbook
 
 
 def admit_no_plan(diagnosis: Recovery, survey: Survey, reason: str) -> Recovery:

@@ -2,7 +2,7 @@
 
 import subprocess
 
-from bundlegen.recovery.inputs.report import MisplacedPart
+from bundlegen.recovery.inputs.disk_facts import MisplacedPart
 from tests.support.recovery.broken_sites import break_site, edit_report, list_commands
 
 

@@ -7,7 +7,8 @@ import subprocess
 import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
-from bundlegen.recovery.inputs.report import Report, quote_host_word
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.values import quote_host_word
 from tests.support.recovery.broken_sites import break_site, list_commands
 from tests.support.recovery.observations import PEER_KEY
 from tests.support.recovery.workstation import describe_blank_machine

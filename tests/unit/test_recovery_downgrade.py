@@ -2,7 +2,7 @@
 
 import pytest
 
-from bundlegen.recovery.inputs.report import Check, FailedRun
+from bundlegen.recovery.inputs.verdicts import Check, FailedRun
 from bundlegen.store.entries import Request
 from tests.support.recovery.broken_sites import edit_report, list_commands, list_kinds
 from tests.support.recovery.model import Model

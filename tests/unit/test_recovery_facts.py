@@ -7,7 +7,9 @@ import pytest
 
 from bundlegen.commands.diagnosis_output import convert_to_json, format_recovery
 from bundlegen.commands.shared_findings import merge_sentences
-from bundlegen.recovery.inputs.report import Alarm, Check, MisplacedPart
+from bundlegen.recovery.inputs.disk_facts import MisplacedPart
+from bundlegen.recovery.inputs.etcd_facts import Alarm
+from bundlegen.recovery.inputs.verdicts import Check
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.result import KnownLoss, NoLoss, Target, UnknownLoss
 from tests.support.recovery import rehearsal as rehearsal_module

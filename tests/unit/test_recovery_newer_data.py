@@ -2,7 +2,9 @@
 
 import pytest
 
-from bundlegen.recovery.inputs.report import ApiServer, EtcdProcess, MisplacedPart, Snapshot, UnreadFile
+from bundlegen.recovery.inputs.disk_facts import MisplacedPart, Snapshot, UnreadFile
+from bundlegen.recovery.inputs.etcd_facts import EtcdProcess
+from bundlegen.recovery.inputs.report import ApiServer
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import (
     break_site,

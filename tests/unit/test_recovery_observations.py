@@ -5,7 +5,8 @@ from datetime import timedelta
 
 import pytest
 
-from bundlegen.recovery.inputs.report import Alarm, EtcdProcess, MachineIdentity
+from bundlegen.recovery.inputs.etcd_facts import Alarm, EtcdProcess
+from bundlegen.recovery.inputs.report import MachineIdentity
 from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.planner import plan_recovery
 from tests.support.recovery.broken_sites import (

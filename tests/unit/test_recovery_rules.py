@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from bundlegen.recovery.inputs.report import Alarm, EtcdProcess, ListedMember
+from bundlegen.recovery.inputs.etcd_facts import Alarm, EtcdProcess, ListedMember
 from bundlegen.recovery.planner import plan_recovery
 from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
 from tests.support.recovery.broken_sites import (

@@ -2,7 +2,8 @@
 
 import pytest
 
-from bundlegen.recovery.inputs.report import Alarm, Check, EtcdProcess
+from bundlegen.recovery.inputs.etcd_facts import Alarm, EtcdProcess
+from bundlegen.recovery.inputs.verdicts import Check
 from bundlegen.store.entries import Request
 from tests.support.recovery.broken_sites import break_site, edit_report, edit_reports, list_kinds
 from tests.support.recovery.faults import FAULTS

@@ -8,11 +8,19 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.recovery.assessment.timeline import has_expired_certificates
-from bundlegen.recovery.inputs.report import Check, Report
+from bundlegen.recovery.inputs.report import Report
+from bundlegen.recovery.inputs.verdicts import Check
 
 _CERTIFICATE_FILE: Final = re.compile(rf"{layout.PKI_DIR}/(etcd/)?[a-z-]+\.(crt|key)")
 _CHECK_BY_ERROR_CLASS: Final = {"full-disk": "disk", "flag": "leftovers", "port": "ports", "": "containers"}
 """The checks that have a more specific remedy than the check diagnosis, if they have found a problem too."""
+_WORK_THAT_STEPS_FINISH: Final = (
+    "stopped-for-restore",
+    "unfinished-install",
+    "unfinished-rejoin",
+    "unfinished-switch",
+)
+"""The codes of unfinished work for which the host's own advice could contradict the steps."""
 
 
 def list_damage(report: Report) -> list[Check]:
@@ -67,12 +75,13 @@ def _has_other_remedy(report: Report, check: Check, now: datetime) -> bool:
             # A failed trial container counts only while etcd does not start either.
             return report.etcd.is_running or bool(report.etcd.error_class) or report.has_failed("files")
         case "runtime-error":
-            return any(map(report.find_problem, ("files", "containers")))
+            return report.has_file_problem or bool(report.find_problem("containers"))
         case "expiry":
             # If the certificates are valid by the workstation's clock, that of the host is wrong.
             return needs_bundle(report) or has_expired_certificates(report, now)
         case "diagnosis":
-            has_cause = any(map(report.find_problem, ("files", _CHECK_BY_ERROR_CLASS.get(report.etcd.error_class, ""))))
+            has_cause = bool(report.find_problem(_CHECK_BY_ERROR_CLASS.get(report.etcd.error_class, "")))
+            has_cause |= report.has_file_problem
             has_cause |= needs_bundle(report) or report.has_failed("data", "data-dir") or report.etcd.is_data_damaged
             return has_cause or check.verdict != "failed"
     return False
@@ -87,6 +96,7 @@ def list_future_obstacles(report: Report) -> list[Check]:
 def list_side_failures(report: Report, now: datetime) -> list[Check]:
     """Return the problems that no step deals with. Without a leader, even a warning may name the cause."""
     notes = (check for check in report.checks if check.kind == "note" and check not in list_obstacles(report, now))
+    notes = (check for check in notes if check.code not in _WORK_THAT_STEPS_FINISH)
     return [check for check in notes if check.verdict == "failed" or not report.etcd.has_leader]
 
 

@@ -14,7 +14,8 @@ from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.recovery.assessment import problems
-from bundlegen.recovery.inputs.report import Peer, Report
+from bundlegen.recovery.inputs.etcd_facts import Peer
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Site
 
 ROUND_DURATION: Final = timedelta(hours=1)

@@ -7,7 +7,8 @@ from datetime import datetime
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.recovery.inputs.report import ListedMember, Report
+from bundlegen.recovery.inputs.etcd_facts import ListedMember
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import BundleFacts, Change, Site
 from bundlegen.store.lineage import ChangeGraph
 

@@ -12,8 +12,9 @@ from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.data import rivals, sources
 from bundlegen.recovery.data.sources import Source
 from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare
-from bundlegen.recovery.inputs.report import Report, quote_host_word
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
+from bundlegen.recovery.inputs.values import quote_host_word
 from bundlegen.recovery.result import KnownLoss, Loss, NoLoss, UnknownLoss
 from bundlegen.system.text import format_timestamp, truncate_list
 

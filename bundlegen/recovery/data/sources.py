@@ -135,16 +135,24 @@ def list_diverged_reports(survey: Survey) -> list[Report]:
 
     A damaged database looks the same as a forked history, in which each side has acknowledged writes of its own.
     """
-    agreeing = survey.data_groups[0] if survey.data_groups and len(survey.data_groups[0]) >= survey.quorum else ()
+    agreeing = (
+        survey.comparison.data_groups[0]
+        if survey.comparison.data_groups and len(survey.comparison.data_groups[0]) >= survey.quorum
+        else ()
+    )
     return [
         report
         for report in survey.reports
         if survey.has_own_data(report) and report.has_usable_wal
         if (target := survey.find_target(report)).name not in survey.lost and target.address not in agreeing
-        if _has_wrong_data(survey, report) or report.disagrees_with_peer or survey.lacks_applied_writes(target.address)
+        if _has_wrong_data(survey, report)
+        or report.disagrees_with_peer
+        or survey.comparison.lacks_applied_writes(target.address)
     ]
 
 
 def _has_wrong_data(survey: Survey, report: Report) -> bool:
-    has_diverged = report.data is not None and survey.has_diverged(survey.find_target(report).address, report.data)
-    return has_diverged or bool(survey.list_fuller_databases(report))
+    has_diverged = report.data is not None and survey.comparison.has_diverged(
+        survey.find_target(report).address, report.data
+    )
+    return has_diverged or bool(survey.comparison.list_fuller_databases(report))

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Final
 
-from bundlegen.recovery.inputs.report import MemberData, Report
+from bundlegen.recovery.inputs.disk_facts import MemberData
+from bundlegen.recovery.inputs.report import Report
 
 _RESTORE_REVISION_JUMP: Final = 1_000_000_000
 

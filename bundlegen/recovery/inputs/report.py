@@ -1,57 +1,42 @@
-"""The facts in a host's report, which is untrusted input."""
+"""A host's report, and what follows from it alone."""
 
 from __future__ import annotations
 
-import re
-import shlex
-from ipaddress import ip_address
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, Final, Literal
 
-from pydantic import AfterValidator, AwareDatetime, Field
+from pydantic import AwareDatetime, Field
 
+from bundlegen.recovery.inputs.disk_facts import (
+    DatabaseFile,
+    HiddenData,
+    MemberData,
+    MisplacedPart,
+    Snapshot,
+    UnreadFile,
+)
+from bundlegen.recovery.inputs.etcd_facts import EtcdProcess, Peer
+from bundlegen.recovery.inputs.values import (
+    MAX_ITEMS,
+    Address,
+    Count,
+    Hex,
+    Name,
+    PlainPath,
+    Text,
+    Version,
+)
+from bundlegen.recovery.inputs.verdicts import Check, FailedRun
 from bundlegen.system.json_model import JsonModel
-from bundlegen.system.prose import mark_command
-from bundlegen.system.text import sanitize_line
 
 REPORT_FORMAT: Final = 1
-_MAX_ITEMS: Final = 2000
-_EXIT_REFUSED: Final = 11
-_DATA_ERRORS: Final = ("wal", "database", "removed", "foreign", "inconsistent", "outdated")
-
-
-def _decode_path(path: str) -> str:
-    r"""Undo the host's escapes of the form \xHH, unless the path has a backslash or cannot be printed."""
-    raw = re.sub(rb"\\x([0-9a-f]{2})", lambda match: bytes([int(match[1], 16)]), path.encode())
-    decoded = raw.decode(errors="backslashreplace")
-    return decoded if decoded.isprintable() and "\\" not in decoded else sanitize_line(path)
-
-
-def quote_host_word(word: str) -> str:
-    """Quote a word for Bash, which undoes the escapes that are left in a path from a report."""
-    return "$'" + re.sub(r"'|\\(?!x)", r"\\\g<0>", word) + "'" if "\\" in word else shlex.quote(word)
-
-
-_Name: TypeAlias = Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{0,252})?$")]
-_Address: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+$"), AfterValidator(lambda a: str(ip_address(a)))]
-_Hex: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{0,64}$")]
-_Count: TypeAlias = Annotated[int, Field(ge=0, lt=2**64)]
-_Seconds: TypeAlias = Annotated[int, Field(ge=0, lt=2**34)]
-_Version: TypeAlias = Annotated[str, Field(pattern=r"^([0-9]{1,4}\.[0-9]{1,4}[0-9A-Za-z.+-]{0,40})?$")]
-_Path: TypeAlias = Annotated[str, Field(pattern=r"^(/[A-Za-z0-9._@+/-]{0,1000})?$")]
-_AnyPath: TypeAlias = Annotated[str, Field(max_length=16384), AfterValidator(_decode_path)]
-"""A path that someone else has chosen, such as /lost+found/#1234. Commands must use :func:`quote_host_word`."""
-_FoundPath: TypeAlias = Annotated[
-    str, Field(pattern=r"^/[A-Za-z0-9._@+/#:=, \\-]+$", max_length=16384), AfterValidator(_decode_path)
-]
-_Text: TypeAlias = Annotated[str, AfterValidator(lambda text: sanitize_line(text[:1000]))]
 
 
 class MachineIdentity(JsonModel):
     """The identity of the machine. A clone has the same ID and hostname as its original."""
 
-    id: _Hex = ""
-    hostname: _Text = ""
-    addresses: tuple[_Address, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    id: Hex = ""
+    hostname: Text = ""
+    addresses: tuple[Address, ...] = Field(default=(), max_length=MAX_ITEMS)
 
 
 class Installation(JsonModel):
@@ -69,169 +54,21 @@ class Installation(JsonModel):
         etcd_image: The etcd image that the bundle was built for, if the report names it.
     """
 
-    host: _Name
-    address: _Address
-    change: _Name
-    change_id: _Hex = ""
-    payload_digest: _Hex = ""
+    host: Name
+    address: Address
+    change: Name
+    change_id: Hex = ""
+    payload_digest: Hex = ""
     sealed: bool = False
-    ca_fingerprint: _Hex = ""
-    ca_not_after: _Count = 0
-    not_before: _Count = 0
-    not_after: _Count = 0
+    ca_fingerprint: Hex = ""
+    ca_not_after: Count = 0
+    not_before: Count = 0
+    not_after: Count = 0
     has_ca_key: bool = False
     has_verifier: bool = False
-    version: _Version = ""
+    version: Version = ""
     has_same_installer: bool = False
     etcd_image: str = Field(default="", pattern=r"^[A-Za-z0-9._:/@+-]{0,512}$")
-
-
-class MemberData(JsonModel):
-    """The etcd data on disk.
-
-    Attributes:
-        term: The Raft term of the last entry in the WAL, or 0 if it could not be read.
-        index: The Raft index of that entry, or 0.
-        commit: The highest index that the member knew to be on a majority, or 0 if it is unknown.
-        path: The ``member`` directory.
-        is_database_outdated: Whether the database is older than the last Raft snapshot, so that etcd cannot start.
-        is_set_aside: Whether the data is not in the data directory, because an uninstall has moved it aside.
-        modified_at: When its database was last written, in seconds since the epoch, or 0 if that is unknown.
-    """
-
-    member_id: _Hex
-    cluster_id: _Hex
-    term: _Count = 0
-    index: _Count = 0
-    commit: _Count = 0
-    path: _AnyPath = ""
-    is_wal_damaged: bool = False
-    is_database_outdated: bool = False
-    is_set_aside: bool = False
-    database_bytes: _Count = 0
-    quota_bytes: _Count = 0
-    modified_at: _Seconds = 0
-
-    @property
-    def position(self) -> tuple[int, int]:
-        """The key by which Raft decides which of two logs is more complete (Raft paper, section 5.4.1)."""
-        return self.term, self.index
-
-
-class DatabaseFile(JsonModel):
-    """The file ``member/snap/db``, which may outlast the WAL.
-
-    Attributes:
-        applied_index: The Raft index of the last entry that it holds, or 0 if that is unknown.
-        modified_at: When it was last written, in seconds since the epoch.
-        was_changing: Whether etcd wrote to it during the report, so that its index and revision are unknown.
-    """
-
-    path: _Text
-    revision: _Count = 0
-    applied_index: _Count = 0
-    bytes: _Count = 0
-    modified_at: _Seconds = 0
-    is_set_aside: bool = False
-    was_changing: bool = False
-
-
-class HiddenData(MemberData):
-    """The data that the data directory would hold if nothing were mounted at ``mount_point``."""
-
-    mount_point: _FoundPath
-
-
-class MisplacedPart(JsonModel):
-    """A WAL or a database file outside its place, and the Raft index of its last entry."""
-
-    path: _FoundPath
-    index: _Count = 0
-
-
-class UnreadFile(JsonModel):
-    """A packed, encrypted or renamed file that may hold etcd data, which a report cannot read."""
-
-    path: _FoundPath
-    modified_at: _Seconds
-
-
-class ListedMember(JsonModel):
-    """An entry in etcd's member list."""
-
-    id: _Hex
-    address: _Address
-    peer_url: _Text = ""
-    has_started: bool = True
-    is_learner: bool = False
-
-
-class Alarm(JsonModel):
-    """An active etcd alarm, and the member that raised it."""
-
-    type: Annotated[str, Field(pattern=r"^[A-Z]{1,20}$")]
-    member_id: _Hex = ""
-
-
-class EtcdProcess(JsonModel):
-    """The etcd process on the machine.
-
-    Attributes:
-        fatal_error: The message with which etcd last exited, if it does not respond.
-        error_class: The meaning of that message, from ``facts/etcd_errors.sh``. Empty if there is no message.
-        reports_damaged_data: Whether the host blames the data. The diagnosis uses ``error_class`` instead.
-    """
-
-    is_running: bool = False
-    has_leader: bool = False
-    members: tuple[ListedMember, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    alarms: tuple[Alarm, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    fatal_error: _Text = ""
-    error_class: _Name = ""
-    reports_damaged_data: bool = Field(default=False, alias="isDataDamaged")
-
-    @property
-    def is_data_damaged(self) -> bool:
-        """Whether etcd has exited because it cannot use its data again."""
-        return self.error_class in _DATA_ERRORS
-
-    @property
-    def is_silent(self) -> bool:
-        """Whether it runs without a fatal error, but has not answered the report's requests."""
-        return self.is_running and not (self.has_leader or self.members or self.error_class)
-
-
-class Peer(JsonModel):
-    """A member's address, as seen from the machine.
-
-    Attributes:
-        is_reachable: Whether the peer port accepts connections.
-        hash: The hash of the member's data. It is set only if it can be compared with the others in the report.
-        lacks_writes: Whether its revision is lower than another member's by more than its lag explains.
-    """
-
-    address: _Address
-    is_reachable: bool = False
-    is_healthy: bool = False
-    hash: _Hex = ""
-    lacks_writes: bool = False
-    revision: _Count = 0
-    applied_index: _Count = 0
-
-
-class Snapshot(JsonModel):
-    """A snapshot on the machine.
-
-    Attributes:
-        taken_at: When it was written, in seconds since the epoch.
-        is_intact: Whether its checksum is correct, or None if the host has not checked it.
-        revision: The revision that it holds, or 0 if that is unknown.
-    """
-
-    path: _FoundPath
-    taken_at: _Seconds
-    is_intact: bool | None = None
-    revision: _Count = 0
 
 
 class ApiServer(JsonModel):
@@ -245,68 +82,13 @@ class ApiServer(JsonModel):
 
     is_parked: bool = False
     has_outdated_ca: bool = False
-    etcd_addresses: tuple[_Address, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    etcd_addresses: tuple[Address, ...] = Field(default=(), max_length=MAX_ITEMS)
 
 
 class Move(JsonModel):
     """The progress of a control plane's move from its old etcd to this cluster."""
 
     phase: Literal["pending", "stopped", "switched"]
-
-
-class Check(JsonModel):
-    """A verdict of bundlegen-health. ``core/problems.sh`` defines its classification. Its texts are only quoted."""
-
-    name: _Name
-    verdict: Literal["ok", "warning", "failed"]
-    code: _Name = ""
-    kind: _Name = ""
-    paths: tuple[_Text, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    edited_paths: tuple[_Text, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    text: _Text = ""
-    hint: _Text = ""
-
-    @property
-    def quotation(self) -> str:
-        """The text and the hint, as one or two sentences."""
-        return _quote(self.text, self.hint)
-
-
-class FailedRun(JsonModel):
-    """A run of the installer that has failed since the last one that succeeded.
-
-    Attributes:
-        code: The code of the check that has refused it, ``etcd-crashed``, ``unreadable-data`` or ``unknown``.
-        error_id: A value that is the same for runs with the same error.
-        has_served_since: Whether the member was seen serving afterward.
-    """
-
-    verb: _Name
-    code: _Name = "unknown"
-    error_id: _Hex = ""
-    has_remedy: bool = False
-    has_served_since: bool = False
-    change: _Name = ""
-    exit_code: Annotated[int, Field(ge=0, le=255)] = 0
-    error: _Text = ""
-    hint: _Text = ""
-
-    @property
-    def is_refusal(self) -> bool:
-        """Whether a check stopped the run before it tried anything."""
-        return self.exit_code == _EXIT_REFUSED
-
-    @property
-    def quotation(self) -> str:
-        """The error and the remedy, as one or two sentences."""
-        return _quote(self.error or f"exit status {self.exit_code}", self.hint)
-
-
-def _quote(text: str, hint: str) -> str:
-    # A report joins the lines of a hint, each of which may end in a command. A wrong match only prevents a line break.
-    for command in re.findall(r"(?<=: )[a-z/].*?(?= [A-Z][a-z]+\b|$)", hint):
-        mark_command(command)
-    return f'"{text}". The host advises: "{hint}"' if hint else f'"{text}".'
 
 
 class Report(JsonModel):
@@ -336,43 +118,43 @@ class Report(JsonModel):
     """
 
     format: Annotated[int, Field(ge=1)]
-    bundlegen_version: _Version = ""
+    bundlegen_version: Version = ""
     file: str = ""
-    cluster: _Name
-    host: _Name = ""
+    cluster: Name
+    host: Name = ""
     created_at: AwareDatetime
     requested_at: AwareDatetime | None = None
     machine: MachineIdentity
     installed: Installation | None = None
-    interrupted_change: _Name = ""
-    uninstalled_change: _Name = ""
+    interrupted_change: Name = ""
+    uninstalled_change: Name = ""
     is_rejoining: bool = False
     was_restart_tried: bool = False
-    key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
-    verifier: _Hex = ""
+    key_ids: frozenset[Hex] = Field(default=frozenset(), max_length=MAX_ITEMS)
+    verifier: Hex = ""
     has_payload: bool = False
     is_kubelet_active: bool = False
     masked_units: tuple[Literal["containerd.service", "crio.service", "kubelet.service"], ...] = ()
-    data_mount: _Text = ""
-    missing_mount: _Path = ""
-    missing_mounts: tuple[_Path, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    data_mount: Text = ""
+    missing_mount: PlainPath = ""
+    missing_mounts: tuple[PlainPath, ...] = Field(default=(), max_length=MAX_ITEMS)
     data: MemberData | None = None
     database: DatabaseFile | None = None
     recorded_data: MemberData | None = None
-    other_data: tuple[MemberData, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    other_data: tuple[MemberData, ...] = Field(default=(), max_length=MAX_ITEMS)
     lone_wal: MemberData | None = None
     misplaced_wal: MisplacedPart | None = None
     misplaced_database: MisplacedPart | None = None
     hidden_data: HiddenData | None = None
     etcd: EtcdProcess = Field(default_factory=EtcdProcess)
-    peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    peers: tuple[Peer, ...] = Field(default=(), max_length=MAX_ITEMS)
+    snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=MAX_ITEMS)
     other_snapshot: Snapshot | None = None
-    archives: tuple[UnreadFile, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    archives: tuple[UnreadFile, ...] = Field(default=(), max_length=MAX_ITEMS)
     api_server: ApiServer | None = None
     move: Move | None = None
-    checks: tuple[Check, ...] = Field(default=(), max_length=_MAX_ITEMS)
-    failed_runs: tuple[FailedRun, ...] = Field(default=(), max_length=_MAX_ITEMS)
+    checks: tuple[Check, ...] = Field(default=(), max_length=MAX_ITEMS)
+    failed_runs: tuple[FailedRun, ...] = Field(default=(), max_length=MAX_ITEMS)
 
     @property
     def label(self) -> str:
@@ -489,6 +271,13 @@ class Report(JsonModel):
     def current_failures(self) -> list[FailedRun]:
         """The failed runs, except those from before a time of service that has ended. They had another cause."""
         return [run for run in self.failed_runs if self.etcd.has_leader or not run.has_served_since]
+
+    @property
+    def has_file_problem(self) -> bool:
+        """Whether installed files are missing or modified, or a run that replaces them has not finished."""
+        return bool(self.find_problem("files")) or any(
+            map(self.has_code, ("unfinished-install", "unfinished-rollback"))
+        )
 
     def has_code(self, code: str) -> bool:
         """Return whether a check has found the problem with this code."""

@@ -13,6 +13,7 @@ from bundlegen import layout, upstream
 from bundlegen.recovery.assessment.timeline import has_expired_certificates, is_unproven
 from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.result import Fetch
+from bundlegen.recovery.steps import builds, payload
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import MAX_SUPERSEDED_NUMBER, SUPERSEDES_FILE, Request
@@ -33,19 +34,19 @@ def rebuild_store(runbook: Runbook) -> None:
         _unpin_ca(runbook)
     _undo_unproven_edits(runbook)
     _keep_etcd_version(runbook, is_adoption=keeps_ca)
-    runbook.require_downloads()
-    runbook.prepare_spec(change.members)
-    runbook.enroll(machines)
+    payload.require_downloads(runbook)
+    builds.prepare_spec(runbook, change.members)
+    builds.enroll(runbook, machines)
     # The bundles of an adoption need a healthy cluster, but those that follow work in any state.
     description = "Start a new store. Do not run these bundles."
     if keeps_ca:
-        runbook.build_change(description, Request(operation="adopt"))
+        builds.build_change(runbook, description, Request(operation="adopt"))
     else:
         is_encrypted = site.encrypts_ca_key and site.cluster.pki.ca_files is None
-        runbook.build_change(description, Request(), *(["--encrypt-ca-key"] if is_encrypted else []))
+        builds.build_change(runbook, description, Request(), *(["--encrypt-ca-key"] if is_encrypted else []))
     runbook.changes[-1] = replace(runbook.changes[-1], bundles={})
     if keeps_ca:
-        runbook.build_change("Build bundles with new certificates.", Request(operation="renew"))
+        builds.build_change(runbook, "Build bundles with new certificates.", Request(operation="renew"))
     else:
         # The new store already has an external CA as its active one.
         rotation = Request(operation="rotate-ca", now=True, new=site.cluster.pki.ca_files is not None)
@@ -53,7 +54,7 @@ def rebuild_store(runbook: Runbook) -> None:
             "Replace the hosts' CA in one round, because the new store cannot use it. The members keep their data, but "
             "the cluster is down from the first of these bundles until a majority has run them."
         )
-        runbook.build_change(description, rotation)
+        builds.build_change(runbook, description, rotation)
 
 
 def list_lapses(runbook: Runbook) -> Iterator[str]:
@@ -189,7 +190,7 @@ def needs_new_bundle(runbook: Runbook, machine: Machine) -> bool:
     if machine.change_number > change.number and machine.report is not None:
         return True
     # The installer of another release may be unable to start a member that is down. That is no reason for a new CA.
-    installed, site = machine.report and machine.report.installed, runbook.site
+    installed, site = machine.report.installed if machine.report else None, runbook.site
     is_other_release = installed is not None and installed.change == change.name and not installed.has_same_installer
     can_issue = runbook.ca_state is CaState.VALID and not site.ca_problem
     return name in change.members and is_other_release and can_issue
@@ -216,24 +217,25 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
         _ask_for_external_ca(runbook)
     members = runbook.changes[-1].members
     if has_lost_key or (runbook.ca_state is not CaState.VALID and (machines or issues_later)):
-        runbook.prepare_spec(members)
+        builds.prepare_spec(runbook, members)
         _unpin_ca(runbook)
         exposed = [machine for machine in runbook.machines if machine.target.name in site.exposed_hosts]
         # Blank machines skip this change, and enroll later for their replacement.
         runners = [item for item in runbook.machines if item in machines or (item.report and item.report.installed)]
-        runbook.enroll([*_list_keyless(runbook, runners, exposed), *exposed])
+        builds.enroll(runbook, [*_list_keyless(runbook, runners, exposed), *exposed])
         is_renewal = runbook.ca_state is CaState.RENEWED and not has_lost_key
-        runbook.build_change(
+        builds.build_change(
+            runbook,
             "Issue certificates under the renewed CA." if is_renewal else _explain_new_ca(runbook),
             Request(operation="rotate-ca", now=not is_renewal),
             *(["--encrypt-ca-key"] if has_lost_key else []),
         )
     elif machines:
-        runbook.prepare_spec(members)
-        runbook.enroll(_list_keyless(runbook, machines))
+        builds.prepare_spec(runbook, members)
+        builds.enroll(runbook, _list_keyless(runbook, machines))
         names = () if len(machines) == len(runbook.machines) else tuple(machine.target.name for machine in machines)
         description = "The newest bundles are missing, expired or unusable, so build others with new certificates."
-        runbook.build_change(description, Request(operation="renew", hosts=names))
+        builds.build_change(runbook, description, Request(operation="renew", hosts=names))
 
 
 def _explain_new_ca(runbook: Runbook) -> str:

@@ -15,10 +15,10 @@ from bundlegen.plan.procedure import plan_procedure
 from bundlegen.record import procedure
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment.members import Condition
-from bundlegen.recovery.result import Fetch, RecoveryStep, Target
-from bundlegen.recovery.steps import control_planes, host_steps
+from bundlegen.recovery.result import HOST_DIR, Fetch, RecoveryStep, Target
+from bundlegen.recovery.steps import bundle_runs, control_planes, host_steps
 from bundlegen.recovery.steps.machine_state import Machine
-from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.system.invocation import quote_path
 
 MemberHandler: TypeAlias = Callable[[Machine, procedure.Step], None]
@@ -103,8 +103,15 @@ class Follower:
         fetch = [Fetch(f"{HOST_DIR}/{name}", runbook.site.output / name) for name in action.fetch_files]
         if step.bundle_verb:
             arguments = shlex.join([step.bundle_verb, *step.bundle_options])
-            runbook.run_bundle(
-                machine, self._change, arguments, description=description, expected=expected, copy=copy, fetch=fetch
+            bundle_runs.run_bundle(
+                runbook,
+                machine,
+                self._change,
+                arguments,
+                description=description,
+                expected=expected,
+                copy=copy,
+                fetch=fetch,
             )
         else:
             runbook.add_host_step(

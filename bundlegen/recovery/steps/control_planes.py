@@ -10,10 +10,10 @@ from bundlegen.procedure.restore import START_API_SERVER_COMMAND, STOP_API_SERVE
 from bundlegen.record import procedure
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment import problems
-from bundlegen.recovery.result import Fetch, RecoveryStep
-from bundlegen.recovery.steps import certificates, host_steps
+from bundlegen.recovery.result import HOST_DIR, Fetch, RecoveryStep
+from bundlegen.recovery.steps import bundle_runs, certificates, file_runs, host_steps
 from bundlegen.recovery.steps.machine_state import Machine
-from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.system.prose import mark_command
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
@@ -79,10 +79,12 @@ def _link(runbook: Runbook, machine: Machine, description: str, verb: str = "lin
     """Add the step that runs ``link``. Only a bundle that these steps build is known to have that verb."""
     change, expected = runbook.find_newest_change(machine.target.name), "Exit status 0."
     if machine.has_new_install and change is not None and change.name in runbook.plans:
-        runbook.run_bundle(machine, change, verb, description=description, expected=expected)
+        bundle_runs.run_bundle(runbook, machine, change, verb, description=description, expected=expected)
     else:
-        script, arguments = runbook.provide_report_script(), f"--host {machine.target.name} {verb}"
-        runbook.run_file(machine, script, arguments, description=description, expected=expected, leaves_receipt=True)
+        script, arguments = file_runs.provide_report_script(runbook), f"--host {machine.target.name} {verb}"
+        file_runs.run_file(
+            runbook, machine, script, arguments, description=description, expected=expected, leaves_receipt=True
+        )
 
 
 def complete_control_planes(runbook: Runbook) -> None:
@@ -116,7 +118,7 @@ def _describe_health(runbook: Runbook) -> str:
 
 def _install(runbook: Runbook, machine: Machine) -> None:
     change = runbook.get_newest_change(machine)
-    runbook.install(machine, change, "Install the control plane's certificates and configuration.")
+    bundle_runs.install(runbook, machine, change, "Install the control plane's certificates and configuration.")
 
 
 def _remove_obstacles(runbook: Runbook, machine: Machine) -> None:

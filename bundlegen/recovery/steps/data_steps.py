@@ -13,10 +13,11 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.recovery.inputs.copies import DataCopy
-from bundlegen.recovery.inputs.report import quote_host_word
-from bundlegen.recovery.result import Fetch
+from bundlegen.recovery.inputs.values import quote_host_word
+from bundlegen.recovery.result import HOST_DIR, Fetch
+from bundlegen.recovery.steps import bundle_runs, file_runs, payload, retries
 from bundlegen.recovery.steps.machine_state import Machine
-from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, HOST_DIR, Runbook
+from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, Runbook
 
 
 def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts_downtime: bool = False) -> None:
@@ -34,7 +35,7 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     """Stop etcd on a machine, uninstall it and move its data aside, without any request to the cluster."""
     if machine.report is not None and machine.report.etcd.has_leader and not machine.was_stopped:
         stop_member(runbook, machine, "Stop the member, if the others can do without it.")
-    runbook.move_foreign_certificates_aside(machine)
+    bundle_runs.move_foreign_certificates_aside(runbook, machine)
     words = ["uninstall", "--local", *machine.guard]
     run_verb(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
@@ -53,7 +54,7 @@ def rejoin_members(runbook: Runbook, machines: Sequence[Machine], *, has_newer_d
     entries, repetitions = runbook.survey.listed, []
     listed = [machine for machine in machines if machine.target.address in entries or not entries]
     for machine in dict.fromkeys([*listed, *machines]):
-        runbook.require_untried(machine, "rejoin")
+        retries.require_untried(runbook, machine, "rejoin")
         words = ["rejoin", *(["--accept-loss"] if has_newer_data else []), *machine.guard]
         run_verb(runbook, machine, words, "Re-create the member with the data of the others.", "Exit status 0.")
         runbook.give_up_data(machine)
@@ -75,7 +76,7 @@ def save_running_member(runbook: Runbook, machine: Machine) -> None:
 
 def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, *, without_wal: bool) -> None:
     """Make a snapshot of the data on a machine's disk, and fetch it as ``file``."""
-    runbook.require_untried(machine, "snapshot-without-wal" if without_wal else "snapshot")
+    retries.require_untried(runbook, machine, "snapshot-without-wal" if without_wal else "snapshot")
     has_identity = machine.report is not None and machine.report.data is not None
     options = [*(["--without-wal"] if without_wal else []), *(machine.guard if has_identity else [])]
     _take_snapshot(runbook, machine, options, file, description)
@@ -83,7 +84,7 @@ def save_data(runbook: Runbook, machine: Machine, file: Path, description: str, 
 
 def save_other_data(runbook: Runbook, machine: Machine, data: DataCopy, file: Path, description: str) -> None:
     """Make a snapshot of data outside a machine's data directory, and fetch it as ``file``."""
-    runbook.require_untried(machine, "snapshot-elsewhere")
+    retries.require_untried(runbook, machine, "snapshot-elsewhere")
     expected = f"{data.cluster_id}:{data.member_id}:{data.term}:{data.index}"
     _take_snapshot(runbook, machine, ["--data-dir", data.path, "--expect-data", expected], file, description)
 
@@ -98,10 +99,8 @@ def _take_snapshot(
 ) -> None:
     path = f"{HOST_DIR}/{file.name}"
     words = ["snapshot", *options, "--output", path]
-    payload = runbook.list_payload_files(machine, runbook.changes[-1])
-    run_verb(
-        runbook, machine, words, description, f"Snapshot: {path}", copy=[*copy, *payload], fetch=[Fetch(path, file)]
-    )
+    files = payload.list_payload_files(runbook, machine, runbook.changes[-1])
+    run_verb(runbook, machine, words, description, f"Snapshot: {path}", copy=[*copy, *files], fetch=[Fetch(path, file)])
     machine.files[file.name] = file
 
 
@@ -121,9 +120,10 @@ def run_verb(
         command = format_installed_command(runbook.site.cluster.name, arguments, has_verifier=machine.has_verifier)
         runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch)
         return
-    runbook.run_file(
+    file_runs.run_file(
+        runbook,
         machine,
-        runbook.provide_report_script(),
+        file_runs.provide_report_script(runbook),
         arguments,
         description=description,
         expected=expected,

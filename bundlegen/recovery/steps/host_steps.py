@@ -14,7 +14,7 @@ from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.assessment.report_selection import is_from_earlier_round
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.result import NoPlanError
-from bundlegen.recovery.steps import certificates, data_steps
+from bundlegen.recovery.steps import certificates, data_steps, retries
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, Runbook
 from bundlegen.system.text import truncate_list
@@ -128,7 +128,7 @@ def reconnect_members(runbook: Runbook, members: Sequence[Member], *, has_other_
         if blocked:
             _open_ports(runbook, machine, _describe_blocked(blocked))
         elif not report.etcd.members and (has_other_steps or not report.was_restart_tried):
-            runbook.require_untried(machine, "stop")
+            retries.require_untried(runbook, machine, "stop")
             description = f"Stop the member, because its etcd did not answer the report. First look for {_STARVATION}."
             data_steps.stop_member(runbook, machine, description)
             start_kubelet(runbook, machine)

@@ -14,9 +14,9 @@ from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.assessment.report_selection import Doubt
 from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.copies import Form
-from bundlegen.recovery.result import Finding, Target
-from bundlegen.recovery.steps import data_steps
-from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.result import HOST_DIR, Finding, Target
+from bundlegen.recovery.steps import data_steps, file_runs
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 
@@ -81,7 +81,7 @@ def request_reports(runbook: Runbook, targets: Sequence[Target]) -> Inquiry:
         )
         expected = f"Wrote {HOST_DIR}/{target.name}{layout.REPORT_SUFFIX}."
         machine = runbook.get_machine(target, survey.find_report(target.address))
-        runbook.run_report_script(machine, description, expected, suffixes)
+        file_runs.run_report_script(runbook, machine, description, expected, suffixes)
     words = [word for name in sorted(survey.lost) for word in ("--lost", name)]
     words += ["--lost-passphrase"] if site.is_passphrase_lost else []
     words += ["--accept-loss"] if site.accepts_loss else []
@@ -236,7 +236,9 @@ def _list_questions(survey: Survey) -> Iterator[Finding]:
         yield Finding("", "disputed-data", f"These hold the data of different clusters: {groups}. {choice}")
     if survey.is_data_disputed:
         names = {member.address: member.name for member in survey.members}
-        groups = "; ".join(", ".join(sorted(names.get(item, item) for item in group)) for group in survey.data_groups)
+        groups = "; ".join(
+            ", ".join(sorted(names.get(item, item) for item in group)) for group in survey.comparison.data_groups
+        )
         message = f"These groups of members hold different data, and none is a majority: {groups}. {choice}"
         yield Finding("", "disputed-data", message)
     if disagreement := _describe_undecided_disagreement(survey):
@@ -271,7 +273,9 @@ def _describe_undecided_disagreement(survey: Survey) -> str:
 def _ask_about_revisions(survey: Survey) -> Iterator[Finding]:
     """Yield the choice between members that could form a quorum, but whose databases contradict each other."""
     startable = [member for member in survey.members if member.is_startable]
-    proofs = {member.name: survey.list_fuller_databases(member.report) for member in startable if member.report}
+    proofs = {
+        member.name: survey.comparison.list_fuller_databases(member.report) for member in startable if member.report
+    }
     ahead = [member.name for member in startable if any(member.report in reports for reports in proofs.values())]
     behind = [name for name, reports in proofs.items() if reports and name not in ahead]
     if ahead and survey.has_quorum(startable):

@@ -16,7 +16,7 @@ from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import NoPlanError, Target
-from bundlegen.recovery.steps import certificates, completion, data_steps, host_steps
+from bundlegen.recovery.steps import builds, bundle_runs, certificates, completion, data_steps, file_runs, host_steps
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
@@ -50,7 +50,7 @@ def repair_cluster(runbook: Runbook, fragile: Sequence[Member]) -> None:
     host_steps.clear_strays(runbook)
     # No bundle succeeds while the alarm is active, so it is cleared as soon as there is a quorum.
     serving = next((member for member in startable if member.condition is Condition.SERVING), None)
-    if survey.has_refuted_alarm and serving is not None:
+    if survey.comparison.has_refuted_alarm and serving is not None:
         _clear_refuted_alarm(runbook, runbook.get_member_machine(serving))
 
     if fragile and any(plan.ca_round for plan in runbook.plans.values()):
@@ -103,7 +103,9 @@ def _repair_with_quorum(
     if needs_quorum and any(member.condition is not Condition.SERVING for member in startable if member.report):
         host_steps.wait_for_quorum(runbook, first)
     with host_steps.suspend_authentication(runbook):
-        if survey.has_refuted_alarm and not any(member.condition is Condition.SERVING for member in startable):
+        if survey.comparison.has_refuted_alarm and not any(
+            member.condition is Condition.SERVING for member in startable
+        ):
             _clear_refuted_alarm(runbook, first)
         _correct_member_list(runbook, first)
         if survey.is_database_full:
@@ -153,7 +155,7 @@ def _rejoin_in_turn(runbook: Runbook, fragile: Sequence[Member]) -> None:
 def _clear_refuted_alarm(runbook: Runbook, machine: Machine) -> None:
     description = "Clear the alarm CORRUPT if the hashes still agree. If it returns, write new reports."
     health_test = """--full-hash --json | grep -o '"name": "hash", "verdict": "ok"'"""
-    runbook.add_guarded_step(machine, description, health_test, f"{layout.ETCDCTL_COMMAND} alarm disarm")
+    file_runs.add_guarded_step(runbook, machine, description, health_test, f"{layout.ETCDCTL_COMMAND} alarm disarm")
     runbook.mark_changed(machine)
 
 
@@ -345,7 +347,7 @@ def _start_member(runbook: Runbook, member: Member, *, has_remedy: bool) -> None
         # never end if the interrupted run is what keeps this member from serving.
         is_left_out = member.condition is Condition.WAITING and bool(runbook.survey.serving_reports)
         if not member.is_running or is_left_out:
-            runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
+            bundle_runs.roll_back_other_run(runbook, machine, runbook.get_newest_change(machine))
             if member.report and not member.report.is_kubelet_active:
                 host_steps.start_kubelet(runbook, machine)
     elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(runbook, member))):
@@ -359,7 +361,9 @@ def _run_member_bundle(runbook: Runbook, machine: Machine, step: procedure.Step,
     """Add the steps after which a member has the last change that the recovery builds."""
     member = next((member for member in runbook.survey.members if member.target == machine.target), None)
     if member in newcomers and member is not None:
-        runbook.install(machine, runbook.changes[-1], step.description, *step.bundle_options, *machine.guard)
+        bundle_runs.install(
+            runbook, machine, runbook.changes[-1], step.description, *step.bundle_options, *machine.guard
+        )
         if member.condition is not Condition.MOVED or len(newcomers) > 1:
             runbook.give_up_data(machine)
     elif member is not None:
@@ -377,7 +381,7 @@ def _catch_up(runbook: Runbook, member: Member) -> None:
     elif member.is_startable and machine.open_change and not missed and not _needs_repair(runbook, member):
         # A rollback may restart etcd.
         host_steps.wait_for_all_members(runbook, machine)
-        runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
+        bundle_runs.roll_back_other_run(runbook, machine, runbook.get_newest_change(machine))
     elif not member.is_startable or machine.has_new_install or _can_run(runbook, member, missed):
         _install_missed_changes(runbook, machine)
     elif missed or _needs_repair(runbook, member):
@@ -389,12 +393,12 @@ def _install_missed_changes(runbook: Runbook, machine: Machine) -> None:
     for change in runbook.list_missed_changes(machine):
         options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
         downtime = " The cluster may be down until a majority has it." if "--accept-downtime" in options else ""
-        runbook.install(machine, change, f"Install {change.name}.{downtime}", *options)
+        bundle_runs.install(runbook, machine, change, f"Install {change.name}.{downtime}", *options)
 
 
 def _reinstall(runbook: Runbook, machine: Machine) -> None:
     # A rollback starts etcd again, so it has to come before the stop.
-    runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
+    bundle_runs.roll_back_other_run(runbook, machine, runbook.get_newest_change(machine))
     has_new_ca = any(change.ca_round in ("now", "renewal") for change in runbook.list_missed_changes(machine))
     is_indispensable = len(runbook.survey.voters) < 3 or has_new_ca or certificates.has_expired(runbook, machine)
     description = "Stop the member, so that its newest bundle installs everything."
@@ -413,7 +417,7 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
 def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str) -> None:
     change = runbook.get_newest_change(machine)
     options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
-    runbook.install(machine, change, description, *options)
+    bundle_runs.install(runbook, machine, change, description, *options)
     machine.lacks_settings = False
 
 
@@ -433,9 +437,9 @@ def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Mach
             data_steps.clear_machine(runbook, machine, "Uninstall the member, which is no longer part of the cluster.")
     if len(broken) == 1 and not former:
         name = broken[0].name
-        runbook.prepare_spec({**runbook.changes[-1].members, name: broken[0].target.address}, machines)
-        runbook.enroll(machines)
-        runbook.build_change(f"Build the replacement of {name}.", Request(operation="replace", hosts=(name,)))
+        builds.prepare_spec(runbook, {**runbook.changes[-1].members, name: broken[0].target.address}, machines)
+        builds.enroll(runbook, machines)
+        builds.build_change(runbook, f"Build the replacement of {name}.", Request(operation="replace", hosts=(name,)))
     elif broken or former:
         _remove_and_add(runbook, machines, healthy)
 
@@ -456,17 +460,18 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
     # The bundle that removes them cannot include an earlier change that restarts etcd, unless the member is stopped.
     missed = runbook.list_missed_changes(healthy)
     healthy.lacks_settings |= any(change.operation in ("configure", "upgrade") for change in missed)
-    runbook.prepare_spec(remaining)
-    removal = runbook.build_change(
+    builds.prepare_spec(runbook, remaining)
+    removal = builds.build_change(
+        runbook,
         "Build the removal of the members that cannot run. A bundle adds no member while another one is missing.",
         Request(by=healthy.target.name),
     )
     options = ["--ignore", "history", "--ignore", "configuration"] if missed else []
-    runbook.install(healthy, removal, "Remove these members from the cluster.", *options)
+    bundle_runs.install(runbook, healthy, removal, "Remove these members from the cluster.", *options)
     if not machines:
         return
     completion.confirm_change(runbook, healthy, removal)
     members = {name: dict(targets).get(name, address) for name, address in before.items()}
-    runbook.prepare_spec(members, machines)
-    runbook.enroll(machines)
-    runbook.build_change("Build the change that adds them again.", Request())
+    builds.prepare_spec(runbook, members, machines)
+    builds.enroll(runbook, machines)
+    builds.build_change(runbook, "Build the change that adds them again.", Request())

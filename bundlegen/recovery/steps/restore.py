@@ -11,14 +11,15 @@ from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.data.sources import Source
 from bundlegen.recovery.inputs.copies import DataCopy, Form
-from bundlegen.recovery.inputs.report import Report, quote_host_word
+from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
-from bundlegen.recovery.result import Fetch, Target
-from bundlegen.recovery.steps import certificates, data_steps, host_steps
+from bundlegen.recovery.inputs.values import quote_host_word
+from bundlegen.recovery.result import HOST_DIR, Fetch, Target
+from bundlegen.recovery.steps import builds, bundle_runs, certificates, data_steps, host_steps, payload, retries
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.forecast import make_placeholder_digest
 from bundlegen.recovery.steps.machine_state import Machine
-from bundlegen.recovery.steps.runbook import HOST_DIR, Runbook
+from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import quote_path
 
@@ -42,16 +43,16 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
     snapshot = _save_snapshot(runbook, source)
     certificates.provide_certificates(runbook, _list_hosts_without_bundle(runbook), issues_later=True)
 
-    runbook.prepare_spec(dict(machine.target for machine in machines), machines)
+    builds.prepare_spec(runbook, dict(machine.target for machine in machines), machines)
     if site.cluster.etcd.initial_cluster_token is not None:
         description = f"Delete etcd.initialClusterToken from {site.spec}, because a restored cluster needs a new token."
         runbook.add_workstation_step(description, None, "The field is gone.")
         runbook.forecast.drop_cluster_token()
-    runbook.enroll([machine for machine in machines if certificates.lacks_keys(runbook, machine)])
+    builds.enroll(runbook, [machine for machine in machines if certificates.lacks_keys(runbook, machine)])
     request = Request(operation="restore", snapshot=make_placeholder_digest(snapshot.name))
     consent = ["--accept-loss"] if _is_unrecorded_cluster(survey, source) else []
     description = "Build the restore. This also checks the snapshot."
-    change = runbook.build_change(description, request, "--snapshot", snapshot, *consent)
+    change = builds.build_change(runbook, description, request, "--snapshot", snapshot, *consent)
     # With host keys, the plain file spares the operator an unlock code on each member.
     if runbook.plans[change.name].request.seal:
         snapshot = site.output / change.name / layout.SEALED_SNAPSHOT_FILE
@@ -68,7 +69,7 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
             _stop_old_member(runbook, change, by_target[machine.target], step)
         else:
             options = [*step.bundle_options, *machine.guard]
-            runbook.install(machine, change, "Restore the member.", *options, copy=[snapshot])
+            bundle_runs.install(runbook, machine, change, "Restore the member.", *options, copy=[snapshot])
             runbook.give_up_data(machine)
 
     follower = Follower(runbook)
@@ -101,14 +102,15 @@ def _stop_old_member(runbook: Runbook, change: Change, member: Member, step: pro
     if host_steps.needs_clearing(member):
         data_steps.clear_machine(runbook, machine, "Uninstall what is on this machine, so that it can be restored.")
     elif member.report is not None and member.report.installed is not None:
-        runbook.require_untried(machine, "stop")
-        runbook.run_changing_bundle(
+        retries.require_untried(runbook, machine, "stop")
+        bundle_runs.run_changing_bundle(
+            runbook,
             machine,
             change,
             ["stop", *step.bundle_options, *machine.guard],
             description="Stop the old member.",
             expected=step.expected_result,
-            copy=runbook.list_payload_files(machine, change),
+            copy=payload.list_payload_files(runbook, machine, change),
         )
         machine.open_change = change.name
 

@@ -29,7 +29,7 @@ def add_secret_steps(runbook: Runbook) -> None:
         step = RecoveryStep(
             place="workstation",
             description=describe_code_step([*hosts]),
-            command=f"rm -f {file} && {listing} --file {file}",
+            command=f"rm -f {file} && {listing!s} --file {file}",
             expected="It lists a code for each host. A bundle asks for its code, or reads it from standard input.",
             bundlegen_command=listing,
         )

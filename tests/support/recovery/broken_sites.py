@@ -3,7 +3,7 @@
 import re
 import zlib
 
-from bundlegen.recovery.inputs.report import Check, FailedRun
+from bundlegen.recovery.inputs.verdicts import Check, FailedRun
 from bundlegen.system.resources import read_template
 from tests.support.recovery.model import Model
 from tests.support.recovery.rehearsal import Rehearsal
