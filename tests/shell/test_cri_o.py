@@ -73,7 +73,8 @@ def test_every_podman_call_uses_the_image_store_of_cri_o(host, payload):
         "--storage-opt=overlay.mountopt=nodev "
     )
     calls = host.read_stub("podman-calls").splitlines()
-    assert {"images", "run"} <= {call.removeprefix(options).split()[0] for call in calls}
+    assert any(call.startswith(f"{options}images ") for call in calls)
+    assert any(call.startswith(f"{options}--runtime=/opt/crio/crun run ") for call in calls)
     assert [call for call in calls if not call.startswith(options)] == []
 
 

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.support.parametrization import LONG, mark_long_except_sample
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.payload import KUBELET_CONFIG, PKI, Payload
 
 DEFAULT_CONFIG_PATH = "/etc/containerd/config.toml"
@@ -117,3 +118,24 @@ def test_openssl_check_fails_when_security_level_rejects_the_keys(host, level, v
 def test_cgroup_driver_is_unknown_if_containerd_cannot_load_its_configuration(host):
     host.write(DEFAULT_CONFIG_PATH, "not TOML\n")
     assert "cannot determine" in cgroup_driver_result(host)["text"]
+
+
+def test_temporary_containers_use_the_runtime_and_the_snapshotter_of_pods():
+    setup = f"""
+    CONF[RUNTIME_ENDPOINT]=unix://${{PWD}}/containerd.sock; given find_runtime_command; without has_managed_binaries
+    eval "$(declare -f kube_ctr | command -p sed 's/-S /-n /')"
+    ctr() {{ show "${{CONTAINERD_SNAPSHOTTER}}" "${{@:10}}"; }}
+    stub dump_runtime_config 'printf "%s\\n" "${{config[@]}}"'
+    cri={f"{NEW_PLUGIN}.containerd"!r} config=('[plugins.transfer]' 'snapshotter = "other"')
+    """
+    runc = '"${cri}.runtimes.runc.options]"'
+    table = {
+        "": "overlayfs image",
+        'config+=("${cri}]" \'snapshotter = "native"\')': "native image",
+        f"config+=({runc} \"BinaryName = '/bin/sh'\")": "overlayfs --runc-binary=/bin/sh image",
+        f"config+=({runc} \"BinaryName = '/missing'\")": "overlayfs image",
+        f"config+=({runc} 'NoPivotRoot = true')": "overlayfs --no-pivot image",
+        f'config+=("${{cri}}]" \'default_runtime_name = "b"\' {runc} \'BinaryName = "/bin/sh"\' '
+        '"${cri}.runtimes.b]" \'runtime_type = "b.v1"\' \'snapshotter = "zfs"\')': "zfs --runtime=b.v1 image",
+    }
+    assert_decisions("run_containerd_container 5 image", setup, table)

@@ -133,7 +133,7 @@ finish_link_rollback() {
   trap 'on_signal 2' INT
   if [[ ${HAS_SITE_LINK_BACK} == yes ]]; then
     HEALTH_REASON='waiting for the API server to become ready with its previous link'
-    if ! retry "${API_SERVER_START_SECONDS}" 1 is_ready_with_link_of_manifest; then
+    if ! wait_for_kubelet_action "${API_SERVER_START_SECONDS}" 1 is_ready_with_link_of_manifest; then
       ROLLBACK_HEALTH_ERROR='the API server is not ready with its previous link'
       log_error "${ROLLBACK_HEALTH_ERROR}" "$(print_component_log_hint kube-apiserver)"
     fi

@@ -90,6 +90,7 @@ roll_back_journals() {
 # Globals:
 #   Sets ROLLBACK_HEALTH_ERROR.
 wait_for_etcd_after_rollback() {
+  local STOPPED_SERVICE_GRACE_SECONDS=0
   finish_link_rollback
   start_api_server_after_rollback
   if has_api_server_manifest && has_unapplied_settings; then

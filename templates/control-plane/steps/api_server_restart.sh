@@ -60,7 +60,7 @@ wait_for_api_server_to_close() {
   STOPPING_API_SERVER_PID=${pid}
   at_exit end_abandoned_api_server
   cache_api_server_flags
-  retry "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_closed "${pid}"
+  wait_for_kubelet_action "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_closed "${pid}"
 }
 
 # Returns 0 if the API server with a given process ID has ended or closed its port.

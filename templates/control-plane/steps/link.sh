@@ -107,7 +107,7 @@ link_running_api_server() {
     fi
   fi
   HEALTH_REASON='waiting for the API server to become ready with the current members and CA'
-  if ! retry "${API_SERVER_START_SECONDS}" 1 is_linked_api_server_ready "${stopped_pid}"; then
+  if ! wait_for_kubelet_action "${API_SERVER_START_SECONDS}" 1 is_linked_api_server_ready "${stopped_pid}"; then
     die "${EXIT_UNHEALTHY}" "the API server is not ready with the current members and CA" \
       "For the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}" "Then, to continue, run: $(print_verb_command link)"
   fi

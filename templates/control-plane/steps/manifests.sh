@@ -97,7 +97,7 @@ wait_for_new_pod() {
     skip_pod_back_off
     end_closed_api_server "${previous_pid}"
   fi
-  retry "${API_SERVER_STOP_SECONDS}" 1 has_process_ended "${component}" "${previous_pid}" || return 1
+  wait_for_kubelet_action "${API_SERVER_STOP_SECONDS}" 1 has_process_ended "${component}" "${previous_pid}" || return 1
   wait_for_component "${component}" "${seconds}"
 }
 
@@ -109,7 +109,7 @@ wait_for_new_pod() {
 wait_for_component() {
   local component=$1 seconds=$2 FAULTY_SECONDS=0 LAST_ATTEMPT_SECONDS=0
   HEALTH_REASON="waiting for ${component} to become healthy"
-  retry "${seconds}" 1 judge_component "${component}"
+  wait_for_kubelet_action "${seconds}" 1 judge_component "${component}"
 }
 
 # Returns 0 unless a component runs as a given process.

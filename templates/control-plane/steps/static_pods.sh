@@ -10,7 +10,7 @@ stop_api_server() {
     move_api_server_manifest "${API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}"
   fi
   HEALTH_REASON='waiting for kubelet to stop the API server'
-  if retry "${API_SERVER_STOP_SECONDS}" 0.1 is_api_server_port_closed; then
+  if wait_for_kubelet_action "${API_SERVER_STOP_SECONDS}" 0.1 is_api_server_port_closed; then
     # Open watches would keep the API server alive, and able to write, until kubelet kills it after 30 seconds.
     signal_host_processes KILL kube-apiserver
     if retry "${API_SERVER_STOP_SECONDS}" 0.1 has_api_server_ended; then
@@ -34,7 +34,7 @@ start_api_server() {
 wait_for_api_server() {
   HEALTH_REASON='waiting for the API server to become ready'
   # The downtime does not depend on the next attempt, but each one takes CPU time from the starting API server.
-  retry "${API_SERVER_START_SECONDS}" 2 is_api_server_ready
+  wait_for_kubelet_action "${API_SERVER_START_SECONDS}" 2 is_api_server_ready
 }
 
 # Restarts the clients of the API server on this host, which drops their caches. The restart of kubelet also ends the

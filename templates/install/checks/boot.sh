@@ -33,18 +33,10 @@ report_queued_kubelet_job() {
   fi
 }
 
-# Succeeds if a sysctl configuration file sets a kernel parameter to the given value at boot.
-# Arguments: the parameter as NAME=VALUE.
-is_sysctl_persistent() {
-  local name=${1%=*} value=${1#*=}
-  grep -qsE "^[ \t-]*${name}[ \t]*=[ \t]*${value}[ \t]*\$" \
-    /etc/sysctl.conf /{etc,run,usr/lib,usr/local/lib}/sysctl.d/*.conf
-}
-
 # Fails the current check if a kernel parameter has a wrong value that kubelet cannot correct.
 # Warns if kubelet may not set a parameter itself and the correct value would be lost at the next boot.
 report_kernel_setting_problems() {
-  local setting name proc_file current_value protect_defaults incorrect='' transient='' hint
+  local setting name proc_file current_value boot_value protect_defaults incorrect='' transient='' hint
   get_kubelet_setting protectKernelDefaults false protect_defaults
   # With the profile, the install sets the parameters in kubelet's place, so they only have to be writable.
   if has_cis_profile && [[ ${VERB} != health ]]; then
@@ -62,19 +54,24 @@ report_kernel_setting_problems() {
       if [[ ${protect_defaults} != false || (${EUID} == 0 && ! -w ${proc_file}) ]]; then
         incorrect+=" ${setting}"
       fi
-    elif [[ ${protect_defaults} == true && " ${KERNEL_SETTINGS[*]:0:3} " == *" ${setting} "* ]]; then
-      is_sysctl_persistent "${setting}" || transient+=" ${setting}"
+    elif [[ ${protect_defaults} == true ]]; then
+      boot_value=$(print_sysctl_at_boot "${name}")
+      if [[ -z ${boot_value} && " ${KERNEL_SETTINGS[*]:3} " == *" ${setting} "* ]]; then
+        continue
+      elif [[ ${boot_value} != "${setting#*=}" ]]; then
+        transient+=" ${setting}"
+      fi
     fi
   done
   [[ -n ${incorrect} || -n ${transient} ]] || return 0
-  hint=$(print_as_root "printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system")
+  hint=$(print_as_root "printf '%s\\n'${incorrect}${transient} >> /etc/sysctl.d/90-kubelet.conf; sysctl --system")
   hint="Set them permanently: ${hint}"
+  hint+=$'\n'"If a later file in /etc/sysctl.d or a systemd unit sets other values, remove those first."
   if [[ -n ${incorrect} ]]; then
-    hint+=$'\n'"If a later file in /etc/sysctl.d or a systemd unit sets other values, remove those first."
     fail_check "kubelet would not start without these kernel parameters:${incorrect}" "${hint}"
   else
     warn_about_next_start \
-      "kubelet would not start after a reboot, because /etc/sysctl.d lacks these parameters:${transient}" "${hint}"
+      "kubelet would not start after a reboot, because sysctl.d does not set these values:${transient}" "${hint}"
   fi
 }
 
@@ -104,9 +101,10 @@ report_manager_policy_change() {
 is_active_only_until_reboot() {
   local unit=$1 properties
   properties=$(systemctl show -p ActiveState -p WantedBy -p RequiredBy -p TriggeredBy -p LoadState -p SourcePath \
-    -- "${unit}" 2> /dev/null) || return 1
+    -p UnitFileState -- "${unit}" 2> /dev/null) || return 1
   [[ ${properties} == *ActiveState=active* ]] || return 1
-  if [[ ${properties} == *LoadState=masked* ]]; then
+  # A unit that is enabled or defined only in /run is wanted now, but not after a reboot.
+  if [[ ${properties} == *@(LoadState=masked|UnitFileState=@(enabled-runtime|linked-runtime|transient))* ]]; then
     return 0
   fi
   # systemd keeps the dependencies of a deleted fstab entry until it is reloaded.
@@ -132,14 +130,6 @@ is_listed_in_fstab() {
   return 1
 }
 
-# Succeeds if an address appears in the host's network configuration files or on the kernel command line.
-# Arguments: the address.
-is_address_in_network_config() {
-  local address=$1
-  grep -rqswF -- "${address}" /etc/{netplan,network,systemd/network,NetworkManager,sysconfig,cloud} \
-    /run/{systemd/network,NetworkManager} /proc/cmdline
-}
-
 # Records the "address" verdict, which warns that the member's address is not a static one.
 # This host cannot see a reservation on a DHCP server, so with --before-reboot the verdict has a name of its own, which
 # the operator can ignore without ignoring the whole `boot` check.
@@ -151,7 +141,7 @@ report_transient_address() {
     hint+=$'\n'"In that case, add the option: --ignore address"
   fi
   warn_about_next_start \
-    "the address ${CONF[ADDRESS]} may be lost after a reboot: it is a DHCP lease or was assigned manually" "${hint}"
+    "the address ${CONF[ADDRESS]} may be lost after a reboot: no file that a boot reads makes it static" "${hint}"
 }
 
 # Warns if the overlay module is in use, and modprobe would no longer load it. CIS Level 2 has such a rule.
@@ -169,7 +159,7 @@ report_blocked_overlay_module() {
 # Warns if the container runtime, the overlay module, the data directory's mount or the member's address would not
 # survive a reboot. Fails if the address is already missing.
 check_boot() {
-  local runtime_unit mount_point filesystem address_info hint clone address=${CONF[ADDRESS]}
+  local runtime_unit mount_point filesystem address_info hint clone doubt address=${CONF[ADDRESS]}
   runtime_unit=$(print_runtime_unit)
   if is_active_only_until_reboot "${runtime_unit}"; then
     warn_about_next_start "${runtime_unit} would not start at boot" \
@@ -193,14 +183,15 @@ If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
     fail_check "no network interface has this member's address, ${address}" "To fix this, $(print_address_change_hint)"
   elif [[ ${address} == *:* ]] && has_duplicate_address; then
     fail_check "this member's address, ${address}, is a duplicate" "$(print_duplicate_address_hint)"
-  elif [[ ${address} != *:* ]]; then
-    if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then
+  elif [[ ${address} != *:* && ${address_info} == *' dynamic '* ]]; then
+    report_transient_address
+  elif ! is_address_in_network_config "${address}"; then
+    if doubt=$(explain_uncertain_address "${address}"); then
+      record_not_checked boot "cannot tell whether a boot assigns the address ${address}: ${doubt}" \
+        "Write it like that in the configuration of a network service that is enabled, and check as root."
+    else
       report_transient_address
     fi
-  elif ! is_address_in_network_config "${address}"; then
-    # An IPv6 address has several spellings.
-    record_not_checked boot "cannot tell whether the address ${address} is static" \
-      "Write it like that in the network configuration."
   fi
   pass_check_by_default boot "found no unit, mount of a block device or address that a reboot would drop"
 }

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
 # Preflight checks of the network: local ports, and the routes to the other members.
 
-# Checks that no unrelated process listens on a port that etcd or kubelet needs. On a host without a running member, it
+# Checks that no unrelated socket has a port that etcd or kubelet needs. On a host without a running member, it
 # also warns if firewalld or ufw is active and has no rule for etcd's ports.
 check_ports() {
-  local kubelet_port healthz_port loopback socket endpoint pid process_name conflicts=''
-  local -a endpoints # Each entry is "ADDRESS PORT".
+  local kubelet_port healthz_port loopback socket endpoint conflicts=''
+  local -a endpoints free_endpoints=() # Each entry is "ADDRESS PORT".
   get_kubelet_setting port 10250 kubelet_port
   get_kubelet_setting healthzPort 10248 healthz_port
   loopback=$(address_of_url "${CONF[METRICS_URL]}")
@@ -34,14 +34,10 @@ check_ports() {
   find_etcd_processes
   for endpoint in "${endpoints[@]}"; do
     find_listeners "${endpoint% *}" "${endpoint#* }"
-    for pid in "${LISTENERS[@]}"; do
-      # A process that has exited in the meantime no longer holds the port.
-      get_process_name "${pid}" process_name || continue
-      # A host has only one kubelet, and this bundle reconfigures it.
-      if [[ ${process_name} != kubelet ]] && ! is_own_etcd_process "${pid}"; then
-        conflicts+=" ${endpoint#* } by ${process_name} (process ${pid});"
-      fi
-    done
+    conflicts+=$(describe_port_users "${endpoint#* }")
+    if ((${#LISTENERS[@]} == 0)); then
+      free_endpoints+=("${endpoint}")
+    fi
   done
   if [[ ${conflicts} == *'(process 1)'* ]]; then
     fail_check "these ports are in use:${conflicts%;}" \
@@ -52,10 +48,53 @@ Also stop any other process in that list."
     fail_check "these ports are in use:${conflicts%;}" \
       "Stop those processes, or set other ports in the specification and rebuild the bundle."
   fi
+  if ((${#free_endpoints[@]} > 0)); then
+    report_connections_on_ports "${free_endpoints[@]}"
+  fi
   if ((${#ETCD_PIDS[@]} == 0)) && [[ ${VERB} != health ]]; then
     warn_about_missing_firewall_rules
   fi
   pass_check_by_default ports "no other process is using the ports that etcd and kubelet need"
+}
+
+# Prints each process in LISTENERS that is neither kubelet nor this member, as " PORT by NAME (process ID);".
+# Arguments: the port.
+describe_port_users() {
+  local port=$1 pid process_name seen=' '
+  for pid in "${LISTENERS[@]}"; do
+    # A process that has exited in the meantime no longer holds the port.
+    get_process_name "${pid}" process_name || continue
+    # A host has only one kubelet, and this bundle reconfigures it.
+    if [[ ${process_name} != kubelet && ${seen} != *" ${pid} "* ]] && ! is_own_etcd_process "${pid}"; then
+      printf ' %s by %s (process %s);' "${port}" "${process_name}" "${pid}"
+      seen+="${pid} "
+    fi
+  done
+}
+
+# Fails the running check if a socket that does not listen has one of the given ports, as an outgoing connection may.
+# A connection that is closing does not count, because the kernel frees its port within about a minute.
+# Arguments: "ADDRESS PORT" for each port on which nothing listens.
+report_connections_on_ports() {
+  local endpoint conflicts='' ports='' filter='' command
+  local -a SOCKETS
+  for endpoint in "$@"; do
+    filter+="${filter:+ or }sport = :${endpoint#* }"
+  done
+  read_sockets state all exclude listening exclude bucket exclude fin-wait-1 exclude fin-wait-2 exclude closing \
+    exclude last-ack "( ${filter} )"
+  for endpoint in "$@"; do
+    find_listeners "${endpoint% *}" "${endpoint#* }"
+    if ((${#LISTENERS[@]} > 0)); then
+      conflicts+=$(describe_port_users "${endpoint#* }")
+      ports+=,${endpoint#* }
+    fi
+  done
+  [[ -n ${conflicts} ]] || return 0
+  command="p=net.ipv4.ip_local_reserved_ports; echo \$p=\$(sysctl -n \$p | sed 's/.\$/&,/')${ports#,}"
+  command+=' > /etc/sysctl.d/99-reserved-ports.conf; sysctl --system'
+  fail_check "these ports are in use by connections:${conflicts%;}" \
+    "Keep new connections off them: $(print_as_root "${command}")"$'\n''Then restart those processes.'
 }
 
 # Warns if the active firewall has no rule that names one of etcd's ports. Before etcd runs, no connection can show

@@ -29,7 +29,7 @@ run_in_image() {
       options+=(--net-host)
     fi
     get_full_image_name "${image}" image
-    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" run --rm "${options[@]}" "${image}" \
+    run_containerd_container "${TRANSFER_TIME_LIMIT}" --rm "${options[@]}" "${image}" \
       "${HELPER_CONTAINER}" "${command}" "$@"
   fi
 }

@@ -228,3 +228,15 @@ has_fatal_etcd_error() {
   esac
   HEALTH_REASON+=". $(print_diagnose_hint)"
 }
+
+# Adds etcd's last fatal message to HEALTH_REASON, unless that has it already. Call it when a wait has failed.
+quote_fatal_etcd_error() {
+  local message hint reason
+  find_etcd_processes
+  if message=$(find_fatal_etcd_error) && [[ ${HEALTH_REASON} != *"${message}"* ]]; then
+    # The hint ends with a command, so it stays last.
+    hint=". $(print_diagnose_hint)"
+    reason=${HEALTH_REASON%"${hint}"}
+    HEALTH_REASON="${reason} (etcd's last fatal message: ${message})${HEALTH_REASON#"${reason}"}"
+  fi
+}

@@ -81,6 +81,7 @@ promote_to_voter() {
     if [[ ${HEALTH_REASON} == "${UNREACHED_REASON}" ]]; then
       PROBLEM_CODE=unreached fail "${UNREACHED_REASON}" "$(print_firewall_hint)"
     fi
+    quote_fatal_etcd_error
     fail_unhealthy "If the member only needs more time to catch up, run the same command with --wait 3600."
   fi
   log_info "  ${CONF[HOST]} is a voting member"
@@ -117,7 +118,7 @@ try_promote_learner() {
     elif ((request_status == 1)); then
       HEALTH_REASON="the member is still a learner: ${MEMBER_CHANGE_ERROR}"
     fi
-  elif has_fatal_etcd_error; then
+  elif has_fatal_etcd_error || { ! is_expected_etcd_running && has_pod_service_stayed_stopped; }; then
     return 2
   fi
   return 1

@@ -7,23 +7,30 @@ readonly CERT_RELOAD_SECONDS=30
 
 # Waits until etcd presents and accepts the new certificates. Exits with EXIT_FAILED if it does not.
 wait_for_new_certificates() {
+  local hint="See etcd's log in ${POD_LOGS}/kube-system_etcd-*/etcd/"
   log_info "Waiting for etcd to use the new certificates (at most ${SECONDS_TO_WAIT} s) ..."
   if ! retry "${SECONDS_TO_WAIT}" 1 is_using_new_certificates; then
-    fail "etcd is not using the new certificates: ${HEALTH_REASON}" \
-      "See etcd's log in ${POD_LOGS}/kube-system_etcd-*/etcd/"
+    if is_stopped_service_the_reason; then
+      hint=$(print_stopped_services_hint)
+    fi
+    quote_fatal_etcd_error
+    fail "etcd is not using the new certificates: ${HEALTH_REASON}" "${hint}"
   fi
   log_info "  etcd presents the new certificates on ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]}, and accepts them"
 }
 
 # Succeeds if the local etcd presents and accepts the installed certificates. Intended to be called by `retry`.
 # Globals: sets HEALTH_REASON.
-# Returns: 1 if the caller should retry, 2 if etcd responds but has not switched within CERT_RELOAD_SECONDS.
+# Returns: 1 if the caller should retry, 2 if etcd responds but has not switched within CERT_RELOAD_SECONDS, or if
+#   it is down and nothing can start it.
 is_using_new_certificates() {
   local probe_status=0
   HEALTH_REASON=$(probe_served_certificates) || probe_status=$?
   if ((probe_status == 0)); then
     return 0
   elif ((probe_status == 1 && RETRY_ELAPSED_SECONDS >= CERT_RELOAD_SECONDS)); then
+    return 2
+  elif ((probe_status == 2)) && [[ -z $(list_etcd_pids) ]] && has_pod_service_stayed_stopped; then
     return 2
   fi
   return 1

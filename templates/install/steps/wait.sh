@@ -12,7 +12,11 @@ readonly ROLLBACK_WAIT_SECONDS=180 # Long enough for kubelet to start the previo
 # Returns: 1 if etcd is not healthy; HEALTH_REASON explains why.
 wait_for_etcd_health() {
   local minimum_level=$1
-  retry "${SECONDS_TO_WAIT}" 0.1 has_reached_health_level "${minimum_level}" || [[ ${HEALTH_LEVEL} == member ]]
+  if ! retry "${SECONDS_TO_WAIT}" 0.1 has_reached_health_level "${minimum_level}" \
+    && [[ ${HEALTH_LEVEL} != member ]]; then
+    quote_fatal_etcd_error
+    return 1
+  fi
 }
 
 # Probes etcd once and tests whether it is healthy enough to stop waiting.
@@ -30,6 +34,8 @@ has_reached_health_level() {
   ETCD_REPORTED_FAULT=''
   if is_expected_etcd_running; then
     probe_cluster_health served
+  elif has_pod_service_stayed_stopped; then
+    return 2
   fi
   case ${HEALTH_LEVEL} in
     cluster) return 0 ;;
@@ -81,7 +87,9 @@ wait_for_client_service() {
 fail_unhealthy() {
   if [[ ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
     set -- "$@" "$(print_disarm_hint "${CONF[HOST]}")"
-  elif [[ -n ${POD_START_ERROR} && ${HEALTH_REASON} == *"${POD_START_ERROR}" ]]; then
+  elif is_stopped_service_the_reason; then
+    set -- "$(print_stopped_services_hint)"
+  elif [[ -n ${POD_START_ERROR} && ${HEALTH_REASON} == *"${POD_START_ERROR}"* ]]; then
     set -- "$(print_pod_start_remedy "${POD_START_ERROR}")"
   fi
   fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
@@ -91,13 +99,8 @@ fail_unhealthy() {
 # Globals: ROLLBACK_HEALTH_ERROR
 wait_for_etcd_after_rollback() {
   local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > ROLLBACK_WAIT_SECONDS ? SECONDS_TO_WAIT : ROLLBACK_WAIT_SECONDS))
+  local STOPPED_SERVICE_GRACE_SECONDS=0 hint="Check again in a few minutes: ${SUDO}${CONF[HEALTH_COMMAND]}"
   [[ ${EXPECTED_RESTART} != no ]] || return 0
-  if [[ $(kubelet_state active) == inactive && -z $(list_etcd_pids) ]]; then
-    ROLLBACK_HEALTH_ERROR='kubelet is stopped'
-    log_error "the files are rolled back, but etcd cannot start while kubelet is stopped" \
-      "To start it, run: ${SUDO}systemctl start kubelet"
-    return 0
-  fi
   # The cluster may have had different members before the change, for example before a restore.
   load_members "$(installed_conf_value MEMBERS || printf '%s' "${CONF[MEMBERS]}")"
   # On a slow machine, the failed etcd may have crashed several times while the files were being restored.
@@ -111,8 +114,10 @@ wait_for_etcd_after_rollback() {
     log_info "etcd is running with its previous configuration. $(print_health_summary)"
   else
     ROLLBACK_HEALTH_ERROR=${HEALTH_REASON}
-    log_error "etcd is not healthy after the rollback: ${HEALTH_REASON}" \
-      "Check again in a few minutes: ${SUDO}${CONF[HEALTH_COMMAND]}"
+    if is_stopped_service_the_reason; then
+      hint=$(print_stopped_services_hint)
+    fi
+    log_error "etcd is not healthy after the rollback: ${HEALTH_REASON}" "${hint}"
   fi
   load_members "${CONF[MEMBERS]}"
 }

@@ -40,7 +40,7 @@ can_run_crio_program() {
 }
 
 # Records the verdict of the containers check for CRI-O, after a trial with podman. CRI-O does not run the sandbox image
-# by default (drop_infra_ctr), so that is not tried. podman has its own OCI runtime and settings, so only a failure that
+# by default (drop_infra_ctr), so that is not tried. podman has settings of its own, so only a failure that
 # points to the image says anything about CRI-O.
 report_crio_containers() {
   local image output hint

@@ -167,7 +167,7 @@ report_containers() {
   if [[ ${IS_STORE_DAMAGED} == no && -n ${RUNTIME_FAULT} ]]; then
     hint+=$'\n'$(print_drop_in_hint containerd)
   fi
-  # The host's own containerd may use another snapshotter than ctr, so the trial proves less there.
+  # Only a bundle that provides containerd can repair its image store.
   if [[ ${IS_STORE_DAMAGED} == yes ]] && has_managed_binaries; then
     PROBLEM_CODE=damaged-image-store record_verdict containers failed "${RUNTIME_FAULT}" "${hint}"
   elif [[ -n ${RUNTIME_FAULT} ]]; then
@@ -194,11 +194,14 @@ print_drop_in_hint() {
 # Prints the path of one of the container runtime's programs, even if it is not executable.
 # Arguments: its name.
 find_runtime_program() {
-  local name=$1
+  local name=$1 configured=''
   if has_managed_binaries; then
     printf '%s' "${BINARY_DIR}/${name}"
   else
-    type -P "${name}" || true
+    if [[ ${name} == runc ]]; then
+      get_runtime_setting BinaryName configured
+    fi
+    type -P -- "${configured:-${name}}" || true
   fi
 }
 

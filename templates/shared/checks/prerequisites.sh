@@ -39,33 +39,24 @@ check_swap() {
     fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
   elif source=$(find_swap_at_boot); then
     warn_about_next_start "${source} enables swap at the next boot, which would prevent kubelet from starting" \
-      "Remove that entry, then run: ${SUDO}systemctl daemon-reload"
+      "$(print_swap_removal_hint "${source}")"
+  elif source=$(find_swapon_at_boot); then
+    record_not_checked swap "swap is disabled now, but ${source} may enable it at boot" \
+      "Remove swapon from ${source}."
   else
     pass_check_by_default swap "swap is disabled"
   fi
 }
 
-# Prints the file that activates swap at boot.
-# Returns: 1 if there is none, or if a swap unit is masked, which is a common way to override /etc/fstab.
-find_swap_at_boot() {
-  local unit device type options
-  for unit in /etc/systemd/system/{swap.target,*.swap}; do
-    if [[ ${unit} -ef /dev/null ]]; then
-      return 1
-    fi
-  done
-  for unit in /etc/systemd/system/*.{wants,requires}/*.swap; do
-    if [[ -f ${unit} ]]; then
-      printf '%s' "${unit}"
-      return 0
-    fi
-  done
-  [[ -r /etc/fstab ]] || return 1
-  while read -r device _ type options _ || [[ -n ${device} ]]; do
-    if [[ ${device} != '#'* && ${type} == swap && ,${options}, != *,noauto,* ]]; then
-      printf /etc/fstab
-      return 0
-    fi
-  done < /etc/fstab
-  return 1
+# Prints how to keep swap off at boot.
+# Arguments: the result of find_swap_at_boot.
+print_swap_removal_hint() {
+  local source=$1
+  case ${source} in
+    /etc/fstab) printf 'Remove that entry, then run: %s' "${SUDO}systemctl daemon-reload" ;;
+    *.conf) printf 'Turn it off: %s' "${SUDO}systemctl mask dev-zram0.swap" ;;
+    # `mask` fails for a unit whose file is in /etc, and `disable` does not remove the links of a package.
+    /etc/*) printf 'Turn it off: %ssystemctl disable %q' "${SUDO}" "${source##*/}" ;;
+    *) printf 'Turn it off: %ssystemctl mask %q' "${SUDO}" "${source##*/}" ;;
+  esac
 }

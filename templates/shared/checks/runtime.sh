@@ -151,10 +151,11 @@ get_containerd_version() {
 }
 
 # Checks that the container runtime can load its configuration. containerd must have its CRI plugin enabled, and be
-# recent enough for the installed kubelet. CRI-O must have the programs that it names, and keep its image store.
+# recent enough for the installed kubelet. Each runtime must have the programs that it names, and CRI-O must keep its
+# image store.
 # kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
 check_cri() {
-  local disabled_plugins is_invalid kubelet_minor containerd_version
+  local disabled_plugins is_invalid kubelet_minor containerd_version program
   if is_runtime crio; then
     report_crio_configuration
     return 0
@@ -169,6 +170,10 @@ Then run: ${SUDO}systemctl restart containerd"
       fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
         "Upgrade containerd."
     fi
+  fi
+  if ((EUID == 0)) && program=$(find_missing_oci_runtime); then
+    fail_check "containerd cannot start a Pod without ${program}, which ${RUNTIME_CONFIG_FILE} names" \
+      "Install that binary, or change default_runtime_name. Then run: ${SUDO}systemctl restart containerd"
   fi
   get_runtime_setting dump_failed is_invalid
   if [[ ${is_invalid} == true ]]; then

@@ -81,6 +81,7 @@ start_etcdctl_container() {
       options+=(--volume "${mount%:*}:${mount}")
     done
     load_podman_options
+    add_podman_runtime_option
     podman "${PODMAN_OPTIONS[@]}" run "${options[@]}" --interactive --read-only --read-only-tmpfs=false \
       --name "${ETCDCTL_CONTAINER}" --pull never --network host --security-opt label=disable --entrypoint "${tool}" \
       "${image}" "$@"
@@ -90,7 +91,7 @@ start_etcdctl_container() {
     done
     # etcdctl has its own time limits, and `watch` runs until it is interrupted.
     get_full_image_name "${image}" image
-    kube_ctr --timeout 0 run "${options[@]}" --read-only --net-host "${image}" \
+    run_containerd_container 0 "${options[@]}" --read-only --net-host "${image}" \
       "${ETCDCTL_CONTAINER}" "${tool}" "$@"
   fi
 }

@@ -7,14 +7,22 @@
 # Returns: 1 if the runtime rejects the archive, 2 if it cannot be copied or its checksum is wrong.
 import_archive() {
   require_effect images
-  local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
+  local archive=$1 copy=${HOST_STATE_DIR}/archive snapshotter status=0
+  local -a options=()
   if ! read_item "${archive}" > "${copy}" 2> /dev/null || ! is_copy_of_item "${copy}" "${archive}"; then
     status=2
   elif is_runtime crio; then
     # podman buffers its standard input in a temporary file, which should be on disk rather than in memory.
     TMPDIR=/var/tmp run_podman "${TRANSFER_TIME_LIMIT}" load --quiet < "${copy}" || status=1
   else
-    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - < "${copy}" || status=1
+    # From containerd 2, ctr leaves the unpacking to the transfer service. That knows only the default snapshotter,
+    # unless its configuration lists others, as that of a bundle does.
+    get_runtime_setting snapshotter snapshotter
+    if ! has_managed_binaries && [[ ${snapshotter} != overlayfs ]] \
+      && [[ $(kube_ctr images import --help) == *--local* ]]; then
+      options=(--local)
+    fi
+    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import "${options[@]}" - < "${copy}" || status=1
   fi
   rm -f -- "${copy}"
   return "${status}"

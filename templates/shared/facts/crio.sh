@@ -127,11 +127,25 @@ load_podman_options() {
   done <<< "${RUNTIME_SETTINGS[storage_option]-}"
 }
 
+# Makes podman start containers with CRI-O's default OCI runtime, unless that is missing or of a kind that podman lacks.
+# Globals: appends to PODMAN_OPTIONS.
+add_podman_runtime_option() {
+  local handler program
+  get_runtime_setting default_runtime handler
+  program=${RUNTIME_SETTINGS["runtime_path.${handler}"]-}
+  if [[ -x ${program} && ${RUNTIME_SETTINGS["runtime_type.${handler}"]:-oci} == oci ]]; then
+    PODMAN_OPTIONS+=("--runtime=${program}")
+  fi
+}
+
 # Runs podman on CRI-O's image store.
 # Arguments: the time limit in seconds; podman's arguments.
 run_podman() {
   local seconds=$1
   load_podman_options
+  if [[ $2 == run ]]; then
+    add_podman_runtime_option
+  fi
   run_with_time_limit "${seconds}" podman "${PODMAN_OPTIONS[@]}" "${@:2}"
 }
 

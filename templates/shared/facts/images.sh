@@ -6,7 +6,7 @@ RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one r
 # The pairs DIGEST=ID that this run has seen, each surrounded by spaces. A digest always stands for the same content.
 RESOLVED_IMAGE_DIGESTS=' '
 
-# Runs ctr in the containerd namespace that kubelet uses.
+# Runs ctr with the containerd namespace and the snapshotter that Pods use.
 # Arguments: passed to ctr. A leading --timeout option replaces the default time limit, and 0 disables it.
 # Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
 kube_ctr() {
@@ -15,6 +15,9 @@ kube_ctr() {
   [[ -S ${socket} ]] || return 1
   if has_managed_binaries; then
     CONTAINERD_SNAPSHOTTER=${CONF[CONTAINERD_SNAPSHOTTER]}
+  elif [[ " $* " == *' '@(run|snapshots|import)' '* ]]; then
+    # Only these commands need it, and reading the configuration takes a process.
+    get_runtime_setting snapshotter CONTAINERD_SNAPSHOTTER
   fi
   # From containerd 2.2, ctr would print a deprecation warning on every call on a host with cgroup v1.
   CONTAINERD_SUPPRESS_DEPRECATION_WARNINGS=true \
@@ -316,7 +319,7 @@ has_archive_image_names() {
 
 # Waits until containerd responds, for example while systemd restarts it after a crash. CRI-O is not waited for.
 # Globals: RUNTIME_RETRIES_LEFT
-# Returns: 1 if containerd does not respond in time, or ctr is not installed.
+# Returns: 1 if containerd does not respond in time, if it is stopped, or if ctr is not installed.
 wait_for_runtime() {
   local started_at now
   if is_runtime crio; then
@@ -326,7 +329,8 @@ wait_for_runtime() {
   until kube_ctr images list --quiet > /dev/null 2>&1; do
     # A containerd that hangs makes each attempt last until its time limit.
     get_uptime_seconds now
-    if ((RUNTIME_RETRIES_LEFT-- <= 0 || now - started_at > COMMAND_TIME_LIMIT)) || ! has_command ctr; then
+    if ((RUNTIME_RETRIES_LEFT-- <= 0 || now - started_at > COMMAND_TIME_LIMIT)) || ! has_command ctr \
+      || is_unit_stopped containerd.service; then
       return 1
     fi
     sleep 0.5

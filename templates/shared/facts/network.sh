@@ -17,10 +17,11 @@ has_duplicate_address() {
   [[ $(ip -oneline address show to "${CONF[ADDRESS]}" 2> /dev/null) == *' dadfailed '* ]]
 }
 
-SOCKETS=()   # "ADDRESS PORT PID" for each listening TCP socket; PID is `-` if the process is unknown
+SOCKETS=()   # "ADDRESS PORT PID" for each socket that was read; PID is `-` if the process is unknown
 LISTENERS=() # the process IDs that find_listeners found
 
 # Reads the listening TCP sockets of this machine.
+# Arguments: optionally a filter for `ss`, with several states, which selects other sockets instead.
 # Globals: sets SOCKETS.
 read_sockets() {
   local host_port address processes pid
@@ -33,10 +34,10 @@ read_sockets() {
     fi
     address=${host_port%:*}
     SOCKETS+=("${address%\%*} ${host_port##*:} ${pid}")
-  done < <(exec ss -H -l -t -n -p 2> /dev/null)
+  done < <(exec ss -H -t -n -p "${@:--l}" 2> /dev/null)
 }
 
-# Finds the processes that listen on a port, either on the given address or on all addresses. Call read_sockets first.
+# Finds the processes that use a port, either on the given address or on all addresses. Call read_sockets first.
 # Arguments: address, port.
 # Globals: sets LISTENERS.
 find_listeners() {

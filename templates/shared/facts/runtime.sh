@@ -48,12 +48,13 @@ load_runtime_settings() {
   fi
 }
 
-# Extracts settings from containerd's TOML configuration. The first value of each key wins. SystemdCgroup is taken from
-# the section of the default OCI runtime.
+# Extracts settings from containerd's TOML configuration. The first value of each key wins. The settings of an OCI
+# runtime are taken from the section of the default one, which Pods use.
 # Globals: sets RUNTIME_SETTINGS.
 load_containerd_settings() {
   local line section='' key value line_count=0
-  local keys='default_runtime_name|disabled_plugins|sandbox|sandbox_image|SystemdCgroup|enable_selinux'
+  local oci_keys='SystemdCgroup|BinaryName|NoPivotRoot|runtime_type|runtime_path|snapshotter'
+  local keys="${oci_keys}|default_runtime_name|disabled_plugins|sandbox|sandbox_image|enable_selinux"
   keys+='|dump_failed|dump_missing'
   while IFS= read -r line; do
     line_count=$((line_count + 1))
@@ -80,16 +81,34 @@ load_containerd_settings() {
     if [[ ${key} == sandbox && ${section} != *pinned_images* ]]; then
       continue
     fi
-    if [[ ${key} == SystemdCgroup && ${section} =~ \.runtimes\.[\"\']?([A-Za-z0-9_-]+) ]]; then
-      key="SystemdCgroup.${BASH_REMATCH[1]}"
+    if [[ "|${oci_keys}|" == *"|${key}|"* && ${section} =~ \.runtimes\.[\"\']?([A-Za-z0-9_-]+) ]]; then
+      key+=.${BASH_REMATCH[1]}
+    elif [[ ${key} == snapshotter && ${section} == *cri* ]]; then
+      key=cri_snapshotter
     fi
     if [[ -z ${RUNTIME_SETTINGS["${key}"]-} ]]; then
       RUNTIME_SETTINGS["${key}"]=${value}
     fi
   done < <(dump_runtime_config)
   RUNTIME_SETTINGS[lines]=${line_count}
-  key="SystemdCgroup.${RUNTIME_SETTINGS[default_runtime_name]:-runc}"
-  RUNTIME_SETTINGS[SystemdCgroup]=${RUNTIME_SETTINGS["${key}"]-}
+  for key in ${oci_keys//|/ }; do
+    RUNTIME_SETTINGS["${key}"]=${RUNTIME_SETTINGS["${key}.${RUNTIME_SETTINGS[default_runtime_name]:-runc}"]-}
+  done
+  RUNTIME_SETTINGS[snapshotter]=${RUNTIME_SETTINGS[snapshotter]:-${RUNTIME_SETTINGS[cri_snapshotter]:-overlayfs}}
+}
+
+# Prints a binary that containerd's configuration names for Pods, and that is missing.
+# Returns: 1 if there is none.
+find_missing_oci_runtime() {
+  local key program
+  for key in BinaryName runtime_path; do
+    get_runtime_setting "${key}" program
+    if [[ ${program} == /* && ! -x ${program} ]]; then
+      printf '%s' "${program}"
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Finds the binary and the options of the runtime that listens on the bundle's runtime socket.

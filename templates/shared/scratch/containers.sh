@@ -1,6 +1,29 @@
 # shellcheck shell=bash
 # Temporary containers.
 
+# Runs `ctr run` with the OCI runtime of the Pods, which ctr does not read from containerd's configuration. If that
+# runtime is missing, ctr keeps its own default, so that a member can still save a snapshot.
+# Arguments: the time limit in seconds, or 0; those of `ctr run`.
+run_containerd_container() {
+  local seconds=$1 binary
+  local -a options=()
+  get_runtime_setting BinaryName binary
+  if find_missing_oci_runtime > /dev/null; then
+    options=()
+  elif [[ ${RUNTIME_SETTINGS[runtime_type]:-io.containerd.runc.v2} != io.containerd.runc.v2 ]]; then
+    options=("--runtime=${RUNTIME_SETTINGS[runtime_path]:-${RUNTIME_SETTINGS[runtime_type]}}")
+  elif [[ -n ${binary} ]]; then
+    # ctr accepts this option only if the runtime is named by its type (containerd, cmd/ctr/commands).
+    options=("--runc-binary=${binary}")
+  elif [[ -n ${RUNTIME_SETTINGS[runtime_path]-} ]]; then
+    options=("--runtime=${RUNTIME_SETTINGS[runtime_path]}")
+  fi
+  if [[ ${RUNTIME_SETTINGS[NoPivotRoot]-} == true ]]; then
+    options+=(--no-pivot)
+  fi
+  kube_ctr --timeout "${seconds}s" run "${options[@]}" "${@:2}"
+}
+
 # Stops and deletes the named container. Errors are ignored.
 remove_container() {
   local name=$1

@@ -49,8 +49,8 @@ try_container() {
     output=$(run_podman "${COMMAND_TIME_LIMIT}" run --rm --name "${TRIAL_CONTAINER}" --pull never --network none \
       --read-only --security-opt label=disable --entrypoint "$1" "${image}" "${@:2}" 2>&1 < /dev/null 9>&-) || status=$?
   else
-    output=$(kube_ctr run "${mode}" --null-io --read-only "${image}" "${TRIAL_CONTAINER}" "$@" 2>&1 < /dev/null 9>&-) \
-      || status=$?
+    output=$(run_containerd_container "${COMMAND_TIME_LIMIT}" "${mode}" --null-io --read-only "${image}" \
+      "${TRIAL_CONTAINER}" "$@" 2>&1 < /dev/null 9>&-) || status=$?
   fi
   if [[ ${mode} == --detach ]] || ((status != 0)); then
     remove_container "${TRIAL_CONTAINER}"

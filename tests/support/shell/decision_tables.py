@@ -128,7 +128,8 @@ def _render_defaults(control_plane: bool, real_effects: bool) -> str:
         return " ".join(_FUNCTION.findall("".join(text for name, text in parts.items() if name.startswith(layer))))
 
     return f"""
-    CORE_FUNCTIONS='{list_layer("core/")}' SPIED_EFFECTS=({"" if real_effects else list_layer("effects/")})
+    CORE_FUNCTIONS='{list_layer("core/")} wait_for_kubelet_action'
+    SPIED_EFFECTS=({"" if real_effects else list_layer("effects/")})
     spy "${{SPIED_EFFECTS[@]}}"; given {" ".join(filter(_HINT_FUNCTION.fullmatch, functions))}
     {"" if control_plane else _HEALTHY_CLUSTER}
     """

@@ -90,6 +90,20 @@ def occupy_peer_port(host, payload):
     host.wait_until(lambda: "0600000A:094C" in host.execute("/bin/cat", "/proc/net/tcp").stdout)
 
 
+def _connect_from_peer_port(host, payload):
+    connect = (
+        "import socket, time; server = socket.create_server(('10.0.0.6', 5140)); "
+        "client = socket.create_connection(('10.0.0.6', 5140), source_address=('10.0.0.6', 2380)); time.sleep(600)"
+    )
+    host.spawn("python3", "-c", connect)
+    host.wait_until(lambda: "0600000A:094C" in host.execute("/bin/cat", "/proc/net/tcp").stdout)
+
+
+def _name_missing_oci_runtime(host, payload):
+    with host.path("/etc/containerd/config.toml").open("a") as config:
+        config.write('  BinaryName = "/opt/oci/runtime"\n')
+
+
 def _occupy_kubelet_port(host, payload):
     host.spawn("python3", "-c", "import socket, time; s = socket.create_server(('', 10250)); time.sleep(600)")
     host.wait_until(lambda: host.is_listening("0.0.0.0", 10250))
@@ -220,6 +234,8 @@ CASES = [
     Case("cgroup-version", "kubelet 1.35 would refuse to start", _require_cgroup_v2),
     Case("swap", "swap is enabled", enable_swap),
     Case("ports", "these ports are in use: 2380 by python", occupy_peer_port),
+    Case("ports", "in use by connections: 2380 by python", _connect_from_peer_port),
+    Case("cri", "cannot start a Pod without /opt/oci/runtime", _name_missing_oci_runtime),
     Case("ports", "these ports are in use: 10250 by python", _occupy_kubelet_port),
     Case("source", "is not in its certificate: infra1 (from 10.0.0.99)", _route_from_second_address, "warning"),
     Case("clock", "the certificates are not valid before", _skew_clock(-3 * DAY)),
