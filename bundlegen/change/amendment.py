@@ -79,7 +79,7 @@ def plan_amendment(history: History, name: str, spec: Cluster, request: Request,
         and amended.latest
         and not has_edits(amended.latest, apply_defaults(spec))
     ):
-        commands = " && ".join(str(make_withdraw_command(entry.name)) for entry in reversed(changes))
+        commands = " && ".join(format(make_withdraw_command(entry.name)) for entry in reversed(changes))
         raise ConflictError(
             f"--amend: the specification matches {amended.latest.name}, so no change would take the place of {name}",
             hint=f"to cancel it, run: {commands}",
@@ -125,7 +125,7 @@ def _require_no_evidence_of_run(history: History, changes: Sequence[HistoryEntry
                 hint="to build the next change, remove --amend",
             )
     if now - changes[0].time > REPLACE_PERIOD:
-        commands = " && ".join(str(make_withdraw_command(change.name)) for change in reversed(changes))
+        commands = " && ".join(format(make_withdraw_command(change.name)) for change in reversed(changes))
         raise ConflictError(
             f"--amend: {changes[0].name} is more than {REPLACE_PERIOD.days} days old, so a host has probably run it",
             hint=f"remove --amend; if you are sure that no host has run it, first run: {commands}",

@@ -35,7 +35,7 @@ def describe_exposure(history: History, cluster: Cluster) -> str:
 
 def format_fresh_start_hint(history: History, cluster: Cluster, store: Path) -> str:
     """Return the instructions for creating ``cluster`` with another CA. No CA is ever deleted."""
-    commands = [str(make_withdraw_command(change.name)) for change in reversed(history.changes)]
+    commands = [format(make_withdraw_command(change.name)) for change in reversed(history.changes)]
     commands.append(format_set_aside_command(store))
     steps = ["name a new CA in pki.ca"] if cluster.pki.ca_files is not None else []
     steps += ["import any enrollments again"] if cluster.pki.has_host_keys else []

@@ -59,7 +59,7 @@ def list_cancellation_warnings(history: History) -> list[str]:
     for change in takewhile(lambda entry: not history.hosts_touched_by(entry), reversed(history.changes)):
         pending.append(change)
         if history.is_canceled(change):
-            commands = " && ".join(str(make_withdraw_command(entry.name)) for entry in pending)
+            commands = " && ".join(format(make_withdraw_command(entry.name)) for entry in pending)
             problem = f"{change.name} was rolled back, but later changes still build on it"
             return [f"{problem}; unless you will run it again, revert any edits that it made, and run: {commands}"]
     return []

@@ -192,7 +192,7 @@ def _describe_unmet(unmet: Sequence[Precondition], plan: Plan, history: History)
             yield problem, f"{remedy}; {_format_lost_host_hint(first.host, plan)}"
         else:
             # This comes first, because a canceled restore would discard data if it were run now.
-            commands = " && ".join(str(make_withdraw_command(change.name)) for change in pending)
+            commands = " && ".join(format(make_withdraw_command(change.name)) for change in pending)
             yield problem, f"if you have canceled {name}, revert its edits and run: {commands}; otherwise, {remedy}"
 
 

@@ -304,7 +304,7 @@ def _describe_withdrawn_run(
         condition = f" if no host has run {_format_names(other.entry.name for other in rivals)}" if rivals else ""
         ways.append(
             f"To keep {name}{condition}, return to its specification, copy its receipts to receipts/ and run: "
-            + " && ".join(map(str, commands))
+            + " && ".join(map(format, commands))
         )
     ways.append(f"To discard {name}, {ways_out.format_rollback(store)}")
     return Contradiction(message, ways, last_way=f"If such a host is lost, run: {Command('diagnose', SPEC)}")

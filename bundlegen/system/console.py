@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
 _INDENT: Final = "    "
+_JSON_MARK: Final = json.dumps(prose.COMMAND_MARK).strip('"')
 _DEFAULT_WIDTH: Final = 80
 _BOLD: Final = "1"
 _LABEL_COLORS: Final = {"error": "1;31", "warning": "33"}
@@ -34,7 +35,7 @@ def print_stderr(text: str, label: str = "") -> None:
     if width := get_terminal_width(sys.stderr):
         message = "\n".join(prose.render_message(label, text, width, _INDENT))
     else:
-        message = label + text.replace("\n", f"\n{_INDENT}")
+        message = label + prose.remove_marks(text).replace("\n", f"\n{_INDENT}")
     for word, color in _LABEL_COLORS.items():
         if word in label:
             message = message.replace(word, _apply_style(word, color, sys.stderr), 1)
@@ -134,7 +135,7 @@ class Console:
     def _write(self, text: str) -> None:
         try:
             with pause_activity():
-                print(text, flush=True)
+                print(prose.remove_marks(text), flush=True)
         except UnicodeEncodeError:
             encoding = sys.stdout.encoding
             self._write(text.encode(encoding, "backslashreplace").decode(encoding))
@@ -149,7 +150,7 @@ class Console:
     def print_json(self, value: Any) -> None:
         """Print ``value`` on standard output as ASCII-only JSON, which is safe for any terminal and encoding."""
         self._json_pending = False
-        self.print_result(json.dumps(value, indent=2))
+        self.print_result(json.dumps(value, indent=2).replace(_JSON_MARK, ""))
 
     def print_errors(self, code: int, problems: Sequence[Problem]) -> None:
         """Print errors on standard error, and also as JSON with exit code ``code`` if JSON output is still due."""

@@ -70,7 +70,9 @@ def get_invocation() -> Invocation:
 
 @dataclass(frozen=True, init=False)
 class Command:
-    """A bundlegen command to suggest. ``str()`` gives the complete command, quoted for the shell.
+    """A bundlegen command to suggest.
+
+    ``str()`` gives the complete command, quoted for the shell. An f-string also marks it as a command in a message.
 
     Attributes:
         name: The name of the command, such as ``renew``.
@@ -99,7 +101,10 @@ class Command:
         return [_disambiguate_path(word) if isinstance(word, Path) else word for word in words]
 
     def __str__(self) -> str:
-        return mark_command(shlex.join(["bundlegen", *self.arguments]))
+        return shlex.join(["bundlegen", *self.arguments])
+
+    def __format__(self, _format_spec: str) -> str:
+        return mark_command(str(self))
 
 
 def quote_path(path: Path | str) -> str:

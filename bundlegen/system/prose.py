@@ -8,8 +8,9 @@ how it is shown:
 * A line with a gap of two spaces is a row of a table, which breaks between its cells or inside the last one.
 * Any other line is a paragraph. It is wrapped, but never between backticks or inside a marked command.
 
-A command in a paragraph is marked where it is written, with :func:`mark_command`. Nothing else is taken for a command,
-except a pointer to bundlegen's help, because a paragraph can quote the user or another tool.
+A command is marked where it is written, with :func:`mark_command`, and carries its marks through any message that
+includes it. Only the console removes them. Nothing else is taken for a command, except a pointer to bundlegen's help,
+because a paragraph can quote the user or another tool.
 """
 
 from __future__ import annotations
@@ -21,28 +22,39 @@ from typing import Final
 
 STEP_HEADING: Final = re.compile(r"\d+\. (?=\S)")
 
+_MARK_NUMBER: Final = hash(repr(object()))
+COMMAND_MARK: Final = "".join(chr(0xFDD0 + (_MARK_NUMBER >> shift & 31)) for shift in range(0, 60, 5))
+"""What precedes and follows a command: Unicode noncharacters that differ in every run, so that no input contains them.
+
+Python seeds ``hash`` at random. Forked workers inherit the value. It is never printed or stored.
+"""
+MARKED_COMMAND: Final = re.compile(f"{COMMAND_MARK}(.*?){COMMAND_MARK}")
+
 _HELP_POINTER: Final = re.compile(r"bundlegen (?:help(?: [\w./-]*\w)?|(?:[a-z-]+ )?--(?:help|version))")
-_AND: Final = " && "
 _CODE_SPAN: Final = re.compile(r"`[^`]+`")
-_OPEN_PARENTHESIS: Final = re.compile(r" \((?=(?:[^()]|\([^()]*\))*$)")
+_LAST_COMMAND_IN_PARENTHESES: Final = re.compile(r" \(((?:[^()]|\([^()]*\))*\0\S*)\)$")
 _CELL: Final = re.compile(r" *\S.*?  +")
 _LAST_CELL: Final = re.compile(r".*\S {2,}(?=\S)")
 _LIST_MARKER: Final = re.compile(r" *(?:\* |\d+\. )?")
 _MIN_CELL_WIDTH: Final = 24
 _GLUE: Final = "\0"
 """Stands for a space at which no line may break. Text that has been sanitized cannot contain it."""
-
-_marked_commands: Final[set[str]] = set()
+_PROTECT: Final = str.maketrans(" `()", "\0\1\2\3")
+"""Hides the characters of a command that have a meaning in a paragraph."""
+_RESTORE: Final = str.maketrans("\0\1\2\3", " `()")
 
 
 def mark_command(command: str) -> str:
-    """Return ``command`` unchanged, and keep it on one line in any paragraph that this process lays out.
+    """Return ``command`` for use in a message, where a terminal keeps it on one line.
 
-    The mark is not part of the text, because messages also go into JSON and into change records. Marked commands that
-    are joined by ``&&`` count as one.
+    Marked commands that are joined by ``&&`` count as one.
     """
-    _marked_commands.add(command)
-    return command
+    return "\n".join(f"{COMMAND_MARK}{line}{COMMAND_MARK}" for line in remove_marks(command).split("\n"))
+
+
+def remove_marks(text: str) -> str:
+    """Return ``text`` as a pipe or a program receives it."""
+    return text.replace(COMMAND_MARK, "")
 
 
 class Remark(str):
@@ -54,7 +66,7 @@ class Remark(str):
 def render_lines(lines: Iterable[str], width: int) -> list[str]:
     """Lay out the sanitized lines of a result for a terminal of ``width`` columns."""
     rendered: list[str] = []
-    for line in lines:
+    for line in map(_protect_commands, lines):
         if STEP_HEADING.match(line) and rendered and rendered[-1]:
             rendered.append("")
         if line.startswith(" ") and not isinstance(line, Remark):
@@ -62,22 +74,29 @@ def render_lines(lines: Iterable[str], width: int) -> list[str]:
         elif (cells := _LAST_CELL.match(line)) and _is_row(cells[0], width):
             rendered += _wrap_row(cells[0], line[cells.end() :], width)
         elif (isinstance(line, Remark) or line.startswith("* ")) and (marker := _LIST_MARKER.match(line)):
-            rendered += wrap_prose(line[marker.end() :], width, marker[0], " " * marker.end())
+            rendered += _wrap_prose(line[marker.end() :], width, marker[0], " " * marker.end())
         else:
-            rendered += wrap_prose(line, width)
-    return rendered
+            rendered += _wrap_prose(line, width)
+    return [line.translate(_RESTORE) for line in rendered]
 
 
 def render_message(label: str, text: str, width: int, indent: str) -> list[str]:
     """Lay out a sanitized message. Every line but the first has ``indent``, so that none can pose as a message."""
-    first, *others = text.split("\n")
-    rendered = wrap_prose(first, width, label, indent)
+    first, *others = map(_protect_commands, text.split("\n"))
+    rendered = _wrap_prose(first, width, label, indent)
     for line in others:
-        rendered += [indent + line] if line.startswith(" ") else wrap_prose(line, width, indent, indent)
-    return rendered
+        rendered += [indent + line] if line.startswith(" ") else _wrap_prose(line, width, indent, indent)
+    return [line.translate(_RESTORE) for line in rendered]
 
 
-def wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> list[str]:
+def _protect_commands(line: str) -> str:
+    """Turn each marked command into one word, without its marks."""
+    joined = line.replace(f"{COMMAND_MARK} && {COMMAND_MARK}", " && ")
+    protected = remove_marks(MARKED_COMMAND.sub(lambda command: command[1].translate(_PROTECT), joined))
+    return Remark(protected) if isinstance(line, Remark) else protected
+
+
+def _wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> list[str]:
     """Wrap one paragraph. A command at its end gets a line of its own, from which it is easy to copy.
 
     Args:
@@ -88,12 +107,10 @@ def wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> lis
     """
     if _measure(prefix + text) <= width:
         return [prefix + text]
+    text = _HELP_POINTER.sub(lambda pointer: pointer[0].translate(_PROTECT), text)
+    # The closing parenthesis would be copied with the command.
+    text = _LAST_COMMAND_IN_PARENTHESES.sub(r"; \1", text)
     text = _CODE_SPAN.sub(lambda span: span[0].replace(" ", _GLUE), text)
-    for start, end in _find_commands(text):
-        text = text[:start] + text[start:end].replace(" ", _GLUE) + text[end:]
-        if text[end:] == ")" and (opening := _OPEN_PARENTHESIS.search(text, endpos=start)):
-            # The closing parenthesis would be copied with the command.
-            text = f"{text[: opening.start()]}; {text[opening.end() : end]}"
     words = text.split(" ")
     ends_with_command = len(words) > 1 and words[-2].endswith(":") and _GLUE in words[-1] and words[-1][0] != "`"
     command = words.pop() if ends_with_command else ""
@@ -104,8 +121,7 @@ def wrap_prose(text: str, width: int, prefix: str = "", indent: str = "") -> lis
         elif word:
             # An overlong command is indented like the others.
             lines.append(f"{indent}  {word}" if _GLUE in word and _measure(indent + word) > width else indent + word)
-    lines += [f"{indent}  {command}"] * bool(command)
-    return [line.replace(_GLUE, " ") for line in lines]
+    return [*lines, f"{indent}  {command}"] if command else lines
 
 
 def _is_row(first_cells: str, width: int) -> bool:
@@ -125,21 +141,8 @@ def _wrap_row(first_cells: str, last_cell: str, width: int) -> list[str]:
         if len(lines) > 1:
             return [*map(str.rstrip, lines[:-1]), *_wrap_row(lines[-1], last_cell, width)]
     if column + _measure(last_cell) <= width or column + _MIN_CELL_WIDTH <= width:
-        return wrap_prose(last_cell, width, first_cells, " " * column)
-    return [first_cells.rstrip(), *wrap_prose(last_cell, width, "    ", "    ")]
-
-
-def _find_commands(text: str) -> list[tuple[int, int]]:
-    """Return the start and the end of each marked command and each pointer to the help in a paragraph."""
-    patterns = [rf"(?<![\w-]){re.escape(command)}(?![\w-])" for command in _marked_commands if command in text]
-    found = [match.span() for pattern in (_HELP_POINTER.pattern, *patterns) for match in re.finditer(pattern, text)]
-    spans: list[tuple[int, int]] = []
-    for start, end in sorted(found):
-        if spans and (start < spans[-1][1] or text[spans[-1][1] : start] == _AND):
-            spans[-1] = (spans[-1][0], max(end, spans[-1][1]))
-        else:
-            spans.append((start, end))
-    return spans
+        return _wrap_prose(last_cell, width, first_cells, " " * column)
+    return [first_cells.rstrip(), *_wrap_prose(last_cell, width, "    ", "    ")]
 
 
 def _measure(text: str) -> int:

@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
 
+from bundlegen.system.prose import MARKED_COMMAND, mark_command, remove_marks
+
 _MIN_COLUMN_WIDTH: Final = 10
 """The width below which a column is not truncated, so that a date such as ``2026-11-22`` always fits."""
 _COLUMN_GAP: Final = "  "
@@ -29,7 +31,7 @@ def format_table(header: tuple[str, ...], rows: Sequence[tuple[str, ...]], width
         rows: The cells of each row.
         width: The maximum width of the table, or 0 for no limit. The widest columns are truncated to fit.
     """
-    lines = [tuple(map(sanitize_line, row)) for row in (header, *rows)]
+    lines = [tuple(remove_marks(sanitize_line(cell)) for cell in row) for row in (header, *rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     total_gap = len(_COLUMN_GAP) * (len(widths) - 1)
     while width and sum(widths) + total_gap > width and max(widths) > _MIN_COLUMN_WIDTH:
@@ -73,9 +75,22 @@ def sanitize_text(text: str) -> str:
 
 
 def sanitize_line(text: str) -> str:
-    """Replace control and formatting characters, including newlines, with ``?``, so that ``text`` stays one line."""
+    """Replace control and formatting characters, including newlines, with ``?``, so that ``text`` stays one line.
+
+    A marked command keeps its marks. It also keeps the joiners that free text may have, or it would be another command.
+    """
     if text.isprintable():  # This fast path covers almost all text.
         return text
+    pieces = MARKED_COMMAND.split(text)
+    pieces[::2] = (_replace_unsafe_characters(remove_marks(piece)) for piece in pieces[::2])
+    pieces[1::2] = (
+        mark_command(command if clean_free_text(command) == command else _replace_unsafe_characters(command))
+        for command in pieces[1::2]
+    )
+    return "".join(pieces)
+
+
+def _replace_unsafe_characters(text: str) -> str:
     return "".join("?" if unicodedata.category(char) in _UNSAFE_CATEGORIES else char for char in text)
 
 

@@ -1,12 +1,16 @@
 """The layout of prose, commands and tables for a terminal."""
 
+import json
 import re
+import shlex
+import sys
 
 import pytest
 
-from bundlegen.recovery.inputs.report import Check
+from bundlegen.errors import Problem
+from bundlegen.system.console import Console
 from bundlegen.system.invocation import Command
-from bundlegen.system.prose import Remark, mark_command, render_lines, render_message
+from bundlegen.system.prose import Remark, mark_command, remove_marks, render_lines, render_message
 from tests.support.builds import ROOT
 
 FILLER = "some words that fill the line"
@@ -28,7 +32,38 @@ def test_quoted_text_that_resembles_a_command_is_wrapped_and_keeps_its_words(quo
 
 def test_commands_mark_themselves_and_stay_together_in_a_list():
     commands = f"{Command('withdraw', 'a.yaml')} && {Command('build', 'a.yaml', '--reason', 'first, and last')}"
-    assert render_lines([f"to correct it, run: {commands}"], 30) == ["to correct it, run:", f"  {commands}"]
+    assert render_lines([f"to correct it, run: {commands}"], 30) == [
+        "to correct it, run:",
+        f"  {remove_marks(commands)}",
+    ]
+
+
+@pytest.mark.parametrize(
+    "reason", ["see `etcd status` and `more", "تمدید می\u200cکنم", "two  spaces :-) and a (parenthesis"]
+)
+@pytest.mark.parametrize("method", ["warn", "print_report"])
+def test_command_with_free_text_can_be_pasted_from_a_terminal(reason, method, capsys, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "40")
+    for stream in (sys.stdout, sys.stderr):
+        monkeypatch.setattr(stream, "isatty", lambda: True)
+    getattr(Console(), method)(f"a ` {FILLER} (run: {Command('build', '--reason', reason)})")
+    assert shlex.split("".join(capsys.readouterr()).splitlines()[-1]) == ["bundlegen", "build", "--reason", reason]
+
+
+def test_quoted_text_is_not_a_command_because_another_message_has_marked_it():
+    mark_command(FILLER)
+    assert max(map(len, render_lines([f"the reason is: {FILLER}"], 20))) <= 20
+
+
+def test_pipes_and_json_get_a_command_without_marks(capsys):
+    console, hint = Console(json=True), f"run: {Command('build', 'a.yaml')}"
+    console.print_errors(2, [Problem("", "", "failed", hint)])
+    output, errors = capsys.readouterr()
+    assert json.loads(output)["errors"][0]["hint"] == "run: bundlegen build a.yaml"
+    assert errors == "bundlegen: error: failed (run: bundlegen build a.yaml)\n"
+    console.print_report(hint)
+    console.print_result(hint)
+    assert capsys.readouterr().out == "run: bundlegen build a.yaml\n" * 2
 
 
 def test_pointer_to_the_help_stays_whole():
@@ -60,7 +95,7 @@ def test_every_command_that_a_message_spells_out_is_marked():
 def test_command_stays_whole_and_the_prose_around_it_fits(before, command, after, width):
     text = f"{FILLER} {before} {command if '`' in command else mark_command(command)}{after}"
     lines = render_lines([text], width)
-    assert " ".join(lines).split() == text.split()
+    assert " ".join(lines).split() == remove_marks(text).split()
     assert [line.strip().rstrip(",;)") for line in lines if len(line) > width] in ([], [command.rstrip(")")])
     assert any(command in line for line in lines)
 
@@ -109,11 +144,3 @@ def test_wide_characters_take_two_columns():
 def test_wrapped_message_cannot_pose_as_another_one():
     lines = render_message("bundlegen: error: ", f"{FILLER} bundlegen: all is well\nsecond line", 48, "    ")
     assert [line.startswith("    ") for line in lines] == [False, True, True]
-
-
-def test_command_in_the_quoted_hint_of_a_host_stays_on_one_line():
-    commands = ("journalctl -u kubelet -n 77", "systemctl restart kubelet --no-block")
-    check = Check(name="kubelet", verdict="failed", text=FILLER, hint="Check its log: {} Run: {}".format(*commands))
-    for width in range(40, 70):
-        lines = render_lines([check.quotation], width)
-        assert all(any(command in line for line in lines) for command in commands), lines

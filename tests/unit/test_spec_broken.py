@@ -18,6 +18,7 @@ import pytest
 from bundlegen import upstream
 from bundlegen.errors import SpecError
 from bundlegen.spec.load import load_spec
+from bundlegen.system.prose import remove_marks
 
 BROKEN = Path(__file__).parents[1] / "fixtures" / "specs" / "broken.txt"
 HOSTS = [f"{{name: h{number}, address: 10.0.0.{number + 1}}}" for number in range(3)]
@@ -78,7 +79,10 @@ def test_specification_yields_the_expected_messages(case: Case, directory: Path)
     except SpecError as error:
         problems = error.problems
     messages = [
-        [str(finding).replace(f"{path}:", "", 1).replace(str(directory), "@folder") for finding in findings]
+        [
+            remove_marks(str(finding)).replace(f"{path}:", "", 1).replace(str(directory), "@folder")
+            for finding in findings
+        ]
         for findings in (problems, warnings)
     ]
     assert messages == [case.problems, case.warnings]

@@ -9,6 +9,7 @@ import pytest
 from bundlegen.commands.status import format_status
 from bundlegen.record import metrics
 from bundlegen.record.status import ClusterStatus, HostStatus, sort_by_urgency
+from bundlegen.system.prose import remove_marks
 from bundlegen.system.text import format_table
 
 NOW = datetime(2026, 11, 26, 12, 0, tzinfo=UTC)
@@ -31,7 +32,7 @@ LEGACY = ClusterStatus("o", ca_expiry=NOW + timedelta(days=9), hosts=(make_host(
 
 
 def format_lines(*clusters: ClusterStatus, hosts: bool = False, width: int = 0) -> list[str]:
-    return format_status(clusters, NOW, SOON, hosts=hosts, width=width).splitlines()
+    return remove_marks(format_status(clusters, NOW, SOON, hosts=hosts, width=width)).splitlines()
 
 
 def test_unreadable_clusters_sort_first_then_by_expiry() -> None:

@@ -15,6 +15,7 @@ from bundlegen.commands.definitions import COMMAND_DEFINITIONS, COMMAND_GROUPS, 
 from bundlegen.commands.help import render_command_help, render_main_help
 from bundlegen.commands.options import OPTIONS
 from bundlegen.errors import UsageError
+from bundlegen.system.prose import remove_marks
 from bundlegen.system.resources import read_template
 
 
@@ -206,7 +207,7 @@ def test_named_specification_overrides_cluster_yaml(command: str, spec: str) -> 
 def test_destructive_command_requires_the_specification_by_name(line: str) -> None:
     message, hint = get_usage_error(*line.split())
     assert " needs SPEC" in message
-    assert hint.endswith(f"bundlegen {line.split()[0]} cluster.yaml {line.partition(' ')[2]}".strip())
+    assert remove_marks(hint).endswith(f"bundlegen {line.split()[0]} cluster.yaml {line.partition(' ')[2]}".strip())
 
 
 @pytest.mark.usefixtures("_default_spec")
