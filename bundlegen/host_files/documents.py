@@ -1,32 +1,52 @@
-"""The search for reports, receipts and enrollments in the text of one file."""
+"""The search for reports, receipts and enrollments in the text of one file.
+
+A document is read only as its host wrote it. Other text may surround it, as in the log of a terminal session.
+"""
 
 from __future__ import annotations
 
 import json
 import re
-from collections import Counter
-from collections.abc import Iterator, Sequence
-from typing import Final, Literal, NamedTuple, TypeAlias
-
-from bundlegen.host_files.pasted_json import PastedObject, read_object
-from bundlegen.host_files.pasted_text import compile_prefix, remove_prefix
-from bundlegen.host_files.receipt_layout import restore_receipt
+from collections.abc import Iterator
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 Kind: TypeAlias = Literal["report", "receipt", "enrollment"]
 
 REPORT_TITLE: Final = "bundlegen support report"
 _HEADING: Final = re.compile(
-    r"===== (Facts|Health|Versions|etcd flags|etcd log \S+|kubelet log|Container runtime log|Receipt \S+\.json"
-    r"|End of report) =====$"
+    r"^===== (Facts|Health|Versions|etcd flags|etcd log \S+|kubelet log|Container runtime log|Receipt \S+\.json"
+    r"|End of report) =====[ \t]*$\s*",
+    re.MULTILINE,
 )
-_OBJECT_START: Final = re.compile(r'\{\s*+($|")')
-_MAX_OBJECTS_PER_LINE: Final = 1000
-_MARKERS: Final[dict[Kind, re.Pattern[str]]] = {
-    "enrollment": re.compile(r'"kind\\?"\s*:\s*\\?"enrollment\\?"'),
-    "receipt": re.compile(r'"receiptDigest\\?"\s*:\s*\\?"[0-9a-f]'),
+_OBJECT_START: Final = re.compile(r'^\{(?=\s*+")', re.MULTILINE)
+_SEPARATOR: Final = r"(?:\W|quot|34|0m){3,20}"
+"""What stands between a key and its value, even if the quotation marks were replaced or escaped."""
+_TRACES: Final[dict[Kind, re.Pattern[str]]] = {
+    "report": re.compile(rf"{REPORT_TITLE}\b|===== (?:Facts|End of report) ====="),
+    "receipt": re.compile(rf"(?:startedAt|receiptDigest){_SEPARATOR}[0-9a-f]{{4}}"),
+    "enrollment": re.compile(rf"kind{_SEPARATOR}enrollment|publicKey{_SEPARATOR}MI?[A-Za-z]"),
 }
-_KEY_OFFER: Final = re.compile(r'"proof"\s*:\s*"')
-_NON_ASCII: Final = re.compile(r"[^ -~]")
+"""What remains of each kind of document when it cannot be read."""
+_CONTAINERS: Final = (
+    (re.compile(r"\A(?:From .*\n)?(?:[\w-]+:.*\n(?:[ \t].*\n)*+)*?(?i:MIME-Version):"), "is an e-mail"),
+    (re.compile(r"\A\s*<(?i:!doctype|html|head|body|meta|pre|div|p|span|code)[\s>]"), "is an HTML page"),
+)
+"""The formats that escape characters. They can turn valid JSON into other valid JSON, so they are never read."""
+_ALTERATIONS: Final = (
+    (re.compile(r"&quot;|&#34;"), "was saved as HTML"),
+    (re.compile(r"=3D|\w=\n"), "was encoded for an e-mail"),
+    (re.compile(r'\\"(?:format|cluster)\\"'), "has escaped quotation marks, as in the JSON output of a tool"),
+    (re.compile(r"[\u201c\u201d\u201e]format"), "has typographic quotation marks"),
+    (re.compile(r'(?:\xa0 ?"|":\xa0)'), "has no-break spaces"),
+    (re.compile(r'\x1b\[[\d;]*+m[{"]'), "has the color codes of a terminal"),
+    (
+        re.compile(r'^.+(?:===== Facts =====|\{\n.*"format")|^ *+[^\s"{].*"format": ', re.MULTILINE),
+        "has indentation or other text at the start of its lines",
+    ),
+    (re.compile(r'^ *"\w+": "[^"\n]*+\n.', re.MULTILINE), "has wrapped lines"),
+)
+"""The signs of what has happened to a document, for the message that refuses it."""
+_MAX_SAMPLE_LENGTH: Final = 4096
 
 
 class HostDocument(NamedTuple):
@@ -37,7 +57,6 @@ class HostDocument(NamedTuple):
         line: The line of the file on which it starts.
         text: Its JSON.
         problem: Why it cannot be read, worded to follow the name of the file, or an empty string.
-        alteration: What happened to it on the way that may explain a later failure, or an empty string.
         is_ambiguous: Whether it may be only text in another document. It then has a problem, but is not damaged.
     """
 
@@ -45,146 +64,85 @@ class HostDocument(NamedTuple):
     line: int
     text: str = ""
     problem: str = ""
-    alteration: str = ""
     is_ambiguous: bool = False
-
-
-class _Heading(NamedTuple):
-    position: int
-    prefix: str
-    title: str
-
-    @property
-    def margin(self) -> int:
-        """The length of the prefix, regardless of how many digits its numbers have."""
-        return len(re.sub(r"(?<!\s)\s*+\d+", "0", self.prefix))
 
 
 def find_documents(text: str) -> list[HostDocument]:
     """Return the documents in a text, including damaged ones. Nothing that a report quotes counts as a document."""
-    lines = [line.rstrip() for line in text.split("\n")]
-    headings = [
-        _Heading(index, line[: match.start()], match[1])
-        for index, line in enumerate(lines)
-        if line.endswith(" =====") and (match := _HEADING.search(line))
-    ]
-    documents = list(_find_report(lines, headings))
-    if headings:
-        first = headings[0].position if headings[0].title == "Facts" else 0
-        last = headings[-1].position if headings[-1].title == "End of report" else len(lines)
-        lines[first:last] = [""] * (last - first)
-    if any(key in text for key in ('"startedAt', '"receiptDigest', '"enrollment', '"proof')):
-        documents += _find_json_documents(lines)
-    return documents
+    for pattern, container in _CONTAINERS:
+        if pattern.match(text[:_MAX_SAMPLE_LENGTH]) and (kind := _find_trace(text)):
+            return [HostDocument(kind, 1, problem=f"{container}; use the file that the host wrote")]
+    return list(_read_report(text) if _TRACES["report"].search(text) else _read_objects(text))
 
 
-def _find_report(lines: Sequence[str], headings: Sequence[_Heading]) -> Iterator[HostDocument]:
+def _read_report(text: str) -> Iterator[HostDocument]:
     """Yield the facts of the first report, and a problem for each further one.
 
     Logs can contain any text, even the end of this report and the start of another. Only the first section of a file
     is certain not to come from a log.
     """
-    title_lines = [index + 1 for index, line in enumerate(lines) if line.endswith(REPORT_TITLE)]
-    if not headings:
-        if title_lines:
-            yield HostDocument("report", title_lines[0], problem="is incomplete: it ends before its section Facts")
+    headings = _HEADING.finditer(text)
+    first = next(headings, None)
+    if first is None or first[1] != "Facts":
+        yield _refuse("report", text, "is incomplete: its beginning, with the section Facts, is missing")
         return
-    first = headings[0]
-    if first.title != "Facts" and title_lines and title_lines[0] <= first.position:
-        yield HostDocument("report", 1, problem="has no section Facts, which hosts write since bundlegen 0.5")
-        return
-    # Log lines start with a timestamp or an indentation. The report's own headings do not.
-    if first.title != "Facts" or any(heading.margin < first.margin for heading in headings):
-        yield HostDocument("report", 1, problem="is incomplete: its beginning, with the section Facts, is missing")
-        return
-    prefix = compile_prefix(first.prefix)
-    section = lines[: headings[1].position] if len(headings) > 1 else lines
-    filled = ((index, remove_prefix(section[index], prefix)) for index in range(first.position + 1, len(section)))
-    start, line = next(((index, line) for index, line in filled if line), (first.position, ""))
-    if line.lstrip().startswith("{"):
-        yield _make_document("report", start, read_object(section, start, line, prefix), section)
-    else:
-        yield HostDocument("report", start + 1, problem=f"is incomplete: the facts are missing on line {start + 1}")
-    for heading in headings[1:]:
-        if heading.title == "Facts":
-            problem = (
-                "starts another report in the same file, which cannot be told from text in the logs of the first; "
-                "save each report in a file of its own"
-            )
-            yield HostDocument("report", heading.position + 1, problem=problem, is_ambiguous=True)
-
-
-def _find_json_documents(lines: Sequence[str]) -> Iterator[HostDocument]:
-    """Yield the receipts and enrollments, and one problem for what remains of each damaged one."""
-    is_in_damaged_document = False
-    interrupted: tuple[int, PastedObject] | None = None  # An object that broke off before it could be identified.
-    for start, item in _scan_lines(lines):
-        if isinstance(item, PastedObject):
-            if kind := _identify(item):
-                is_in_damaged_document, interrupted = not item.is_complete, None
-                yield _make_document(kind, start, item, lines)
-                continue
-            if not item.is_complete and item.text.startswith('{"format":'):
-                interrupted = (start, item)
-        if is_in_damaged_document:
-            continue
-        text = item.text if isinstance(item, PastedObject) else item
-        kind = next((kind for kind, marker in _MARKERS.items() if marker.search(text)), None)
-        if kind is None and _KEY_OFFER.search(text):
-            kind = "receipt" if any('"receiptDigest"' in line for line in lines[start:]) else "enrollment"
-        if kind is None:
-            continue
-        is_in_damaged_document = True
-        if interrupted:
-            yield _make_document(kind, *interrupted, lines)
-        elif '\\"' in text:
-            yield HostDocument(kind, start + 1, problem="has escaped quotation marks, as in the JSON output of a tool")
-        else:
-            yield HostDocument(
-                kind, start + 1, problem=f"is incomplete: its beginning is missing above line {start + 1}"
-            )
-
-
-def _scan_lines(lines: Sequence[str]) -> Iterator[tuple[int, PastedObject | str]]:
-    """Yield each JSON object, and the rest of each line outside the objects, with the index of its first line."""
-    index, rest, prefix = 0, lines[0], compile_prefix("")
-    object_counts = Counter[int]()
-    while index < len(lines):
-        if object_counts[index] < _MAX_OBJECTS_PER_LINE and (match := _OBJECT_START.search(rest)):
-            object_counts[index] += 1
-            if rest == lines[index]:
-                prefix = compile_prefix(rest[: match.start()])
-            pasted = read_object(lines, index, rest[match.start() :], prefix)
-            yield index, pasted
-            index, rest = pasted.end
-        else:
-            yield index, rest
-            index += 1
-            rest = lines[index] if index < len(lines) else ""
-
-
-def _identify(pasted: PastedObject) -> Kind | None:
-    """Return the kind of an object, or None if it is neither a receipt nor an enrollment."""
-    text = pasted.text
-    if '"payloadDigest":' in text and '"startedAt":' in text:
-        return "receipt"
-    return next((kind for kind, marker in _MARKERS.items() if marker.search(text)), None)
-
-
-def _make_document(kind: Kind, start: int, pasted: PastedObject, lines: Sequence[str]) -> HostDocument:
-    text, last = pasted.text, pasted.end[0]
-    alteration = "its long lines were wrapped" if pasted.was_wrapped else ""
-    if character := _NON_ASCII.search(text):
-        alteration = f"an editor has put the character U+{ord(character[0]):04X} into it"
-    if not pasted.is_complete:
-        is_cut_off = not any(lines[index] for index in range(last + 1, len(lines)))
-        detail = "ends" if is_cut_off else "is interrupted by other text"
-        where = "" if is_cut_off else f" on line {last + 1}"
-        problem = f"is incomplete: the JSON that starts on line {start + 1} {detail}{where} before its closing brace"
-        return HostDocument(kind, start + 1, problem=problem)
     try:
-        json.loads(text)
-    except (ValueError, RecursionError):
-        problem = f"is damaged: the JSON on lines {start + 1} to {last + 1} is invalid, as when text is missing"
-        return HostDocument(kind, start + 1, problem=problem)
-    return HostDocument(kind, start + 1, restore_receipt(pasted.tokens) if kind == "receipt" else text, "", alteration)
+        _, end = json.JSONDecoder().raw_decode(text, first.end())
+        yield HostDocument("report", text.count("\n", 0, first.end()) + 1, text[first.end() : end])
+    except (ValueError, RecursionError) as error:
+        yield _refuse("report", text, describe_json_error(error))
+    if second := next((heading for heading in headings if heading[1] == "Facts"), None):
+        problem = (
+            "starts another report in the same file, which cannot be told from text in the logs of the first; "
+            "save each report in a file of its own"
+        )
+        yield HostDocument("report", text.count("\n", 0, second.start()) + 1, problem=problem, is_ambiguous=True)
+
+
+def _read_objects(text: str) -> Iterator[HostDocument]:
+    """Yield the receipts and enrollments, and a problem if the other text has the remains of one."""
+    decoder, position, line = json.JSONDecoder(), 0, 1
+    other_text, problem = [], "is incomplete: its beginning is missing"
+    while start := _OBJECT_START.search(text, position):
+        try:
+            value, end = decoder.raw_decode(text, start.start())
+        except (ValueError, RecursionError) as error:
+            problem = describe_json_error(error)
+            break
+        other_text.append(text[position : start.start()])
+        line += other_text[-1].count("\n")
+        source, position = text[start.start() : end], end
+        if kind := _identify(value):
+            yield HostDocument(kind, line, f"{source}\n")
+        line += source.count("\n")
+    rest = "".join((*other_text, text[position:]))
+    if kind := _find_trace(rest):
+        yield _refuse(kind, rest, problem)
+
+
+def _identify(value: dict[str, Any]) -> Kind | None:
+    """Return the kind of a JSON object, or None if it is neither a receipt nor an enrollment."""
+    if "receiptDigest" in value or {"payloadDigest", "startedAt"} <= value.keys():
+        return "receipt"
+    return "enrollment" if value.get("kind") == "enrollment" else None
+
+
+def _find_trace(text: str) -> Kind | None:
+    return next((kind for kind, trace in _TRACES.items() if trace.search(text)), None)
+
+
+def _refuse(kind: Kind, text: str, problem: str) -> HostDocument:
+    """Return a damaged document, with the alteration that explains it, or else with ``problem``."""
+    start = max(0, text.find("format") - _MAX_SAMPLE_LENGTH // 8)
+    sample = text[start : start + _MAX_SAMPLE_LENGTH]
+    alteration = next((alteration for sign, alteration in _ALTERATIONS if sign.search(sample)), "")
+    return HostDocument(kind, 1, problem=f"{alteration}; use the file that the host wrote" if alteration else problem)
+
+
+def describe_json_error(error: ValueError | RecursionError) -> str:
+    """Return why JSON cannot be read, worded to follow the name of the file."""
+    if not isinstance(error, json.JSONDecodeError):
+        return "is invalid JSON"
+    if "}" not in error.doc[error.pos :]:
+        return "is incomplete: its JSON ends before its closing brace"
+    return f"is damaged: its JSON is invalid on line {error.lineno}, as when text is missing, added or wrapped"

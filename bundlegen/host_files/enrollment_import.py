@@ -221,7 +221,7 @@ def _validate_file(file: HostFile, cluster: Cluster, hosts: dict[str, AnyHostSpe
         return EnrolledHost(host.name, file.name, keys, verifier=enrollment.verifier)
     except OfferError as error:
         hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: {Command('enroll', SPEC)}"
-        raise _RefusedFileError(file.explain(str(error)), hint=_COPY_HINT if file.alteration else hint) from error
+        raise _RefusedFileError(str(error), hint=hint) from error
 
 
 def _parse_enrollment(file: HostFile) -> Enrollment:
@@ -231,7 +231,7 @@ def _parse_enrollment(file: HostFile) -> Enrollment:
         field = ".".join(map(str, error.errors()[0]["loc"])) or "its JSON"
         if field == "format" and isinstance(error.errors()[0]["input"], int):
             raise _RefusedFileError("was written by a newer bundlegen", hint="upgrade bundlegen") from error
-        raise _RefusedFileError(file.explain(f"is damaged: {field} is missing or invalid"), hint=_COPY_HINT) from error
+        raise _RefusedFileError(f"is damaged: {field} is missing or invalid", hint=_COPY_HINT) from error
 
 
 def _find_reused_keys(offers: Iterable[EnrolledHost], known: KnownKeys) -> list[Problem]:

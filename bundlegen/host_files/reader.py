@@ -1,4 +1,4 @@
-"""The reader for the files that hosts wrote, as they come back on a USB drive, by e-mail or through a ticket system.
+"""The reader for the files that hosts wrote, as they come back on a USB drive or as attachments.
 
 Every file ends up in the result: as a document, as damaged, or as unused with the reason.
 """
@@ -9,15 +9,13 @@ import json
 import os
 import re
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import UsageError
-from bundlegen.host_files.documents import HostDocument, Kind, find_documents
-from bundlegen.host_files.pasted_text import clean_text
+from bundlegen.host_files.documents import HostDocument, Kind, describe_json_error, find_documents
 from bundlegen.system.archives import ArchiveMember, unpack
 from bundlegen.system.file_types import decode_text, diagnose_non_text
 from bundlegen.system.files import FileTooLargeError, read_small_file
@@ -47,19 +45,13 @@ class HostFile(NamedTuple):
         name: Its name for messages. That includes its path in an archive, and its line if the file has several.
         path: The file on disk that contains it.
         text: Its JSON. A receipt has the white space that its host wrote.
-        alteration: What happened to it on the way that may explain a failure, or an empty string.
         is_one_of_several: Whether the file contains other documents of this kind.
     """
 
     name: str
     path: Path
     text: str
-    alteration: str = ""
     is_one_of_several: bool = False
-
-    def explain(self, problem: str) -> str:
-        """Add the likely cause to a problem with this document."""
-        return f"{problem}, probably because {self.alteration}" if self.alteration else problem
 
 
 class UnusedFile(NamedTuple):
@@ -192,10 +184,10 @@ class _Reader:
             del self.result.unused[unused_count:]
 
     def _read_member(self, path: Path, member: ArchiveMember, *, is_expected: bool) -> None:
-        text = clean_text(member.content)
+        text = decode_text(member.content)
         # Bundles contain the code that writes these documents.
         is_text = not member.problem and not text.startswith(("#!", "{\\rtf", "%PDF"))
-        documents = find_documents(text.replace("\0", "")) if is_text else []
+        documents = find_documents(text) if is_text else []
         wanted = [document for document in documents if document.kind == self.kind]
         if not wanted:
             self._classify_other_file(member, text, documents, is_expected=is_expected)
@@ -208,14 +200,14 @@ class _Reader:
             else:
                 is_original = is_expected and not has_several
                 found = self.result.documents if is_original else self._possible_copies
-                found.append(HostFile(sanitize_line(name), path, document.text, document.alteration, has_several))
+                found.append(HostFile(sanitize_line(name), path, document.text, has_several))
 
     def _classify_other_file(
         self, member: ArchiveMember, text: str, documents: list[HostDocument], *, is_expected: bool
     ) -> None:
         singular = _KINDS[self.kind].singular
         other_kind = documents[0].kind if documents else None
-        damage = "" if documents else member.problem or _find_damage(member.content, text)
+        damage = "" if documents else member.problem or _find_damage(text)
         if other_kind:
             reason = f"is {_KINDS[other_kind].singular}, not {singular}"
         else:
@@ -230,17 +222,15 @@ def _make_unused_file(name: str, reason: str) -> UnusedFile:
     return UnusedFile(sanitize_line(name), sanitize_line(reason))
 
 
-def _find_damage(content: bytes, text: str) -> str:
+def _find_damage(text: str) -> str:
     """Return what is wrong with a file that is too damaged to be identified, or an empty string."""
-    if not text.strip():
+    if not text.strip("\0\ufffd").strip():
         return "is empty"
     if re.match(r"\s*\{(?!\\rtf)", text):
-        # Cleaning breaks valid JSON that has typographic quotation marks in a string, such as a change record.
-        for candidate in (text, decode_text(content)):
-            with suppress(ValueError, RecursionError):
-                json.loads(candidate)
-                return ""
-        return "is invalid JSON" if text.rstrip().endswith("}") else "is JSON that ends before its closing brace"
+        try:
+            json.loads(text)
+        except (ValueError, RecursionError) as error:
+            return describe_json_error(error)
     return ""
 
 

@@ -55,7 +55,7 @@ def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
     for document in sorted(files.documents, key=lambda document: _is_written_back(document.path)):
         receipt = parse_receipt(document.name, document.text)
         if isinstance(receipt, RejectedReceipt):
-            result.receipts.append(receipt.model_copy(update={"why": document.explain(receipt.why)}))
+            result.receipts.append(receipt)
         elif receipt.receipt.cluster == layout.name_restore_test(cluster) and document.text not in texts:
             result.test_receipts.append(receipt)
             result.expected.append(document.name)

@@ -101,7 +101,7 @@ def _parse_facts(file: HostFile, hint: str) -> Report:
         return Report.model_validate_json(file.text)
     except ValidationError as error:
         field = ".".join(map(str, error.errors()[0]["loc"])) or "the section Facts"
-        problem = file.explain(f"is damaged: {sanitize_line(field)} is invalid")
+        problem = f"is damaged: {sanitize_line(field)} is invalid"
         raise VerificationError(f"{file.name} {problem}", hint=hint) from error
 
 

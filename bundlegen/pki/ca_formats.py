@@ -30,7 +30,6 @@ _PKCS12_KEY_BAG: Final = re.compile(rb"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\
 """The type of a keyBag or a pkcs8ShroudedKeyBag (RFC 7292, section 4.2)."""
 _PKCS12_LEGACY_CIPHER: Final = re.compile(rb"\x06\x0a\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x01[\x01\x02\x05\x06]")
 """The password-based encryption schemes with RC4 or RC2 (RFC 7292, appendix C)."""
-_PEM_HEADER: Final = re.compile(rb"(?:Proc-Type|DEK-Info): *[!-~]+")
 
 
 class CaFileContent(NamedTuple):
@@ -91,11 +90,12 @@ def needs_legacy_provider(content: bytes) -> bool:
 def _parse_pem(text: bytes, passphrase: bytes | None) -> CaFileContent:
     certificates: list[x509.Certificate] = []
     key_contents = []
-    blocks = _PEM_BLOCK.findall(text)
+    blocks = list(_PEM_BLOCK.finditer(text))
     is_damaged = len(blocks) != text.count(b"-----BEGIN ")
-    for label, body in blocks:
+    for block in blocks:
+        label, body = block.groups()
         if label.endswith(b"PRIVATE KEY"):
-            key_content = _parse_key(partial(load_pem_private_key, _rewrap_block(label, body)), passphrase)
+            key_content = _parse_key(partial(load_pem_private_key, block[0]), passphrase)
             key_contents.append(key_content)
             is_damaged |= not (key_content.keys or key_content.is_encrypted)
         # Active Directory Certificate Services labels a PKCS #7 chain CERTIFICATE, so the label does not tell which.
@@ -107,14 +107,6 @@ def _parse_pem(text: bytes, passphrase: bytes | None) -> CaFileContent:
     keys = tuple(key for key_content in key_contents for key in key_content.keys)
     is_encrypted = any(key_content.is_encrypted for key_content in key_contents)
     return CaFileContent(tuple(certificates), keys, is_encrypted, has_damaged_block=is_damaged)
-
-
-def _rewrap_block(label: bytes, body: bytes) -> bytes:
-    """Return a PEM block without the indentation, quoting and changed line breaks of a ticket or an e-mail."""
-    headers = b"".join(header + b"\n" for header in _PEM_HEADER.findall(body))
-    encoded = re.sub(rb"[^A-Za-z0-9+/=]", b"", _PEM_HEADER.sub(b"", body))
-    lines = b"".join(encoded[start : start + 64] + b"\n" for start in range(0, len(encoded), 64))
-    return b"-----BEGIN %s-----\n%s%s-----END %s-----\n" % (label, headers and headers + b"\n", lines, label)
 
 
 def _parse_der_certificates(content: bytes) -> tuple[x509.Certificate, ...]:

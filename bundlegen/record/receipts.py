@@ -239,7 +239,7 @@ def _get_chain_link(file: ReceiptFile) -> tuple[tuple[datetime, datetime], str, 
     return (receipt.started_at, receipt.ended_at), file.file_digest, receipt.previous_receipt_digest
 
 
-def has_valid_digest(text: str) -> bool:
+def _has_valid_digest(text: str) -> bool:
     """Return whether the text of a receipt matches the digest at its end."""
     trailer = _DIGEST_TRAILER.search(text)
     return trailer is not None and hashlib.sha256(text[: trailer.start()].encode()).hexdigest() == trailer[1]
@@ -252,8 +252,9 @@ def parse_receipt(name: str, text: str) -> ReceiptFile | RejectedReceipt:
     except ValidationError as error:
         field_name = ".".join(map(str, error.errors()[0]["loc"])) or "its JSON"
         return RejectedReceipt(receipt=name, fault="unreadable", why=f"is damaged: {field_name} is missing or invalid")
-    if not has_valid_digest(text):
-        return RejectedReceipt(receipt=name, fault="altered", why="does not match its own digest")
+    if not _has_valid_digest(text):
+        why = "does not match its own digest, so it was edited or reformatted; use the file that the host wrote"
+        return RejectedReceipt(receipt=name, fault="altered", why=why)
     return ReceiptFile(name, receipt, hashlib.sha256(text.encode()).hexdigest())
 
 

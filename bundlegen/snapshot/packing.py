@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import zlib
 from contextlib import suppress
 from pathlib import Path
@@ -14,22 +13,14 @@ from bundlegen.system.invocation import quote_path
 
 UNKNOWN_FORMAT_HINT: Final = "if it is compressed or encrypted in another way, unpack it first"
 _HEAD_SIZE: Final = 4096
-_ENCRYPTED_FORMATS: Final = (
-    (
-        rb"age-encryption\.org/|\s*-----BEGIN AGE ENCRYPTED",
-        "age",
-        "age --decrypt --identity KEY_FILE --output {output} {file}",
-    ),
-    # A binary message starts with a session key packet, in the old or the new format (RFC 9580 sections 4.2 and 5).
-    (
-        rb"\s*-----BEGIN PGP MESSAGE|[\x84\xc1].[\x03\x06]|[\x85\xc1]..[\x03\x06]|[\x8c\xc3].[\x04-\x06]",
-        "GnuPG",
-        "gpg --output {output} --decrypt {file}",
-    ),
-    (rb"Salted__|U2FsdGVk", "OpenSSL", "openssl enc -d CIPHER_OPTIONS -in {file} -out {output}"),
-    (rb"\$ANSIBLE_VAULT;", "Ansible Vault", "ansible-vault decrypt --output {output} {file}"),
-)
-"""The start of a file, the tool that has encrypted it, and the command that decrypts it."""
+_DECRYPT_COMMANDS: Final = {
+    "age": "age --decrypt --identity KEY_FILE --output {output} {file}",
+    "GnuPG": "gpg --output {output} --decrypt {file}",
+    "OpenSSL": "openssl enc -d CIPHER_OPTIONS -in {file} -out {output}",
+    "Ansible Vault": "ansible-vault decrypt --output {output} {file}",
+    "git-crypt": "git-crypt smudge < {file} > {output}",
+    "SOPS": "sops --decrypt --output {output} {file}",
+}
 _ENCRYPTED_SUFFIXES: Final = (".age", ".asc", ".enc", ".gpg", ".pgp", ".vault")
 _SUFFIX_BY_FILTER: Final = {"gunzip": ".gz", "unzstd": ".zst", "unxz": ".xz", "bunzip2": ".bz2", "unlz4": ".lz4"}
 """These commands derive the name of their result from the suffix, and most refuse a file that lacks it."""
@@ -49,11 +40,10 @@ def detect_packing(path: Path, stream: IO[bytes]) -> Packing | None:
     unpacked = quote_path(f"{path}.unpacked")
     if head.startswith(FORMAT_LINE):
         return Packing("a sealed snapshot, which only the bundles of its change open", "use the plain snapshot")
-    for pattern, tool, command in _ENCRYPTED_FORMATS:
-        if re.match(pattern, head, re.DOTALL):
-            output = quote_path(path.with_suffix("")) if path.suffix in _ENCRYPTED_SUFFIXES else unpacked
-            command = _keep_private(command.format(file=file, output=output))
-            return Packing(f"encrypted with {tool}", f"decrypt it first: {command}")
+    if tool := file_types.detect_encryption(head):
+        output = quote_path(path.with_suffix("")) if path.suffix in _ENCRYPTED_SUFFIXES else unpacked
+        command = _keep_private(_DECRYPT_COMMANDS[tool].format(file=file, output=output))
+        return Packing(f"encrypted with {tool}", f"decrypt it first: {command}")
     compression = file_types.detect_compression(head)
     if compression is None:
         return None

@@ -18,7 +18,6 @@ from typing import Any, Final, TypeAlias
 from bundlegen.addresses import escape_for_message
 from bundlegen.errors import BundlegenError, Problem, SpecError
 from bundlegen.spec import canonical, kubeadm_files, referenced_files
-from bundlegen.spec.confusables import truncate_findings
 from bundlegen.spec.etcd_version import with_etcd_tag
 from bundlegen.spec.finding import FieldPath, SpecFinding
 from bundlegen.spec.flag_fields import EXTRA_ARGS
@@ -30,7 +29,6 @@ from bundlegen.system.files import open_regular_file
 from bundlegen.system.invocation import Command
 
 MAX_BYTES: Final = 1 << 20
-_BOM: Final = b"\xef\xbb\xbf"
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
 """Control characters other than tabs and line breaks."""
 
@@ -100,17 +98,15 @@ def load_spec(
     try:
         tree = parse_yaml(text)
     except YamlParseError as error:
-        raise SpecError(_locate_findings(truncate_findings(error.findings), YamlTree(), path)) from error
+        raise SpecError(_locate_findings(error.findings, YamlTree(), path)) from error
     if tree.data is None and not tree.findings:
         raise SpecError([Problem(f"{path}:1", "", "the specification is empty", referenced_files.INIT_HINT)])
     _index_listed_flags(tree)
-    confusables = [
-        *tree.confusables_in_keys,
-        *(finding for finding in tree.confusables_in_values if not _is_local_path_field(finding.path)),
-    ]
-    parse_findings = [*tree.findings, *truncate_findings(confusables)]
+    confusables = (finding for finding in tree.find_confusables(text) if not _is_local_path_field(finding.path))
+    if confusable := next(confusables, None):
+        raise SpecError(_locate_findings([confusable], tree, path))
     choose_etcd = partial(_choose_etcd, recorded=recorded, is_adoption=is_adoption)
-    result = validate_spec(tree.data, parse_findings, tree.raw_scalars, choose_etcd)
+    result = validate_spec(tree.data, tree.findings, tree.raw_scalars, choose_etcd)
 
     directory = path.parent.absolute()
     images, image_problems = referenced_files.resolve_image_archives(result, directory) if with_images else ((), ())
@@ -140,7 +136,7 @@ def load_spec(
         # `bundlegen downloads` is the remedy for an incomplete section, so it must be able to load one.
         findings = [finding for finding in findings if finding.path[:1] != ("binaries",)]
     errors = [finding for finding in findings if finding not in tolerated]
-    problems = tuple(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
+    problems = tuple(_locate_findings(_attribute_to_causes(errors, tree, text), tree, path))
     deferred = {*binary_problems, *image_problems} if defer_download_problems else set()
     if not deferred.issuperset(errors):
         raise SpecError(problems)
@@ -161,7 +157,7 @@ def load_kubeadm_documents(path: Path) -> dict[str, dict[str, Any]]:
     try:
         return kubeadm_files.parse_documents(_read_text(path))
     except YamlParseError as error:
-        raise SpecError(_locate_findings(truncate_findings(error.findings), YamlTree(), path)) from error
+        raise SpecError(_locate_findings(error.findings, YamlTree(), path)) from error
 
 
 def _index_listed_flags(tree: YamlTree) -> None:
@@ -231,18 +227,14 @@ def _is_local_path_field(path: FieldPath) -> bool:
     return path[:1] in (("images",), ("binaries",)) or path[:2] in (("pki", "ca"), ("trust", "allowedSigners"))
 
 
-def _attribute_to_causes(problems: list[SpecFinding], tree: YamlTree) -> Iterator[SpecFinding]:
-    """Yield the problems, replacing each one with its likely cause in the YAML text if there is one.
+def _attribute_to_causes(problems: list[SpecFinding], tree: YamlTree, text: str) -> Iterator[SpecFinding]:
+    """Return the problems, replacing each one with its likely cause in the YAML text if there is one.
 
     The cause is either a misleading character in a file path, or a value that YAML consumed entirely as an anchor.
     """
     lost_values = {warning.path: warning for warning in tree.anchor_warnings if not tree.raw_scalars[warning.path]}
-    for problem in problems:
-        confusables = [finding for finding in tree.confusables_in_values if finding.path == problem.path]
-        if confusables and _is_local_path_field(problem.path):
-            yield from confusables
-        else:
-            yield lost_values.get(problem.path, problem)
+    causes = lost_values | {finding.path: finding for finding in tree.find_confusables(text)}
+    return (causes.get(problem.path, problem) for problem in problems)
 
 
 def _locate_findings(findings: Iterable[SpecFinding], tree: YamlTree, path: Path) -> list[Problem]:
@@ -253,7 +245,7 @@ def _locate_findings(findings: Iterable[SpecFinding], tree: YamlTree, path: Path
 
 
 def _read_text(path: Path) -> str:
-    """Read a specification file. Raise SpecError if it is unreadable, too large, or not plain UTF-8 text."""
+    """Read a specification file. Raise SpecError if it is unreadable, too large, or not plain text."""
     try:
         with open_regular_file(path) as file:
             raw = file.read(MAX_BYTES + 1)
@@ -264,19 +256,18 @@ def _read_text(path: Path) -> str:
         raise _file_error(path, f"is larger than {MAX_BYTES >> 20} MiB", hint)
     if diagnosis := file_types.diagnose_non_text(raw):
         raise _file_error(path, *diagnosis)
-    raw = raw.removeprefix(_BOM)
     try:
-        text = raw.decode("utf-8")
+        text = file_types.decode_text(raw, "strict")
     except UnicodeDecodeError as error:
-        line = raw.count(b"\n", 0, error.start) + 1
-        raise _file_error(
-            path, f"is not valid UTF-8: found byte 0x{raw[error.start]:02x}", "save it as UTF-8", line
-        ) from error
+        line = error.object.count(b"\n", 0, error.start) + 1
+        message = f"is not valid {error.encoding.upper()}: found byte 0x{error.object[error.start]:02x}"
+        raise _file_error(path, message, "save it as UTF-8", line) from error
     if match := _CONTROL_CHARACTER.search(text):
         line = text.count("\n", 0, match.start()) + 1
         hint = "remove it; a specification must be plain text"
         raise _file_error(path, f"contains the control character {escape_for_message(match[0])}", hint, line)
-    return text
+    # No field accepts a no-break space, so it can only stand for a regular one.
+    return re.sub(file_types.NO_BREAK_SPACE, " ", text)
 
 
 def _file_error(path: Path, message: str, hint: str, line: int = 0) -> SpecError:

@@ -42,6 +42,7 @@ from bundlegen.spec.types import (
     HostPath,
     ImageRepository,
     ImageTag,
+    Integer,
     JsonTree,
     KubernetesVersion,
     LocalPath,
@@ -86,9 +87,9 @@ AnyHostSpec: TypeAlias = HostSpec | ControlPlaneHost
 class Ports(SpecSection):
     """The TCP ports of etcd. They are the same on every host."""
 
-    client: int = Field(default=2379, ge=1, le=65535, description="Port for clients, such as the API server.")
-    peer: int = Field(default=2380, ge=1, le=65535, description="Port for traffic between members.")
-    metrics: int = Field(
+    client: Integer = Field(default=2379, ge=1, le=65535, description="Port for clients, such as the API server.")
+    peer: Integer = Field(default=2380, ge=1, le=65535, description="Port for traffic between members.")
+    metrics: Integer = Field(
         default=2381, ge=1, le=65535, description="Plain HTTP port for health checks and metrics. See etcd.metricsOn."
     )
 

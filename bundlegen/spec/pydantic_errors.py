@@ -8,10 +8,10 @@ from typing import Any, Final, get_args
 from pydantic import BaseModel
 
 from bundlegen.addresses import escape_for_message, quote_for_message
-from bundlegen.spec.confusables import diagnose_yaml_typo
 from bundlegen.spec.finding import FieldPath, SpecFinding, find_closest_match, format_field_path
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import field_names_by_alias
+from bundlegen.spec.yaml_typos import diagnose_yaml_typo
 
 _SYNONYMS: Final = {
     "address": ("ip", "advertiseaddress"),
@@ -130,9 +130,7 @@ def _describe_string_error(path: FieldPath, value: Any, raw_text: str) -> tuple[
 
 def _describe_integer_error(value: Any, raw_text: str) -> tuple[str, str]:
     """Return the message and hint for a value that must be an integer."""
-    if isinstance(value, str) and value.isascii() and value.isdigit():
-        return "must be a number, not a string", f"write {value[:24]} without quotes"
-    return f"must be an integer, not {raw_text or _describe_type(value)}", "use only digits"
+    return f"must be an integer, not {raw_text or _describe_type(value)}", "use only digits, without leading zeros"
 
 
 def _describe_choice_error(path: FieldPath, value: Any, raw_text: str) -> tuple[str, str]:

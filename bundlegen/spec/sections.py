@@ -20,6 +20,7 @@ from bundlegen.spec.types import (
     Fingerprint,
     HostName,
     HostPath,
+    Integer,
     JsonTree,
     LocalPath,
     MachineID,
@@ -129,7 +130,7 @@ class Backup(SpecSection):
     schedule: CalendarExpression = Field(
         default="*-*-* 02:00:00 UTC", description="When to take snapshots, in systemd's OnCalendar format."
     )
-    keep: int = Field(default=7, ge=1, le=1000, description="Number of most recent snapshots to keep on each host.")
+    keep: Integer = Field(default=7, ge=1, le=1000, description="Number of most recent snapshots to keep on each host.")
     directory: HostPath | None = Field(
         default=None,
         description="Snapshot directory on the hosts. Default: /var/lib/bundlegen/CLUSTER/snapshots.",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import codecs
 import re
 from collections.abc import Iterable
 from datetime import datetime
@@ -11,6 +10,7 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from bundlegen.addresses import InvalidValueError, invalid_value_error
+from bundlegen.system.file_types import NO_BREAK_SPACE, decode_text
 
 SIGNER_PATTERN: Final = "[A-Za-z0-9][A-Za-z0-9._@+-]{0,99}"
 MAX_FILE_BYTES: Final = 16 << 20
@@ -48,9 +48,16 @@ def validate_signer_line(text: str) -> str:
     return line
 
 
-def normalize_allowed_signers(content: bytes) -> bytes:
-    """Convert line endings to LF and remove byte order marks, which ssh-keygen would take as part of a principal."""
-    return b"".join(line.removeprefix(codecs.BOM_UTF8) + b"\n" for line in content.splitlines())
+def normalize_allowed_signers(content: bytes) -> str:
+    """Return an allowed signers file as ssh-keygen needs it.
+
+    Files that were joined have several byte order marks. A no-break space is a separator only in a line that is
+    malformed without it, because it can also be part of a principal or a comment.
+    """
+    lines = (line.removeprefix("\ufeff") for line in decode_text(content).split("\n"))
+    return "\n".join(
+        line if _is_valid_entry(_normalize_entry(line)) else re.sub(NO_BREAK_SPACE, " ", line) for line in (*lines, "")
+    )
 
 
 def parse_allowed_signers(content: bytes, signer: str) -> tuple[str, ...]:
@@ -61,7 +68,7 @@ def parse_allowed_signers(content: bytes, signer: str) -> tuple[str, ...]:
     Raises:
         InvalidValueError: A line is malformed, and no other line is an entry for ``signer``.
     """
-    text = normalize_allowed_signers(content).decode("utf-8", "replace")
+    text = normalize_allowed_signers(content)
     lines = [line for line in text.split("\n") if line.strip() and not line.lstrip().startswith("#")]
     entries: list[str] = []
     malformed = []

@@ -361,6 +361,12 @@ def _string_annotations(
     return AfterValidator(_as_pydantic_validator(validate)), WithJsonSchema({"type": "string", **schema})
 
 
+def _unquote_integer(value: Any) -> Any:
+    """Read a quoted decimal number as that number, because templates and converters quote every value."""
+    return int(value) if isinstance(value, str) and re.fullmatch("0|[1-9][0-9]{0,18}", value) else value
+
+
+Integer = Annotated[int, BeforeValidator(_unquote_integer)]
 _MINORS: Final = "|".join((*map(str, range(OLDEST_MINOR, 30)), "[3-9][0-9]", "[1-9][0-9]{2}"))
 KubernetesVersion = Annotated[
     str, *_string_annotations(_validate_kubernetes_version, rf"v?1\.({_MINORS})\.[0-9]+", "v1.35.9")

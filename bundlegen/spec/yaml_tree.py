@@ -7,7 +7,7 @@ interpret differently (``no``, ``010``, ``10:20``). Merge keys (``<<``) follow h
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final
@@ -15,15 +15,10 @@ from typing import Any, Final
 import yaml
 
 from bundlegen.addresses import escape_for_message, quote_for_message
-from bundlegen.spec.confusables import (
-    ScalarSpan,
-    diagnose_yaml_typo,
-    find_confusables_outside_comments,
-    find_confusables_up_to_line,
-    normalize_confusables,
-)
+from bundlegen.spec.confusables import find_confusable, find_confusable_up_to_line
 from bundlegen.spec.finding import FieldPath, LineColumn, SpecFinding
 from bundlegen.spec.yaml_indicators import build_unused_anchor_warning, diagnose_indicator_error, find_unused_anchors
+from bundlegen.spec.yaml_typos import diagnose_yaml_typo
 
 MAX_NODES: Final = 20_000
 MAX_DEPTH: Final = 50
@@ -72,9 +67,7 @@ class YamlTree:
         findings: The problems that did not prevent parsing.
         anchor_warnings: Warnings about unquoted values that start with an unused anchor.
         unused_anchors: The names of the anchors on scalars that no alias refers to, by offset in the text.
-        confusables_in_keys: Findings about misleading characters in keys and between scalars.
-        confusables_in_values: Findings about misleading characters in values.
-        scalars: The extent of every scalar in the text.
+        scalars: The start offset, the end offset and the field of every key and value. A key has no field.
     """
 
     data: Any = None
@@ -83,9 +76,12 @@ class YamlTree:
     findings: list[SpecFinding] = field(default_factory=list)
     anchor_warnings: list[SpecFinding] = field(default_factory=list)
     unused_anchors: dict[int, str] = field(default_factory=dict)
-    confusables_in_keys: list[SpecFinding] = field(default_factory=list)
-    confusables_in_values: list[SpecFinding] = field(default_factory=list)
-    scalars: list[ScalarSpan] = field(default_factory=list)
+    scalars: list[tuple[int, int, FieldPath]] = field(default_factory=list)
+
+    def find_confusables(self, text: str) -> Iterator[SpecFinding]:
+        """Yield the first invisible or look-alike character of each key and value, in the order of ``text``."""
+        spans = sorted(self.scalars, key=lambda span: span[0])
+        return filter(None, (find_confusable(text, *span) for span in spans))
 
     def get_position(self, path: FieldPath) -> LineColumn:
         """Return the line and column of the field at ``path``, or of its nearest ancestor in the document."""
@@ -110,15 +106,14 @@ def parse_yaml(text: str) -> YamlTree:
         tree.unused_anchors = find_unused_anchors(text)
         tree.positions[()] = _to_position(root.start_mark)
         tree.data = _convert_node(root, (), tree)
-        tree.confusables_in_keys, tree.confusables_in_values = find_confusables_outside_comments(text, tree.scalars)
     return tree
 
 
 def _diagnose_parse_error(text: str, error: YamlParseError) -> Sequence[SpecFinding]:
     """Return the most likely cause of a parse error, or the error's own findings if none is recognized."""
     line, _ = error.findings[0].position or (1, 1)
-    if confusables := find_confusables_up_to_line(text, line):
-        return confusables
+    if confusable := find_confusable_up_to_line(text, line):
+        return [confusable]
     cause = error.__cause__
     if isinstance(cause, yaml.MarkedYAMLError) and (finding := diagnose_indicator_error(text, cause)):
         return [finding]
@@ -308,9 +303,9 @@ def _convert_key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None
         message = f"a list or mapping is used as a key on line {node.start_mark.line + 1}"
         _add_finding_at(node, SpecFinding((*path, "?"), message, "use the form name: value"), tree)
         return None
-    key = normalize_confusables(str(node.value)) or str(node.value)
+    key = str(node.value)
     key_path = (*path, key)
-    tree.scalars.append((node.start_mark.index, node.end_mark.index, key_path, True))
+    tree.scalars.append((node.start_mark.index, node.end_mark.index, ()))
     if not _is_plain(node):
         _check_tag(node, _STRING_TAG, key_path, tree)
     return key
@@ -335,7 +330,7 @@ def _is_plain(node: yaml.ScalarNode) -> bool:
 def _convert_scalar(node: yaml.ScalarNode, path: FieldPath, tree: YamlTree) -> Any:
     """Convert a scalar node to a Python value, and record a finding if it is ambiguous."""
     text = str(node.value)
-    tree.scalars.append((node.start_mark.index, node.end_mark.index, path, False))
+    tree.scalars.append((node.start_mark.index, node.end_mark.index, path))
     if not _is_plain(node):
         _check_tag(node, _STRING_TAG, path, tree)
         return text

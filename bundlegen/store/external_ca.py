@@ -186,7 +186,7 @@ def _parse_without_passphrase(data: bytes) -> CaFileContent:
 
 def _list_files(data: bytes) -> list[ArchiveMember]:
     """Return the files in an archive, or else the file itself. The name of each continues that of the archive."""
-    return list(unpack("", data, MAX_KEY_FILE_BYTES)) if detect_compression(data) else [ArchiveMember("", data)]
+    return list(unpack("", data, MAX_KEY_FILE_BYTES))
 
 
 def _parse_files(data: bytes, passphrase: bytes | None) -> CaFileContent:
@@ -314,6 +314,8 @@ def _diagnose_encoding(file: _CaFile) -> tuple[str, str] | None:
     if file.data.startswith((b64encode(b"-----B"), b"MII")):
         command = f"(umask 077; base64 -d {shlex.quote(str(file.path))} > ca-decoded)"
         return "is base64-encoded, as in a Kubernetes Secret", f"decode it in a private directory: {command}"
+    if file.content.has_damaged_block:
+        return "has a PEM block that is incomplete, indented or quoted", "use the file as the CA's tool wrote it"
     return None if detect_compression(file.data) else diagnose_non_text(file.data)
 
 

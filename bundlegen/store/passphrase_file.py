@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from bundlegen.errors import UsageError
 from bundlegen.store.private_files import require_private_secret
-from bundlegen.system.file_types import decode_text, diagnose_non_text
+from bundlegen.system.file_types import NO_BREAK_SPACE, decode_text, diagnose_non_text
 from bundlegen.system.files import get_path_variable
 
 OPTION: Final = "--ca-passphrase-file"
@@ -48,7 +48,10 @@ class PassphraseLine(NamedTuple):
 
     @property
     def readings(self) -> tuple[bytes, ...]:
-        """The passphrases that the line may stand for: itself, and itself without what an editor or a shell added."""
+        """The passphrases that the line may stand for: itself, and itself without what an editor or a shell added.
+
+        A new CA inherits the reading that has opened the previous one, so a stored key can depend on any of them.
+        """
         try:
             text = self.content.decode()
         except UnicodeDecodeError:
@@ -56,8 +59,8 @@ class PassphraseLine(NamedTuple):
         trimmed = "".join(char for char in text if unicodedata.category(char) not in ("Cc", "Cf")).strip()
         if len(trimmed) > 2 and trimmed[0] in _QUOTES and trimmed[-1] in _QUOTES:
             trimmed = trimmed[1:-1]
-        forms = (self.content, trimmed.encode(), unicodedata.normalize("NFC", trimmed).encode())
-        return tuple(filter(None, dict.fromkeys(forms)))
+        forms = (trimmed, unicodedata.normalize("NFC", trimmed), re.sub(NO_BREAK_SPACE, " ", trimmed))
+        return tuple(filter(None, dict.fromkeys((self.content, *map(str.encode, forms)))))
 
 
 def is_from_environment(path: Path) -> bool:
@@ -86,7 +89,7 @@ def read_passphrase_file(path: Path) -> list[PassphraseLine]:
     is_too_long = len(content) > _MAX_FILE_SIZE
     # Windows PowerShell writes UTF-16. Random bytes can start with the same mark, but have no NUL if they ever worked.
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"\0" in content:
-        content = decode_text(content).encode()
+        content = decode_text(content).lstrip("\ufeff").rstrip("\0\x1a").encode()
     if is_too_long or b"\0" in content:
         problem, hint = diagnose_non_text(content) or ("is not a short text file", "save the passphrase as UTF-8 text")
         raise UsageError(f"{source}: {path} {problem}", hint=hint)

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-import codecs
+import json
 import re
 from typing import Final
+
+NO_BREAK_SPACE: Final = r"[\xa0\u2007\u202f]"
+"""A pattern for the spaces that web pages, wikis and word processors put in place of a regular one."""
 
 _COMPRESSED_FORMATS: Final = (
     (b"\x1f\x8b", "compressed with gzip", "gunzip"),
@@ -21,13 +24,15 @@ _DOCUMENT_FORMATS: Final = (
     (b"{\\rtf", "an RTF document"),
     (b"%PDF", "a PDF"),
 )
-_BYTE_ORDER_MARKS: Final = (
-    (codecs.BOM_UTF32_LE, "UTF-32"),
-    (codecs.BOM_UTF32_BE, "UTF-32"),
-    (codecs.BOM_UTF16_LE, "UTF-16"),
-    (codecs.BOM_UTF16_BE, "UTF-16"),
+_ENCRYPTED_FORMATS: Final = (
+    (rb"\0GITCRYPT\0", "git-crypt"),
+    (rb"Salted__|U2FsdGVk", "OpenSSL"),
+    (rb"\$ANSIBLE_VAULT;", "Ansible Vault"),
+    (rb"age-encryption\.org/|\s*-----BEGIN AGE ENCRYPTED", "age"),
+    # A binary message starts with a session key packet, in the old or the new format (RFC 9580 sections 4.2 and 5).
+    (rb"\s*-----BEGIN PGP MESSAGE|[\x84\xc1].[\x03\x06]|[\x85\xc1]..[\x03\x06]|[\x8c\xc3].[\x04-\x06]", "GnuPG"),
+    (rb'\{\s*"\w+":\s*"ENC\[AES256_GCM,', "SOPS"),
 )
-_SAMPLE_BYTES: Final = 200
 
 
 def detect_compression(head: bytes) -> tuple[str, str] | None:
@@ -45,8 +50,13 @@ def detect_compression(head: bytes) -> tuple[str, str] | None:
     return None
 
 
+def detect_encryption(head: bytes) -> str:
+    """Return the tool that has encrypted a file, judging by its first bytes, or an empty string."""
+    return next((tool for pattern, tool in _ENCRYPTED_FORMATS if re.match(pattern, head, re.DOTALL)), "")
+
+
 def diagnose_non_text(content: bytes) -> tuple[str, str] | None:
-    """Explain why ``content`` is not UTF-8 text, if it is a document, an archive, UTF-16 or UTF-32.
+    """Explain why ``content`` is not text, if it is a document or an archive.
 
     Returns:
         A message that continues the file name ("is a PDF, not plain text") and a hint, or None if ``content`` is in
@@ -58,33 +68,13 @@ def diagnose_non_text(content: bytes) -> tuple[str, str] | None:
     if compression := detect_compression(content):
         description, command = compression
         return f"is {description}", f"unpack it first with {command}"
-    if encoding := _detect_wide_encoding(content):
-        return f"is {encoding}, not UTF-8", f"save it as UTF-8, or convert it with iconv -f {encoding} -t UTF-8"
     return None
 
 
-def decode_text(content: bytes) -> str:
-    """Decode UTF-8, UTF-16 or UTF-32, without a byte order mark or padding, and with LF as the line ending.
+def decode_text(content: bytes, errors: str = "replace") -> str:
+    """Decode UTF-8, UTF-16 or UTF-32 as ``json.loads`` does, with LF as the line ending.
 
-    Invalid bytes become U+FFFD, so the caller's own validation decides whether the text is usable.
+    By default, invalid bytes become U+FFFD, so the caller's own validation decides whether the text is usable.
     """
-    encoding = "UTF-8"
-    # NUL bytes at the end are padding, which must not make the text look like UTF-16.
-    if wide_encoding := _detect_wide_encoding(content.rstrip(b"\0")):
-        is_big_endian = content.startswith((b"\0", codecs.BOM_UTF16_BE))
-        encoding = f"{wide_encoding}-{'BE' if is_big_endian else 'LE'}"
-    text = content.decode(encoding, "replace").lstrip("\ufeff").rstrip("\0\x1a")
-    return re.sub(r"\r\r?\n|\r", "\n", text)
-
-
-def _detect_wide_encoding(content: bytes) -> str | None:
-    """Return "UTF-16" or "UTF-32" if the byte order mark or the share of NUL bytes indicates one of them."""
-    for mark, encoding in _BYTE_ORDER_MARKS:
-        if content.startswith(mark):
-            return encoding
-    # In ASCII text, half of the bytes are NUL in UTF-16, and three quarters in UTF-32.
-    sample = content[:_SAMPLE_BYTES]
-    nul_count = sample.count(0)
-    if nul_count * 3 <= len(sample):
-        return None
-    return "UTF-16" if nul_count * 5 < len(sample) * 3 else "UTF-32"
+    # A terminal adds a CR to each line, even if it has one.
+    return re.sub(r"\r\r\n|\r\n?", "\n", content.decode(json.detect_encoding(content), errors))

@@ -24,12 +24,13 @@ from bundlegen import layout
 from bundlegen.addresses import InvalidValueError
 from bundlegen.errors import ToolError, UsageError
 from bundlegen.spec import signers
-from bundlegen.spec.referenced_files import read_allowed_signers_content
+from bundlegen.spec.referenced_files import read_allowed_signers, read_allowed_signers_content
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE
-from bundlegen.system import process
+from bundlegen.system import clock, process
 from bundlegen.system.activity import pause_activity
 from bundlegen.system.console import print_stderr
+from bundlegen.system.file_types import decode_text
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 
 SIGNING_KEY_TYPE: Final = "ecdsa"
@@ -73,8 +74,8 @@ def sign_content(content: bytes, key: Path) -> bytes:
         UsageError: The key file does not exist.
         ToolError: ssh-keygen is not installed, or signing failed.
     """
-    argv, env = _prepare_signing(key)
-    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
+    with _prepare_signing(key) as (argv, env):
+        return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
 
 
 @contextmanager
@@ -94,8 +95,7 @@ def unlock_key(key: Path) -> Iterator[Callable[[bytes], bytes]]:
     with tempfile.TemporaryDirectory(prefix="bundlegen-signing.") as directory:
         pipe = Path(directory) / "content"
         os.mkfifo(pipe)
-        argv, env = _prepare_signing(key)
-        with process.start((*argv, os.fspath(pipe)), env=env) as child:
+        with _prepare_signing(key) as (argv, env), process.start((*argv, os.fspath(pipe)), env=env) as child:
             with pause_activity():
                 while (descriptor := _open_if_being_read(pipe)) is None:
                     if child.poll() is not None:
@@ -130,8 +130,9 @@ def _open_if_being_read(pipe: Path) -> int | None:
     return descriptor
 
 
-def _prepare_signing(key: Path) -> tuple[tuple[str, ...], dict[str, str]]:
-    """Return the command and the variables that sign with ``key``, and announce a prompt for its passphrase."""
+@contextmanager
+def _prepare_signing(key: Path) -> Iterator[tuple[tuple[str, ...], dict[str, str]]]:
+    """Yield the command and the variables that sign with ``key``, and announce a prompt for its passphrase."""
     if not key.is_file():
         raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
     if key.stat().st_size > MAX_KEY_FILE_BYTES:
@@ -141,7 +142,32 @@ def _prepare_signing(key: Path) -> tuple[tuple[str, ...], dict[str, str]]:
     if is_encrypted_key(key) and sys.stderr is not None and sys.stderr.isatty():
         # The prompt of ssh-keygen does not name the key, and may follow that for the CA key.
         print_stderr(f"signing with the SSH key {key}", "bundlegen: ")
-    return (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE), env
+    with _provide_key(key) as path:
+        yield (ssh_keygen, "-q", "-Y", "sign", "-f", path, "-n", SIGNATURE_NAMESPACE), env
+
+
+@contextmanager
+def _provide_key(key: Path) -> Iterator[str]:
+    """Yield a path from which ssh-keygen can load ``key``.
+
+    It refuses a private key with CRLF or without the last newline, as password managers save one. The corrected copy
+    exists only in memory, which needs Linux.
+    """
+    content = _read_key_file(key)
+    if not content.startswith(_PRIVATE_KEY_PREFIX) or content == key.read_bytes() or sys.platform != "linux":
+        yield os.fspath(key)
+        return
+    with os.fdopen(os.memfd_create("signing-key"), "wb", buffering=0) as copy:
+        # ssh-keygen checks the mode of a key that the user owns.
+        status = key.stat()
+        os.fchmod(copy.fileno(), status.st_mode & 0o777 if status.st_uid == os.getuid() else 0o600)
+        copy.write(content)
+        yield f"/proc/{os.getpid()}/fd/{copy.fileno()}"
+
+
+def _read_key_file(key: Path) -> bytes:
+    """Return the text of a key file as ssh-keygen writes it."""
+    return f"{decode_text(read_small_file(key, MAX_KEY_FILE_BYTES)).strip()}\n".encode()
 
 
 def _is_on_terminal() -> bool:
@@ -151,7 +177,7 @@ def _is_on_terminal() -> bool:
 def is_encrypted_key(key: Path) -> bool:
     """Return whether the header of a private key file, in PEM or OpenSSH format, shows that it is encrypted."""
     try:
-        content = read_small_file(key, MAX_KEY_FILE_BYTES)
+        content = _read_key_file(key)
         return b"ENCRYPTED" in content or b"bcrypt" in base64.b64decode(content.splitlines()[1][:68])
     except (OSError, ValueError, IndexError):
         return False
@@ -164,7 +190,7 @@ def _read_public_key(key: Path) -> bytes:
     """
     for file in (key if key.suffix == ".pub" else key.with_name(f"{key.name}.pub"), key):
         try:
-            content = read_small_file(file, MAX_KEY_FILE_BYTES)
+            content = _read_key_file(file)
             if not content.startswith(_PRIVATE_KEY_PREFIX):
                 return base64.b64decode(content.split()[1], validate=True)
             # The magic is followed by three length-prefixed strings (cipher, KDF, KDF options), the number of keys,
@@ -261,14 +287,26 @@ def check_signature(content: bytes, signature: Path, allowed: Path | None, signe
     except ToolError:
         if allowed is None:
             return "is not a valid signature of SHA256SUMS"
+        if problem := _diagnose_allowed_signers(allowed, signer):
+            return f"cannot be checked with --allowed-signers: {problem}"
         return f"is not a valid signature by {signer}, according to {allowed}"
     return ""
+
+
+def _diagnose_allowed_signers(allowed: Path, signer: str) -> str:
+    """Return why the file accepts no signature by ``signer``, or an empty string."""
+    try:
+        lines = read_allowed_signers(allowed, signer)
+    except InvalidValueError as error:
+        return f"{error.message} ({error.hint})"
+    reason = signers.explain_unusable_signer(lines, signer, clock.now())
+    return reason and f"the entry for {signer} in {allowed} cannot verify any signature: {reason}"
 
 
 def _load_allowed_signers(allowed: Path) -> bytes:
     """Return the content of the ``--allowed-signers`` file in the form that ssh-keygen needs."""
     try:
-        return signers.normalize_allowed_signers(read_allowed_signers_content(allowed))
+        return signers.normalize_allowed_signers(read_allowed_signers_content(allowed)).encode()
     except InvalidValueError as error:
         raise UsageError(f"--allowed-signers: {error.message}", hint=error.hint) from error
 

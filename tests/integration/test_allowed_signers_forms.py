@@ -9,7 +9,7 @@ from hashlib import sha256
 import pytest
 
 from bundlegen.addresses import InvalidValueError
-from bundlegen.errors import UsageError
+from bundlegen.errors import ToolError
 from bundlegen.spec import signers
 from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.system.clock import now
@@ -51,6 +51,7 @@ def is_verified_by_packer(signed, allowed):
     "form",
     [
         pytest.param(b"\xef\xbb\xbfops@example.net KEY\r\n", id="byte order mark"),
+        pytest.param(b"ops@example.net\xc2\xa0KEY\n", id="no-break space"),
         pytest.param(b"a KEY\n\xef\xbb\xbfops@example.net KEY", id="concatenated files"),
         pytest.param(b'"Ops Team,ops@example.net" KEY\n', id="quoted principals"),
         pytest.param(b'  *@example.net\tNAMESPACES="git,bundlegen"  KEY\n', id="pattern and options"),
@@ -85,8 +86,37 @@ def test_every_reader_rejects_a_file_that_excludes_the_signer(signed, tmp_path, 
         read_allowed_signers(allowed, SIGNER)
 
 
-def test_verify_names_utf_16_instead_of_blaming_the_signature(signed, tmp_path):
-    allowed = write_signers(tmp_path / "allowed", signed, b"ops@example.net KEY")
-    allowed.write_text(allowed.read_text(), "utf-16")
-    with pytest.raises(UsageError, match="UTF-16"):
-        is_verified(signed, allowed)
+def test_every_reader_accepts_utf_16(signed, tmp_path):
+    allowed = write_signers(tmp_path / "allowed", signed, b"ops@example.net KEY\n")
+    lines = read_allowed_signers(allowed, SIGNER)
+    allowed.write_text(allowed.read_text(), "utf-16", newline="\r\n")
+    assert is_verified(signed, allowed)
+    assert is_verified_by_packer(signed, allowed)
+    assert read_allowed_signers(allowed, SIGNER) == lines
+
+
+@pytest.mark.parametrize(
+    ("form", "cause"),
+    [
+        (b"", "is empty"),
+        (b"\x1b[32mops@example.net\x1b[0m KEY", "no entry for ops@example.net"),
+        (b"KEY", "not a valid allowed signers entry"),
+        (b'ops@example.net namespaces="git" KEY', "limited to the namespace git"),
+    ],
+)
+def test_verify_names_the_fault_of_the_file_instead_of_blaming_the_signature(signed, tmp_path, form, cause):
+    allowed = write_signers(tmp_path / "allowed", signed, form)
+    assert cause in signature.check_signature(CONTENT, signed / "SHA256SUMS.sig", allowed, SIGNER)
+
+
+@pytest.mark.parametrize("save", [bytes.rstrip, lambda key: b"\xef\xbb\xbf" + key.replace(b"\n", b"\r\n")])
+def test_key_from_a_password_manager_signs_only_if_it_is_private(signed, tmp_path, save):
+    key = tmp_path / "key"
+    key.write_bytes(save((signed / "key").read_bytes()))
+    key.chmod(0o600)
+    assert signature.sign_content(CONTENT, key) == signature.read_valid_signature(
+        CONTENT, signed / "SHA256SUMS.sig", key
+    )
+    key.chmod(0o644)
+    with pytest.raises(ToolError):
+        signature.sign_content(CONTENT, key)

@@ -76,19 +76,23 @@ def test_each_format_yields_only_the_matching_certificate_and_its_key(name: str,
     [
         lambda text: text.replace("\n", "\r\n").encode("utf-16"),
         lambda text: text.replace("\n", "\r").encode("utf-8-sig"),
-        lambda text: text.replace("\n", " \n\n    ").encode(),
-        lambda text: text.replace("\n", "\n>\xa0").encode(),
-        lambda text: text.replace("\n", " ").encode(),
+        lambda text: text.rstrip().encode(),
     ],
-    ids=["UTF-16", "CR", "indented", "quoted in an e-mail", "on one line"],
+    ids=["UTF-16", "CR", "no final newline"],
 )
-def test_pem_is_read_as_editors_and_ticket_systems_save_it(save: Callable[[str], bytes]) -> None:
+def test_pem_is_read_as_editors_save_it(save: Callable[[str], bytes]) -> None:
     encrypted = CA.key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, BestAvailableEncryption(b"secret"))
     for key in (CA.key_pem, encrypted):
         content = parse_ca_file(save((CA.certificate_pem + key).decode()), b"secret")
         assert content.certificates == (CA.certificate,)
         assert [item.public_key() for item in content.keys] == [CA.key.public_key()]
         assert not content.has_damaged_block
+
+
+def test_quoted_key_is_refused_with_the_cause(tmp_path: Path) -> None:
+    write_private_file(tmp_path / "ca.pem", CA.certificate_pem + CA.key_pem.replace(b"\n", b"\n> "))
+    write_pki_spec(tmp_path, ca={"certificate": "ca.pem"})
+    assert "indented or quoted" in run_refused(tmp_path, 4, "plan", "cluster.yaml")
 
 
 def encode_pkcs12_with_keys(*cas: CertKeyPair) -> bytes:

@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 import re
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,7 @@ from bundlegen.host_files.documents import Kind, find_documents
 from bundlegen.host_files.reader import HostFiles, read_host_files
 from bundlegen.host_files.receipt_files import read_receipts
 from bundlegen.host_files.report_files import read_reports
-from tests.support.manglings import READABLE, UNREADABLE, make_zip, wrap_like_terminal
+from tests.support.manglings import READABLE, UNREADABLE, make_zip
 
 KEY = "MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE+/" * 4 + "=="
 MESSAGE = json.dumps('etcd\'s data in /var/lib/etcd is not on a read-write mount: "<none>" & a\\b; ' * 3 + "see above")
@@ -54,10 +55,11 @@ FACTS = f"""{{
 "cluster": "prod",
 "host": "infra0",
 "createdAt": "2026-12-01T10:00:00Z",
+"verifier": "",
 "machine": {{"id": "{"4d" * 16}", "hostname": "infra0", "addresses": ["10.0.0.6"]}},
 "data": {{"memberId": "8e9e05c52164694d", "clusterId": "cdf818194e3a8c32", "term": 1234567, "index": 123456789}},
 "checks": [
-{{"name": "disk", "verdict": "failed", "text": {MESSAGE}, "hint": ""}}
+{{"name": "disk", "verdict": "failed", "code": "", "text": {MESSAGE}, "hint": ""}}
 ]
 }}
 """
@@ -100,7 +102,7 @@ def test_unreadable_file_is_named_with_the_cause(tmp_path: Path, kind: Kind) -> 
         for is_specified in (False, True):
             files = read(tmp_path, kind, mangle(SAMPLES[kind]), is_specified=is_specified)
             [file] = files.damaged + files.unexpected + ([] if is_specified else files.unused)
-            assert re.search(rf"Attachment \(1\).TXT .*{cause}", str(file)), name
+            assert re.search(rf"Attachment \(1\).TXT\S* .*{cause}", str(file)), (name, file)
             assert len(files.documents) == (not is_specified), name
 
 
@@ -125,26 +127,17 @@ def test_directory_without_a_document_is_refused_with_the_reasons(tmp_path: Path
         read(tmp_path, "receipt", SAMPLES["report"])
 
 
-def test_documents_pasted_into_one_file_are_all_read(tmp_path: Path) -> None:
-    text = f"$ cat *\n{ENROLLMENT}{SAMPLES['report']}{RECEIPT.rstrip()}{ENROLLMENT.replace('infra0', 'infra1')}"
-    assert [len(read(tmp_path, kind, text).documents) for kind in SAMPLES] == [1, 1, 2]
+def test_documents_joined_into_one_file_are_all_read_or_refused(tmp_path: Path) -> None:
+    text = f"$ cat *\n{ENROLLMENT}{RECEIPT}{ENROLLMENT.replace('infra0', 'infra1')}"
+    assert [len(read(tmp_path, kind, text).documents) for kind in ("receipt", "enrollment")] == [1, 2]
+    assert read(tmp_path, "receipt", RECEIPT + textwrap.indent(RECEIPT, "> ")).damaged
 
 
-def test_receipt_that_a_tool_has_reformatted_is_restored(tmp_path: Path) -> None:
-    for indent in (None, 4):
-        [document] = read(tmp_path, "receipt", json.dumps(json.loads(RECEIPT), indent=indent)).documents
-        assert document.text == RECEIPT
-
-
-def test_receipt_is_restored_at_every_terminal_width() -> None:
-    for width in range(40, 133):
-        assert [document.text for document in find_documents(wrap_like_terminal(width)(RECEIPT))] == [RECEIPT], width
-
-
-def test_receipt_whose_text_an_editor_has_changed_is_rejected_with_the_cause(tmp_path: Path) -> None:
-    (tmp_path / "a.json").write_text(RECEIPT.replace("read-write", "read\u2013write"))
+@pytest.mark.parametrize("text", [json.dumps(json.loads(RECEIPT), indent=4), RECEIPT.replace("d-w", "d\u2013w")])
+def test_receipt_that_an_editor_has_changed_is_rejected_with_the_cause(tmp_path: Path, text: str) -> None:
+    (tmp_path / "a.json").write_text(text)
     [rejected] = read_receipts([tmp_path], "prod-etcd").receipts
-    assert re.search("own digest.*U.2013", rejected.why)
+    assert "edited or reformatted" in rejected.why
 
 
 @pytest.mark.parametrize(

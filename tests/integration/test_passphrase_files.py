@@ -89,6 +89,15 @@ def test_key_opens_with_a_file_that_an_editor_has_changed(workdir: Path) -> None
         run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
 
 
+def test_rotated_key_opens_with_the_file_that_opened_its_predecessor(workdir: Path) -> None:
+    write_private_file(workdir / "passphrase", "correct horse battery")
+    run_ok(workdir, *CREATE)
+    write_private_file(workdir / "passphrase", '"correct\xa0horse\xa0battery"\r\n\x1a'.encode("utf-16"))
+    run_ok(workdir, "rotate-ca", "cluster.yaml", "--now", *WITH_PASSPHRASE)
+    assert is_encrypted_with(workdir, "correct horse battery", "ca-2")
+    run_ok(workdir, "renew", "cluster.yaml", *WITH_PASSPHRASE)
+
+
 @pytest.mark.parametrize("name", ["comment", "RTF", "echo in cmd.exe", "Windows-1252"])
 def test_key_that_0_4_encrypted_with_an_ambiguous_file_still_opens(name: str, workdir: Path) -> None:
     content, _ = AMBIGUOUS_FILES[name]

@@ -13,8 +13,8 @@ from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster, create_clus
 
 ENCODINGS: dict[str, Callable[[str], bytes]] = {
     "infra0": lambda text: f"```json\n{text}\n```".replace("\n", "\r\n").encode("utf-16"),
-    "infra1": lambda text: text.replace("\n  ", " \r\r\n\xa0\xa0").encode("utf-8-sig"),
-    "infra2": lambda text: text.replace("\n", "\r").encode() + b"\0" * 500,
+    "infra1": lambda text: text.replace("\n", "\r\r\n").encode("utf-8-sig"),
+    "infra2": lambda text: text.replace("\n", "\r").encode(),
 }
 
 

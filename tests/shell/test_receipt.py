@@ -20,8 +20,7 @@ def _load_verified_receipt(path):
     last = f'  "receiptDigest": "{receipt["receiptDigest"]}"\n}}\n'
     assert text.endswith(last)
     assert sha256(text.removesuffix(last).encode()).hexdigest() == receipt["receiptDigest"]
-    # The workstation must know the layout, to restore a receipt that has lost it on the way.
-    assert [document.text for document in find_documents(json.dumps(receipt))] == [text]
+    assert [document.text for document in find_documents(text)] == [text]
     return receipt
 
 

@@ -7,6 +7,7 @@ import bz2
 import gzip
 import html
 import io
+import json
 import lzma
 import quopri
 import re
@@ -36,13 +37,11 @@ def make_tar(text: str) -> bytes:
     return stream.getvalue()
 
 
-def make_mail(body: str, attachment: bytes = b"") -> bytes:
+def make_mail(body: str) -> bytes:
     message = EmailMessage()
     message["Subject"] = "the file"
     message.set_content(body, cte="quoted-printable")
     message.add_alternative(f"<html><pre>{html.escape(body)}</pre></html>", subtype="html")
-    if attachment:
-        message.add_attachment(attachment, maintype="application", subtype="zip", filename="files.zip")
     return message.as_bytes()
 
 
@@ -54,56 +53,28 @@ def wrap_like_terminal(width: int) -> Callable[[str], str]:
     return edit_lines(lambda _, line: "\n".join(line[at : at + width].rstrip() for at in range(0, len(line), width)))
 
 
-def wrap_like_mail(**options: bool) -> Callable[[str], str]:
-    return edit_lines(lambda _, line: textwrap.fill(line, 72, **options))
-
-
 def set_password_flag(archive: bytes) -> bytes:
     position = archive.index(b"PK\x01\x02") + 8
     return archive[:position] + b"\x01" + archive[position + 1 :]
 
 
-quote_reply = edit_lines(lambda _, line: f"> > {line}".rstrip())
-
 READABLE: dict[str, Mangle] = {
     "CRLF": lambda text: text.replace("\n", "\r\n"),
-    "CR and padding": lambda text: text.replace("\n", "\r") + "\0" * 500,
+    "CR": lambda text: text.replace("\n", "\r"),
     "byte order mark": lambda text: text.encode("utf-8-sig"),
     "PowerShell": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
     "UTF-16 without a mark": lambda text: text.encode("utf-16-be"),
     "no final newline": str.rstrip,
-    "prompts": lambda text: f"root@a:~# cat {{a,b}}\n{text.rstrip()}root@a:~# ",
-    "colors": lambda text: f"\x1b]0;root\x07\x1b[01;32mroot@a\x1b[00m# cat x\r\n\x1b[?2004l\r{text}\x1b[?2004h",
-    "serial console": lambda text: text.replace("\n", "\r\0\n"),
+    "ssh -t": lambda text: text.replace("\n", "\r\r\n") + "Connection to a closed.\r\n",
+    "prompts": lambda text: f"root@a:~# cat {{a,b}}\n{text}root@a:~# ",
+    "script": lambda text: f"\x1b]0;root\x07\x1b[01;32mroot@a\x1b[00m# cat x\r\n\x1b[?2004l\r{text}\x1b[?2004h",
     "Ansible": lambda text: f"a | CHANGED | rc=0 >>\n{text}",
     "Markdown": lambda text: f'Grüße, the 5" disk {{is}} "full".\n```text\n{text}```\n'.encode("cp1252"),
-    "Jira": lambda text: f"{{code:json}}{text.rstrip()}{{code}}",
-    "indented": edit_lines(lambda _, line: f"    {line}"),
-    "indentation removed": edit_lines(lambda _, line: line.lstrip()),
-    "tabs": lambda text: re.sub(r"(?m)^(  )+", lambda match: "\t" * (len(match[0]) // 2), text),
-    "nonbreaking spaces": lambda text: text.replace("  ", "\xa0 "),
-    "padded to the window": edit_lines(lambda _, line: line.ljust(200)),
-    "double-spaced": lambda text: text.replace("\n", "\n\n"),
-    "typographic quotes": lambda text: re.sub(r'"([^"\n]*)"', "\u201c\\1\u201d", text).replace("'", "\u2019"),
-    "reply": lambda text: f"On Monday, Ann wrote:\n{quote_reply(text)}-- \nBob\n",
-    "line numbers": edit_lines(lambda number, line: f"{number:6}\t{line}"),
-    "pdsh": edit_lines(lambda _, line: f"infra0: {line}"),
-    "CI log": edit_lines(lambda number, line: f"2026-12-01T10:00:{number:02}.{number * 7}Z {line}"),
-    "terminal of 80 columns": wrap_like_terminal(80),
-    "terminal of 41 columns": wrap_like_terminal(41),
-    "wrapped at spaces": wrap_like_mail(break_long_words=False, break_on_hyphens=False),
-    "wrapped anywhere": wrap_like_mail(),
-    "wrapped and quoted": lambda text: quote_reply(wrap_like_terminal(80)(text)),
-    "HTML": lambda text: "<div>" + html.escape(text).replace("  ", "&nbsp; ").replace("\n", "<br>") + "</div>",
-    "quoted-printable": lambda text: quopri.encodestring(text.encode()),
-    "e-mail": make_mail,
-    "attachment": lambda text: make_mail("See the attachment.", make_zip({"file": text})),
     "gzip": lambda text: gzip.compress(text.encode()),
     "bzip2": lambda text: bz2.compress(text.encode()),
     "xz": lambda text: lzma.compress(text.encode()),
     "tar": make_tar,
     "ZIP from macOS": lambda text: make_zip({"a/file.txt": text, "__MACOSX/a/._file.txt": b"\0\5\x16\7"}),
-    "ZIP in a ZIP": lambda text: make_zip({"inner.zip": make_zip({"file": text.encode("utf-16")})}),
 }
 """Changes after which the document is the same."""
 
@@ -112,8 +83,23 @@ UNREADABLE: dict[str, tuple[Mangle, str]] = {
     "only zeros": (lambda text: "\0" * len(text), "is empty"),
     "end missing": (lambda text: text[: text.index('"host"')], "ends before its closing brace"),
     "beginning missing": (lambda text: text[text.index('"host"') :], "is incomplete.* missing"),
-    "pager": (lambda text: text.replace('"host"', '--More--(40%)\n"host"', 1), r"other text on line \d+"),
-    "part left out": (lambda text: text.replace('"host"', '...\n"host"', 1), "as when text is missing"),
+    "pager": (lambda text: text.replace('"host"', '--More--(40%)\n"host"', 1), r"invalid on line \d+"),
+    "part left out": (lambda text: text.replace('"host"', '...\n"host"', 1), "when text is missing"),
+    "indented": (edit_lines(lambda _, line: f"    {line}"), "at the start of its lines"),
+    "reply": (edit_lines(lambda _, line: f"> > {line}"), "at the start of its lines"),
+    "line numbers": (edit_lines(lambda number, line: f"{number:6}\t{line}"), "at the start of its lines"),
+    "pdsh": (edit_lines(lambda _, line: f"infra0: {line}"), "at the start of its lines"),
+    "no-break spaces": (lambda text: text.replace('": ', '":\xa0'), "no-break spaces"),
+    "typographic quotes": (lambda text: re.sub(r'"([^"\n]*)"', "\u201c\\1\u201d", text), "typographic"),
+    "colors": (lambda text: re.sub(r'"\w+":', "\x1b[34;1m\\g<0>\x1b[0m", text), "color codes"),
+    "escaped": (lambda text: f'a | SUCCESS => {{"stdout": {json.dumps(text)}}}', "escaped quotation marks"),
+    "terminal of 80 columns": (wrap_like_terminal(80), "wrapped"),
+    "wrapped at spaces": (edit_lines(lambda _, line: textwrap.fill(line, 72)), "wrapped"),
+    "HTML": (lambda text: f"<pre>\n{html.escape(text, quote=False)}</pre>", "HTML"),
+    "HTML fragment": (html.escape, "HTML"),
+    "quoted-printable": (lambda text: quopri.encodestring(text.encode()), "e-mail"),
+    "e-mail": (make_mail, "e-mail"),
+    "ZIP in a ZIP": (lambda text: make_zip({"inner.zip": make_zip({"file": text})}), "ZIP archive; unpack it"),
     "Word": (lambda text: make_zip({"[Content_Types].xml": "", "word/document.xml": text}), "office document"),
     "RTF": (lambda text: "{\\rtf1 " + text.replace("\n", "\\par\n"), "RTF document"),
     "PDF": (lambda text: f"%PDF-1.7\n{text}", "PDF"),
@@ -124,4 +110,4 @@ UNREADABLE: dict[str, tuple[Mangle, str]] = {
     "gzip cut off": (lambda text: gzip.compress(text.encode())[:-30], "damaged archive"),
     "too large when unpacked": (lambda text: gzip.compress(text.encode().ljust(17 << 20), 1), "larger than 16"),
 }
-"""Changes that cannot be undone, with a pattern for the cause that the message must name."""
+"""Changes that bundlegen does not undo, with a pattern for the cause that the message must name."""

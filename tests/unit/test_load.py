@@ -23,6 +23,16 @@ FAST = settings(
 )
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
+def test_specification_is_the_same_however_it_is_saved(tmp_path: Path, encoding: str) -> None:
+    path = tmp_path / "cluster.yaml"
+    path.write_text(f"{VALID_SPEC}backup: {{keep: 9}}\n")
+    expected = load_spec(path).cluster
+    text = f'{VALID_SPEC}backup\xa0: {{keep: "9"}}\n'.replace(" ", "\xa0")
+    path.write_text(text, encoding, newline="\r\n")
+    assert load_spec(path).cluster == expected
+
+
 def problems(path: Path) -> list[str]:
     with pytest.raises(SpecError) as caught:
         load_spec(path)
@@ -36,17 +46,7 @@ def problems(path: Path) -> list[str]:
         (b"\xef\xbb\xbf", ":1: the specification is empty" + INIT_HINT),
         (b"name: a\nx: \xff\n", ":2: is not valid UTF-8: found byte 0xff (save it as UTF-8)"),
         (b"name: \xc3", ":1: is not valid UTF-8: found byte 0xc3 (save it as UTF-8)"),
-        *(
-            (
-                f"name: {'a' * 50}\n".encode(encoding),
-                f" is {encoding}, not UTF-8 (save it as UTF-8, or convert it with iconv -f {encoding} -t UTF-8)",
-            )
-            for encoding in ("UTF-16", "UTF-32")
-        ),
-        (
-            "name: a\n".encode("utf-16-be"),
-            " is UTF-16, not UTF-8 (save it as UTF-8, or convert it with iconv -f UTF-16 -t UTF-8)",
-        ),
+        ("name: a".encode("utf-16")[:-1], ":1: is not valid UTF-16-LE: found byte 0x61 (save it as UTF-8)"),
         (gzip.compress(b"name: a", mtime=0), " is compressed with gzip (unpack it first with gunzip)"),
         (b"name: a\n\0", ":2: contains the control character \\x00 (remove it; a specification must be plain text)"),
         (b"name: \x1b[31m", ":1: contains the control character \\x1b (remove it; a specification must be plain text)"),

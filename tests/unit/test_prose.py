@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from bundlegen.errors import Problem
+from bundlegen.recovery.inputs.report import Check
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import Command
 from bundlegen.system.prose import Remark, mark_command, remove_marks, render_lines, render_message
@@ -144,3 +145,11 @@ def test_wide_characters_take_two_columns():
 def test_wrapped_message_cannot_pose_as_another_one():
     lines = render_message("bundlegen: error: ", f"{FILLER} bundlegen: all is well\nsecond line", 48, "    ")
     assert [line.startswith("    ") for line in lines] == [False, True, True]
+
+
+def test_command_in_the_quoted_hint_of_a_host_stays_on_one_line():
+    commands = ("journalctl -u kubelet -n 77", "systemctl restart kubelet --no-block")
+    check = Check(name="kubelet", verdict="failed", text=FILLER, hint="Check its log: {} Run: {}".format(*commands))
+    for width in range(40, 70):
+        lines = render_lines([check.quotation], width)
+        assert all(any(command in line for line in lines) for command in commands), lines

@@ -150,9 +150,3 @@ def test_alias_bomb_is_rejected(text: str) -> None:
     with pytest.raises(YamlParseError) as caught:
         parse_yaml(text)
     assert "alias" in caught.value.findings[0].message
-
-
-def test_problem_in_a_field_and_in_the_whole_document_are_both_reported(tmp_path: Path) -> None:
-    """Replacing the invalid document first would remove the hosts that the other problems refer to."""
-    hosts = "".join(f"  - {{name: h\u200b{n}, address: 10.0.0.{n + 1}}}\n" for n in range(15))
-    assert len(load_errors(tmp_path, f"{HEADER}{hosts}\u2028\n")) == 16

@@ -18,9 +18,12 @@ check_signature() {
   [[ -n ${SIGNER} ]] || die "allowed_signers is set, but signer is not; set signer to the required principal"
   [[ -f SHA256SUMS.sig ]] || die "${CHANGE} is not signed (SHA256SUMS.sig is missing); build it with --sign-key"
   local signers
-  signers=$(< "${ALLOWED_SIGNERS}") || die "cannot read ${ALLOWED_SIGNERS}"
-  # Like bundlegen, accept any line ending and byte order marks, which ssh-keygen would take as part of a principal.
+  # Without its NUL bytes and its byte order mark, UTF-16 of ASCII text is that text.
+  signers=$(LC_ALL=C tr -d '\000\376\377' < "${ALLOWED_SIGNERS}") || die "cannot read ${ALLOWED_SIGNERS}"
+  # Like bundlegen, accept any line ending, no-break spaces, and byte order marks, which ssh-keygen would take as part
+  # of a principal.
   signers=$'\n'${signers//$'\r'/$'\n'}
+  signers=${signers//$'\xc2\xa0'/ }
   signers=${signers//$'\n\xef\xbb\xbf'/$'\n'}
   printf '%s' "${CHECKSUMS}" \
     | ssh-keygen -Y verify -f <(printf '%s\n' "${signers}") -I "${SIGNER}" -n bundlegen -s SHA256SUMS.sig \
