@@ -5,6 +5,7 @@ It has the position of the first change, so that it is the same at every point o
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from itertools import chain
 from pathlib import Path
 
@@ -25,7 +26,7 @@ from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.system.console import ProgressBars
 from bundlegen.system.files import translate_write_errors
-from bundlegen.verify.signature import sign_content
+from bundlegen.verify.signature import unlock_key
 
 
 def write_base_bundle(
@@ -61,7 +62,7 @@ def write_base_bundle(
         architecture=find_common_architecture({item.name: images[item.name] for item in items if not item.is_binary}),
         items=items,
     )
-    with staging_directory(directory) as staging:
+    with nullcontext() if sign_key is None else unlock_key(sign_key) as sign, staging_directory(directory) as staging:
         with staging.scratch_dir() as scratch:
             embedded = downloads.obtain_pieces(items, scratch, progress)
             entries = build_carrier_entries(items, embedded)
@@ -72,9 +73,9 @@ def write_base_bundle(
             staging.write(layout.bundle_name(layout.BASE_BUNDLE_NAME), blocks, layout.MODE_BUNDLE)
         checksums = render_checksums(staging.checksums)
         staging.write(layout.CHECKSUMS_FILE, [checksums])
-        if sign_key is not None:
-            progress.close()  # ssh-keygen may ask for a passphrase.
-            staging.write(layout.SIGNATURE_FILE, [sign_content(checksums, sign_key)])
+        if sign is not None:
+            progress.close()  # ssh-keygen may ask for a touch or a PIN.
+            staging.write(layout.SIGNATURE_FILE, [sign(checksums)])
         written = staging.publish_files(replace=True)
     if written and sign_key is None:
         with translate_write_errors(directory):

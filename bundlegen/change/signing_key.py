@@ -30,7 +30,7 @@ def create_signing_key(spec: Path) -> Path:
     """Create the key and the allowed signers file for ``spec``, unless they exist, and return the key's path.
 
     Raises:
-        ConflictError: An allowed signers file exists, and does not list the key.
+        ConflictError: An allowed signers file exists, and does not list the key, or the key is damaged.
         OutputError: A file cannot be written.
         ToolError: ssh-keygen is missing or has failed.
     """
@@ -46,9 +46,12 @@ def create_signing_key(spec: Path) -> Path:
     with translate_write_errors(key.parent, "with --file"):
         key.parent.mkdir(mode=0o700, exist_ok=True)
         (key.parent / ".gitignore").write_text(_IGNORE_RULES, encoding="utf-8")
-    if not os.path.lexists(key):
-        signature.generate_key(key)
-    write_new_file(signers_file, f"{SIGNER} {_read_public_key_line(key)}\n")
+        if not os.path.lexists(key):
+            signature.generate_key(key)
+        if not (public_key := signature.derive_public_key(key)):
+            raise ConflictError(f"{key} is not an OpenSSH private key, and was not changed", hint="move it away")
+        key.with_suffix(".pub").write_text(f"{public_key}\n", encoding="utf-8")
+    write_new_file(signers_file, f"{SIGNER} {public_key}\n")
     return key
 
 
@@ -84,8 +87,5 @@ def _load_host_trust(spec: Path, pki: Path, rebuilt: str | None, amended: str | 
 
 
 def _is_listed(key: Path, signers_file: Path) -> bool:
-    return key.is_file() and _read_public_key_line(key).encode() in read_small_file(signers_file, MAX_KEY_FILE_BYTES)
-
-
-def _read_public_key_line(key: Path) -> str:
-    return read_small_file(key.with_suffix(".pub"), MAX_KEY_FILE_BYTES).decode(errors="replace").strip()
+    public_key = signature.derive_public_key(key)
+    return bool(public_key) and public_key.encode() in read_small_file(signers_file, MAX_KEY_FILE_BYTES)

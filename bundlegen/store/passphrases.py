@@ -128,16 +128,14 @@ class Passphrases:
             return self._new_passphrase
         if self.file is not None:
             passphrase = self._require_unambiguous_first_line(opens_existing_key)
+            if _is_too_short(passphrase):
+                raise UsageError(
+                    "the new passphrase is too short; nothing was changed", hint=f"use at least {MIN_LENGTH} characters"
+                )
         elif self._can_prompt():
-            passphrase = self._prompt("New passphrase for the CA key: ")
+            passphrase = self._prompt_for_new()
         else:
             raise UsageError("cannot prompt for a passphrase to encrypt the CA key with", hint=FILE_HINT)
-        if len(passphrase.decode(errors="replace")) < MIN_LENGTH:
-            raise UsageError(
-                "the new passphrase is too short; nothing was changed", hint=f"use at least {MIN_LENGTH} characters"
-            )
-        if self.file is None and self._prompt("Repeat the new passphrase: ") != passphrase:
-            raise UsageError("the passphrases do not match; nothing was changed", hint="run the command again")
         self._new_passphrase = passphrase
         self._known = [*dict.fromkeys((*self._known, passphrase))]
         return passphrase
@@ -169,6 +167,19 @@ class Passphrases:
             prefix = "Wrong passphrase. " if index else ""
             yield self._prompt(f"{prefix}Passphrase for {path}: ")
 
+    def _prompt_for_new(self) -> bytes:
+        problem = ""
+        for _ in range(_MAX_PROMPTS):
+            prefix = f"{problem.capitalize()}.\n" if problem else ""
+            passphrase = self._prompt(f"{prefix}New passphrase for the CA key: ")
+            if _is_too_short(passphrase):
+                problem = f"the passphrase is too short: it needs {MIN_LENGTH} characters"
+            elif self._prompt("Repeat the new passphrase: ") != passphrase:
+                problem = "the passphrases do not match"
+            else:
+                return passphrase
+        raise UsageError(f"{problem}; nothing was changed", hint="run the command again")
+
     def _can_prompt(self) -> bool:
         return self._may_prompt and sys.stdin is not None and sys.stdin.isatty()
 
@@ -180,6 +191,10 @@ class Passphrases:
                 return os.fsencode(getpass.getpass(text))
         except (EOFError, UnicodeDecodeError):
             raise UsageError("could not read a passphrase from the terminal", hint=FILE_HINT) from None
+
+
+def _is_too_short(passphrase: bytes) -> bool:
+    return len(passphrase.decode(errors="replace")) < MIN_LENGTH
 
 
 _CURRENT: Final[ContextVar[Passphrases | None]] = ContextVar("passphrases", default=None)

@@ -15,7 +15,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -40,6 +40,7 @@ _PRIVATE_KEY_PREFIX: Final = b"-----BEGIN"
 _PRIVATE_KEY_MAGIC: Final = b"openssh-key-v1\0"
 _INSTALL_HINT: Final = "sudo apt-get install openssh-client"
 _FORWARDED_VARIABLES: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
+_MAX_PROMPTS: Final = 3
 _POLL_SECONDS: Final = 0.02
 _KEY_HINT: Final = "--sign-key takes an SSH private key, or the .pub file of a key in your SSH agent"
 TRUSTED_KEY_HINT: Final = (
@@ -53,18 +54,37 @@ _SIGNING_FAILED_HINT: Final = (
 
 
 def generate_key(key: Path) -> None:
-    """Create a key pair. On a terminal, ssh-keygen prompts for a passphrase. Otherwise, the key has none.
+    """Create a private key, complete or not at all. On a terminal, ssh-keygen prompts for a passphrase.
 
     Raises:
         ToolError: ssh-keygen is not installed, or has failed.
     """
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
-    argv = [ssh_keygen, "-q", "-t", SIGNING_KEY_TYPE, "-f", os.fspath(key)]
-    if _is_on_terminal():
-        print_stderr(f"choose a passphrase for the signing key {key}", "bundlegen: ")
-    else:
-        argv += ["-N", ""]
-    process.run(argv, hint="see the output of ssh-keygen above", interactive=True)
+    with tempfile.TemporaryDirectory(dir=key.parent) as directory:
+        staged = Path(directory) / key.name
+        argv = [ssh_keygen, "-q", "-t", SIGNING_KEY_TYPE, "-f", os.fspath(staged)]
+        if _is_on_terminal():
+            print_stderr(f"choose a passphrase for the signing key {key}", "bundlegen: ")
+        else:
+            argv += ["-N", ""]
+        process.run(argv, hint="see the output of ssh-keygen above", interactive=True)
+        staged.rename(key)
+
+
+def derive_public_key(key: Path) -> str:
+    """Return the type and the public key in an OpenSSH private key, as in a ``.pub`` file, or "" if it has none."""
+    public_key = _parse_public_key(key)
+    key_type = public_key[4 : 4 + int.from_bytes(public_key[:4])].decode(errors="replace")
+    is_valid = re.fullmatch(r"[a-z][a-z0-9@.-]+", key_type)
+    return f"{key_type} {base64.b64encode(public_key).decode()}" if is_valid else ""
+
+
+def require_signing_key(key: Path | None) -> None:
+    """Raise UsageError if ``key`` is given and cannot be a key."""
+    if key is not None and not key.is_file():
+        raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
+    if key is not None and key.stat().st_size > MAX_KEY_FILE_BYTES:
+        raise UsageError(f"--sign-key {key}: the file is too large to be a key", hint=_KEY_HINT)
 
 
 def sign_content(content: bytes, key: Path) -> bytes:
@@ -74,6 +94,11 @@ def sign_content(content: bytes, key: Path) -> bytes:
         UsageError: The key file does not exist.
         ToolError: ssh-keygen is not installed, or signing failed.
     """
+    with unlock_key(key) as sign:
+        return sign(content)
+
+
+def _sign_at_once(content: bytes, key: Path) -> bytes:
     with _prepare_signing(key) as (argv, env):
         return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
 
@@ -89,33 +114,38 @@ def unlock_key(key: Path) -> Iterator[Callable[[bytes], bytes]]:
         ToolError: ssh-keygen is not installed, the passphrase is wrong, or signing failed.
     """
     if not is_encrypted_key(key) or not _is_on_terminal():
-        yield partial(sign_content, key=key)
+        yield partial(_sign_at_once, key=key)
         return
     failure = ToolError(f"{_SSH_KEYGEN} could not sign with {key}", hint=_SIGNING_FAILED_HINT)
-    with tempfile.TemporaryDirectory(prefix="bundlegen-signing.") as directory:
-        pipe = Path(directory) / "content"
+    with ExitStack() as stack:
+        pipe = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bundlegen-signing."))) / "content"
         os.mkfifo(pipe)
-        with _prepare_signing(key) as (argv, env), process.start((*argv, os.fspath(pipe)), env=env) as child:
+        argv, env = stack.enter_context(_prepare_signing(key))
+        # ssh-keygen asks only once. It exits with the same status if it refuses the key's mode without asking.
+        for _ in range(1 if key.stat().st_mode & 0o077 else _MAX_PROMPTS):
+            child = stack.enter_context(process.start((*argv, os.fspath(pipe)), env=env))
             with pause_activity():
-                while (descriptor := _open_if_being_read(pipe)) is None:
-                    if child.poll() is not None:
-                        raise failure
+                while (descriptor := _open_if_being_read(pipe)) is None and child.poll() is None:
                     time.sleep(_POLL_SECONDS)
-            stream = os.fdopen(descriptor, "wb")
+            if descriptor is not None or child.returncode < 0:
+                break
+        if descriptor is None:
+            raise failure
+        stream = os.fdopen(descriptor, "wb")
 
-            def sign(content: bytes) -> bytes:
-                with pause_activity():
-                    with suppress(BrokenPipeError), stream:
-                        stream.write(content)
-                    if child.wait():
-                        raise failure
-                return read_small_file(pipe.with_suffix(".sig"), MAX_KEY_FILE_BYTES)
+        def sign(content: bytes) -> bytes:
+            with pause_activity():
+                with suppress(BrokenPipeError), stream:
+                    stream.write(content)
+                if child.wait():
+                    raise failure
+            return read_small_file(pipe.with_suffix(".sig"), MAX_KEY_FILE_BYTES)
 
-            try:
-                yield sign
-            finally:
-                child.terminate()  # It would sign empty content once the pipe is closed.
-                stream.close()
+        try:
+            yield sign
+        finally:
+            child.terminate()  # It would sign empty content once the pipe is closed.
+            stream.close()
 
 
 def _open_if_being_read(pipe: Path) -> int | None:
@@ -133,10 +163,7 @@ def _open_if_being_read(pipe: Path) -> int | None:
 @contextmanager
 def _prepare_signing(key: Path) -> Iterator[tuple[tuple[str, ...], dict[str, str]]]:
     """Yield the command and the variables that sign with ``key``, and announce a prompt for its passphrase."""
-    if not key.is_file():
-        raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
-    if key.stat().st_size > MAX_KEY_FILE_BYTES:
-        raise UsageError(f"--sign-key {key}: the file is too large to be a key", hint=_KEY_HINT)
+    require_signing_key(key)
     env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
     if is_encrypted_key(key) and sys.stderr is not None and sys.stderr.isatty():
@@ -188,20 +215,23 @@ def _read_public_key(key: Path) -> bytes:
 
     The ``.pub`` file is tried first, then the unencrypted header of the private key file.
     """
-    for file in (key if key.suffix == ".pub" else key.with_name(f"{key.name}.pub"), key):
-        try:
-            content = _read_key_file(file)
-            if not content.startswith(_PRIVATE_KEY_PREFIX):
-                return base64.b64decode(content.split()[1], validate=True)
-            # The magic is followed by three length-prefixed strings (cipher, KDF, KDF options), the number of keys,
-            # and the length-prefixed public key.
-            rest = base64.b64decode(b"".join(content.splitlines()[1:-1]))[len(_PRIVATE_KEY_MAGIC) :]
-            for _ in range(3):
-                rest = rest[4 + int.from_bytes(rest[:4]) :]
-            return rest[8 : 8 + int.from_bytes(rest[4:8])]
-        except (OSError, ValueError, IndexError):
-            continue
-    return b""
+    public_file = key if key.suffix == ".pub" else key.with_name(f"{key.name}.pub")
+    return _parse_public_key(public_file) or _parse_public_key(key)
+
+
+def _parse_public_key(file: Path) -> bytes:
+    try:
+        content = _read_key_file(file)
+        if not content.startswith(_PRIVATE_KEY_PREFIX):
+            return base64.b64decode(content.split()[1], validate=True)
+        # The magic is followed by three length-prefixed strings (cipher, KDF, KDF options), the number of keys, and the
+        # length-prefixed public key.
+        rest = base64.b64decode(b"".join(content.splitlines()[1:-1]))[len(_PRIVATE_KEY_MAGIC) :]
+    except (OSError, ValueError, IndexError):
+        return b""
+    for _ in range(3):
+        rest = rest[4 + int.from_bytes(rest[:4]) :]
+    return rest[8 : 8 + int.from_bytes(rest[4:8])]
 
 
 def check_signing_key(key: Path | None, trust: Trust | None) -> str:

@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 import yaml
@@ -100,6 +101,17 @@ def test_second_cluster_in_the_directory_shares_the_key(site):
     assert [file.read_bytes() for file in files] == before
 
 
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_text("")], ids=["deleted", "empty"])
+def test_repeated_init_derives_the_public_key_from_the_private_one(tmp_path, damage):
+    run_cli_in_process(tmp_path, *INIT)
+    signers = (tmp_path / "allowed_signers").read_text()
+    for name in ("allowed_signers", "cluster.yaml"):
+        (tmp_path / name).unlink()
+    damage(tmp_path / f"{KEY}.pub")
+    assert run_cli_in_process(tmp_path, *INIT).returncode == 0
+    assert (tmp_path / "allowed_signers").read_text() == signers
+
+
 @pytest.mark.parametrize("existing", ["cluster.yaml", "allowed_signers", "bundlegen-signing"])
 def test_init_overwrites_and_leaves_nothing_if_a_file_is_in_the_way(tmp_path, existing):
     (tmp_path / existing).write_text("mine\n")
@@ -118,10 +130,10 @@ def test_passphrases_are_asked_for_before_anything_is_issued_and_are_not_echoed(
     assert (status, "has no passphrase" in output, KEY_PASSPHRASE in output) == (0, False, False), output
     site = enroll(tmp_path, encrypts_ca_key=True)
 
-    status, output = answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, "mistyped"])
+    status, output = answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, *["mistyped"] * 3])
     assert (status, list(tmp_path.glob("pki/**/*.crt"))) == (5, []), output
 
-    status, output = answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, KEY_PASSPHRASE])
+    status, output = answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, "mistyped", KEY_PASSPHRASE])
     assert (status, KEY_PASSPHRASE in output, CA_PASSPHRASE in output) == (0, False, False), output
     site.run("verify", "out/prod/create", "--allowed-signers", "allowed_signers", "--signer", "etcd-operators")
     # A repeated build reuses the signature.

@@ -24,8 +24,8 @@ def decrypt(passphrases):
     return passphrases.decrypt(Path("ca.key"), b"key", lambda key, text: key if text == CORRECT.encode() else None)[0]
 
 
-def test_new_passphrase_must_be_typed_twice_without_a_difference(typed):
-    typed += [CORRECT, CORRECT + "s", CORRECT, CORRECT]
+def test_new_passphrase_must_be_typed_twice_alike_within_three_attempts(typed):
+    typed += [CORRECT, CORRECT + "s"] * 3 + ["short", CORRECT, CORRECT + "s", CORRECT, CORRECT]
     with pytest.raises(UsageError, match="do not match"):
         Passphrases().choose_new()
     assert Passphrases().choose_new() == CORRECT.encode()
