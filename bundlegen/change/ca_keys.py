@@ -16,13 +16,12 @@ from bundlegen.store import (
     authorities,
     ca_copies,
     external_ca,
-    features,
     generated_ca,
     history_file,
     passphrase_file,
     store_json,
 )
-from bundlegen.store.entries import Feature, HistoryEntry
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file
@@ -156,18 +155,14 @@ def list_rotation_warnings(plan: Plan, new_ca: Authority, store: Path, history: 
 
 
 def record_cas(plan: Plan, issued: IssuedCertificates, store: Path, history: History) -> None:
-    """Keep copies of the external CA certificates, and mark the store if earlier releases cannot use its CAs."""
+    """Keep copies of the external CA certificates, and note in the history if a CA key is encrypted."""
     cas = (issued.ca, issued.signer)
     for ca in cas:
         # A rebuild leaves the store as it is, unless a copy saves asking for a passphrase again.
         if ca.is_external and (plan.existing_entry is None or ca.files_digest):
             ca_copies.save_copy(store, ca)
-    is_used: dict[Feature, bool] = {
-        "encrypted-ca-key": any(ca.is_encrypted for ca in cas),
-        "intermediate-ca": any(ca.is_intermediate for ca in cas),
-        "renewed-ca": plan.renews_ca,
-    }
-    features.record_features(store, history, [feature for feature, used in is_used.items() if used])
+    if any(ca.is_encrypted for ca in cas):
+        history_file.record_encrypted_ca_key(store, history)
 
 
 def _involves_encrypted_key(spec: Cluster, store: Path) -> bool:

@@ -12,7 +12,7 @@ from bundlegen.plan.unlock_codes import choose_code_numbers
 from bundlegen.record.open_steps import list_further_steps
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.spec import canonical
-from bundlegen.store.entries import HISTORY_FORMAT, BundleChecksums, HistoryEntry, NamedAddress, Request
+from bundlegen.store.entries import BundleChecksums, HistoryEntry, NamedAddress, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates
 
@@ -24,7 +24,6 @@ def make_history_entry(
     token = plan.cluster_token(issued.token)
     existing = None if plan.outcome.may_issue else plan.existing_entry
     return HistoryEntry(
-        format=HISTORY_FORMAT,
         number=plan.number,
         name=plan.name,
         operation=plan.operation.name,

@@ -68,6 +68,7 @@ def _list_bundle_ids(changes: Iterable[TracedChange], host: str) -> Iterator[str
         ids_by_digest: dict[str, str] = {}
         for build in change.builds:
             if bundle := build.hosts.get(host):
-                ids_by_digest.setdefault(bundle.payload_digest, build.id or bundle.payload_digest[:ID_LENGTH])
+                known_id = bundle.payload_digest[:ID_LENGTH] if build.has_computed_id else build.id
+                ids_by_digest.setdefault(bundle.payload_digest, known_id)
         if ids_by_digest:
             yield from dict.fromkeys((change.id, *ids_by_digest.values()))

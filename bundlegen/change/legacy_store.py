@@ -135,7 +135,6 @@ def _recover_request(record: ChangeRecord, requested_split: int | None) -> Reque
         seal=record.sealed,
         signed=record.signed,
         base=record.base is not None,
-        shared_images=record.images is not None,
         split=split,
         extension=extension,
     )

@@ -15,7 +15,6 @@ from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.plan.request import lacks_required_signature
 from bundlegen.status.contradictions import find_output_contradiction
 from bundlegen.store.entries import HistoryEntry
-from bundlegen.store.features import raise_store_format
 from bundlegen.store.history import History
 from bundlegen.store.store import Store
 from bundlegen.system.files import file_sha256
@@ -60,7 +59,6 @@ def publish_change(
     for withdrawal in amendment.withdrawals:
         store.append_history(withdrawal)
     if new_entry is not None:
-        raise_store_format(store.path)
         store.append_history(new_entry)
     if needs_publishing:
         remove_ticket_archive(staging.destination)

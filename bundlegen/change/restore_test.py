@@ -31,10 +31,11 @@ from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.restore_test import SPARE_HOST, derive_test_cluster, list_addresses
 from bundlegen.store import discovery, unlock_codes
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, FIRST_CODE, Request, RestoredSnapshot
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, FIRST_CODE, Request
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.private_files import make_private_dir, replace_private_file
+from bundlegen.store.snapshots import RestoredSnapshot
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
 

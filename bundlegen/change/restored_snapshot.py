@@ -15,9 +15,9 @@ from bundlegen.record import snapshot_section
 from bundlegen.recovery.inputs.site import compute_member_ids
 from bundlegen.snapshot.contents import open_snapshot
 from bundlegen.store import store_json
-from bundlegen.store.entries import RestoredSnapshot, SnapshotMember, SnapshotOrigin, SnapshotSummary
 from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON
+from bundlegen.store.snapshots import RestoredSnapshot, SnapshotMember, SnapshotOrigin, SnapshotSummary
 from bundlegen.system.console import UrgentWarning
 
 

@@ -22,8 +22,8 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.snapshot.sealed_file import PlainSnapshot, read_plain_snapshot, seal_snapshot, unseal_snapshot
 from bundlegen.store import unlock_codes
-from bundlegen.store.entries import SealedSnapshot
 from bundlegen.store.history import History
+from bundlegen.store.snapshots import SealedSnapshot
 from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import SPEC, Command
 

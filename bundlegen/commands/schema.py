@@ -18,6 +18,7 @@ from bundlegen.recovery.inputs.report import Report
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.schema import build_json_schema
 from bundlegen.store import entries
+from bundlegen.store.history_lines import CompactHistoryEntry
 from bundlegen.system.console import Console
 
 _DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
@@ -85,7 +86,7 @@ FILE_SCHEMA_TYPES: Final[dict[str, Any]] = {
     "receipt": receipts.HostReceipt,
     "enrollment": Enrollment,
     "facts": Report,
-    "history": entries.HistoryLine | entries.HistoryNote | entries.CompactHistoryEntry | entries.ExtendedHistoryEntry,
+    "history": entries.HistoryLine | entries.HistoryNote | CompactHistoryEntry,
     "hygiene": HygieneOutput,
     "preflight": PreflightOutput,
     "health": HealthOutput,

@@ -20,7 +20,7 @@ from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.status import cluster_status
 from bundlegen.store import discovery
-from bundlegen.store.entries import RestoreProof
+from bundlegen.store.snapshots import RestoreProof
 from bundlegen.system import clock
 from bundlegen.system.console import Console, get_terminal_width
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list

@@ -30,8 +30,7 @@ def find_superseded_receipts(graph: ChangeGraph, runs: Sequence[ReceiptFile]) ->
         relation = graph.compare(witness)
         if not relation.is_contrary:
             return relation is Relation.SUPERSEDED
-        if witness.number == FIRST_CHANGE_NUMBER and not witness.id and (receipt.host, receipt.address) in hosts:
-            # Release 0.1 did not record its builds.
+        if witness.may_predate_history and (receipt.host, receipt.address) in hosts:
             return True
         # Only the times are left for such a store. A host that has run one of its changes has moved on for good.
         has_moved_on = receipt.ended_at > first_runs.get(receipt.host, receipt.ended_at)

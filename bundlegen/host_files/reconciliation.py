@@ -22,7 +22,7 @@ from bundlegen.host_files.receipt_import import (
 )
 from bundlegen.host_files.receipt_origin import find_namesake_receipts, find_superseded_receipts
 from bundlegen.plan.hints import format_first_change_hint, list_cancellation_warnings
-from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, check_steps, find_open_steps, list_further_steps
+from bundlegen.record.open_steps import OpenSteps, check_steps, find_open_steps, list_further_steps
 from bundlegen.record.receipts import (
     HostOutcome,
     ReceiptFile,
@@ -35,13 +35,14 @@ from bundlegen.record.receipts import (
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.status.open_steps import get_further_steps
 from bundlegen.status.output_evidence import make_record_witness
-from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, Ticket, is_no_op_run, order_receipts
+from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, Ticket, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
+from bundlegen.store.migration import UNRECORDED_STEPS
 from bundlegen.store.private_files import STORE_JSON
+from bundlegen.store.receipt_order import order_receipts
 from bundlegen.store.store import Store
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import pluralize, sanitize_line, truncate_list
@@ -300,7 +301,7 @@ def _describe_latest_change(
         for name, items in outcomes.items()
         if any(outcome.receipt for outcome in items)
     }
-    steps = _list_steps_of_record(record) if record else get_further_steps(change.entry)
+    steps = _list_steps_of_record(record) if record else change.entry.further_steps
     open_steps = check_steps(graph.history, change.entry, steps)
     result = result._replace(hosts=hosts, earlier_hosts=earlier, open_steps=open_steps)
     entry, runs = change.entry, _list_all_runs(graph.history, change.entry, result)

@@ -14,8 +14,9 @@ from bundlegen.record.files import load_change_record
 from bundlegen.record.receipts import ReceiptFile, classify_run
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.discovery import is_store
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, RestoreProof
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.store.restore_proofs import save_restore_proof
+from bundlegen.store.snapshots import RestoreProof
 from bundlegen.store.store import Store
 
 _MAX_CLOCK_LEAD: Final = timedelta(days=1)

@@ -13,7 +13,8 @@ from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
-from bundlegen.store.entries import NamedAddress, Protection, RestoredSnapshot, SealedSnapshot, StoredMember
+from bundlegen.store.entries import NamedAddress, Protection, StoredMember
+from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,7 +6,7 @@ A bundle embeds the items that its host may not have yet. ``--thin`` and ``--emb
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem, Place
@@ -16,12 +16,9 @@ from bundlegen.layout import Role
 from bundlegen.plan.model import Plan
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.entries import HistoryEntry, Quirk, Request
 from bundlegen.store.history import History
 from bundlegen.store.payload import StoredArchive, StoredImage, StoredPayload
-
-_RELEASES_WITHOUT_PAYLOAD: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
-"""The releases that did not record image archives in the history."""
 
 
 class PayloadPlan(NamedTuple):
@@ -168,12 +165,12 @@ def get_recorded_payload(change: HistoryEntry) -> StoredPayload:
     """Return what the history knows about the payload of ``change``."""
     if change.payload is not None:
         return change.payload
-    return StoredPayload(archives=None if change.bundlegen.startswith(_RELEASES_WITHOUT_PAYLOAD) else ())
+    return StoredPayload(archives=None if Quirk.UNRECORDED_IMAGES in change.quirks else ())
 
 
 def _get_original_payload(change: HistoryEntry) -> StoredPayload:
     """Return the payload of the first build of ``change``. Regenerating a change must not alter those after it."""
-    if any(build.bundlegen.startswith(_RELEASES_WITHOUT_PAYLOAD) for build in change.earlier_builds):
+    if any(Quirk.UNRECORDED_IMAGES in build.quirks for build in change.earlier_builds):
         return StoredPayload()
     return get_recorded_payload(change)
 

@@ -8,7 +8,7 @@ from dataclasses import replace as replace_fields
 from datetime import datetime
 from typing import NamedTuple
 
-from bundlegen import __version__, layout
+from bundlegen import layout
 from bundlegen.bundle import allow_list, file_table
 from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.bundle.metadata import ChangePosition
@@ -41,7 +41,7 @@ from bundlegen.plan.request import DIGEST_PREFIX, merge_with_recorded_request, r
 from bundlegen.plan.revision import choose_restore_revision
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import Cluster
-from bundlegen.store.entries import HistoryEntry, Request, StoredMember
+from bundlegen.store.entries import HistoryEntry, Quirk, Request, StoredMember
 from bundlegen.store.history import History
 
 
@@ -182,7 +182,8 @@ def _can_build_only_defaults(history: History, spec: Cluster, request: Request, 
     latest = history.latest
     if latest is None or request.by or request.replace or has_edits(latest, spec):
         return False
-    has_defaults = latest.bundlegen == __version__ and load_recorded_cluster(latest, spec).health_timer is not None
+    may_have_defaults = Quirk.OPTIONAL_PROTECTIONS not in latest.quirks
+    has_defaults = may_have_defaults and load_recorded_cluster(latest, spec).health_timer is not None
     if has_defaults or request.new:
         return True
     if history.hosts_touched_by(latest):

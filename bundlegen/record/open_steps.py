@@ -17,9 +17,10 @@ from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.record.visit import format_step_visit, name_drive_directory
-from bundlegen.store.entries import STEP_VERBS, FurtherStep, HistoryEntry, ReceiptEntry, order_receipts
+from bundlegen.store.entries import STEP_VERBS, FurtherStep, HistoryEntry, ReceiptEntry
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.lineage import list_payload_digests
+from bundlegen.store.receipt_order import order_receipts
 
 _SUCCESSES: Final = {"linked": ("linked",), "applied": ("applied", "upgraded"), "upgraded": ("upgraded",)}
 """The outcomes that confirm a step, by the outcome that it needs (templates/control-plane/steps/step_receipt.sh)."""
@@ -30,10 +31,6 @@ _REASONS: Final = {
     "unconfirmed": "the host could not observe the result",
 }
 NO_RECEIPT_REASON: Final = "it leaves no receipt"
-UNRECORDED_STEPS: Final = FurtherStep(
-    where="any host",
-    description="Any steps besides the bundles, which an earlier release did not record.",
-)
 
 
 class OpenStep(RecordModel):

@@ -15,7 +15,8 @@ from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit, drop_retired_keys
 from bundlegen.record.procedure import Procedure
-from bundlegen.store.entries import Protection, RestoredSnapshot, SealedSnapshot, Ticket
+from bundlegen.store.entries import Protection, Ticket
+from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 from bundlegen.system.text import format_timestamp
 
 KeyReuse: TypeAlias = Literal["", "host", "workstation"]

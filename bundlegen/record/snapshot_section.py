@@ -9,7 +9,7 @@ from typing import Final
 from bundlegen.record.blocks import Block, Paragraph, Table
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.store.entries import RestoredSnapshot, SnapshotSummary
+from bundlegen.store.snapshots import RestoredSnapshot, SnapshotSummary
 from bundlegen.system.text import format_size, pluralize, truncate_line, truncate_list
 
 _MAX_NAMED_MEMBERS: Final = 5

@@ -10,7 +10,7 @@ from bundlegen.layout import ROLE_MEMBER, Role
 from bundlegen.record.comparison import RecordModel
 from bundlegen.record.open_steps import OpenSteps
 from bundlegen.record.schema import Timestamp
-from bundlegen.store.entries import RestoreProof
+from bundlegen.store.snapshots import RestoreProof
 
 
 class HostStatus(RecordModel):

@@ -20,7 +20,7 @@ from bundlegen.snapshot import kubernetes_keys, leases
 from bundlegen.snapshot.etcd_database import Database, DatabaseError, Entry, is_database
 from bundlegen.snapshot.keyspace import Keyspace
 from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
-from bundlegen.store.entries import SnapshotMember, SnapshotSummary
+from bundlegen.store.snapshots import SnapshotMember, SnapshotSummary
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import sanitize_line, truncate_line
 

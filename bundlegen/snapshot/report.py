@@ -11,7 +11,7 @@ from typing_extensions import TypedDict
 from bundlegen.record.snapshot_section import format_time, list_facts
 from bundlegen.snapshot.comparison import Effect, SnapshotComparison
 from bundlegen.snapshot.contents import SECTOR_SIZE
-from bundlegen.store.entries import SnapshotSummary
+from bundlegen.store.snapshots import SnapshotSummary
 from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 _EFFECT_HEADINGS: Final[Mapping[Effect, str]] = {"remove": "Remove", "bringBack": "Bring back", "revert": "Revert"}

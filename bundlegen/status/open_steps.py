@@ -2,18 +2,9 @@
 
 from __future__ import annotations
 
-from bundlegen.record.open_steps import UNRECORDED_STEPS, OpenSteps, check_steps
-from bundlegen.store.entries import FurtherStep, HistoryEntry
-from bundlegen.store.formats import is_older_version
+from bundlegen.record.open_steps import OpenSteps, check_steps
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
-
-
-def get_further_steps(change: HistoryEntry) -> tuple[FurtherStep, ...]:
-    """Return the further steps that a change has recorded, or one that stands for those of an earlier release."""
-    if not is_older_version(change.bundlegen, "0.8.0"):
-        return change.further_steps
-    # In no release has a new cluster without control planes needed more than its bundles.
-    return () if change.operation == "create" and not change.control_planes else (UNRECORDED_STEPS,)
 
 
 def find_open_cluster_steps(history: History, latest: HistoryEntry) -> OpenSteps:
@@ -36,7 +27,7 @@ def find_open_cluster_steps(history: History, latest: HistoryEntry) -> OpenSteps
         ]
         seen |= {(step.where, step.outcome) for step in steps}
         if change is latest and len(history.hosts_that_completed(latest)) == len(latest.hosts):
-            steps += [step for step in get_further_steps(latest) if not step.verb]
+            steps += [step for step in latest.further_steps if not step.verb]
         if steps:
             missing, unconfirmed = check_steps(history, change, steps)
             result = OpenSteps((*missing, *result.missing), (*unconfirmed, *result.unconfirmed))

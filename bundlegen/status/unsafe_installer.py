@@ -6,18 +6,13 @@ That installer stops etcd to defragment it. If anything starts kubelet meanwhile
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 
 from bundlegen.plan.recorded_spec import parse_recorded_spec
-from bundlegen.store.entries import EarlierBuild, HistoryEntry
-from bundlegen.store.formats import is_older_version
+from bundlegen.store.entries import EarlierBuild, HistoryEntry, Quirk
 from bundlegen.store.history import History
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
-
-_UNSAFE_RELEASE: Final = "0.9."
-_FIRST_SAFE_RELEASE: Final = "0.10.0"
 
 
 def list_unsafe_installer_warnings(history: History) -> Iterator[UrgentWarning]:
@@ -44,7 +39,7 @@ def _list_builds(change: HistoryEntry) -> list[EarlierBuild | HistoryEntry]:
 
 
 def _has_unsafe_build(change: HistoryEntry) -> bool:
-    return any(build.bundlegen.startswith(_UNSAFE_RELEASE) for build in _list_builds(change))
+    return any(Quirk.UNSAFE_MAINTENANCE in build.quirks for build in _list_builds(change))
 
 
 def _get_timer_setting(change: HistoryEntry) -> bool | None:
@@ -69,12 +64,11 @@ def _list_unsafe_changes(history: History, host: str) -> Iterator[HistoryEntry]:
             # The digest tells which build of a regenerated change the host has run.
             builds = _list_builds(change)
             confirmed = [
-                build.bundlegen
+                build
                 for build in builds
                 if host in build.hosts and build.hosts[host].payload_digest == receipt.payload_digest
             ]
-            versions = confirmed or [build.bundlegen for build in builds]
-            if any(version.startswith(_UNSAFE_RELEASE) for version in versions):
+            if any(Quirk.UNSAFE_MAINTENANCE in build.quirks for build in confirmed or builds):
                 yield change
             # After a failed run, the host may still have the installer of an earlier change.
             if host in history.hosts_that_completed(change):
@@ -84,7 +78,7 @@ def _list_unsafe_changes(history: History, host: str) -> Iterator[HistoryEntry]:
 def _format_remedy(history: History, hosts: list[str]) -> str:
     """Return the smallest change that replaces the installer on ``hosts``, which may have been built already."""
     newest = {host: change for host in hosts if (change := history.latest_change_for(host))}
-    unbuilt = [host for host, change in newest.items() if is_older_version(change.bundlegen, _FIRST_SAFE_RELEASE)]
+    unbuilt = [host for host, change in newest.items() if Quirk.NO_SAFE_MAINTENANCE in change.quirks]
     if not unbuilt:
         names = ", ".join(dict.fromkeys(change.name for change in newest.values()))
         return f"To replace it, run the bundles of {names}, and import their receipts with `bundlegen reconcile`."

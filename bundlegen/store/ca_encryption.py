@@ -9,11 +9,11 @@ from typing import NamedTuple
 
 from bundlegen.errors import StoreError, UsageError
 from bundlegen.pki.authority import Authority
-from bundlegen.store import features, generated_ca
+from bundlegen.store import generated_ca
 from bundlegen.store.authorities import EXTERNAL_CA_FILE
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.generated_ca import KEY_FILE
-from bundlegen.store.history_file import load_history
+from bundlegen.store.history_file import load_history, record_encrypted_ca_key
 from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, replace_private_file
@@ -80,7 +80,7 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
             directory / KEY_FILE: generated_ca.serialize_ca(cas[directory].certificate, key, passphrase)[KEY_FILE]
             for directory, key in sorted(keys.items())
         }
-        features.record_features(store.path, history, ["encrypted-ca-key"])
+        record_encrypted_ca_key(store.path, history)
         for path, content in contents.items():
             replace_private_file(path, content)
     skipped = tuple(directory / KEY_FILE for directory in cas if directory not in keys)

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 TABLE_KEY: Final = "initialClusters"
 MAX_PLAIN_MEMBERS: Final = 9
-"""Clusters up to this size keep the plain encoding, which older releases can read."""
+"""Clusters up to this size keep the plain encoding, which is easier to read."""
 _MEMBER_KEY: Final = "initialCluster"
 
 

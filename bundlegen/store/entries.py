@@ -6,22 +6,20 @@ line with the same number, which supersedes the earlier one.
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Iterable, Mapping
-from functools import cache
-from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar, get_args
+from collections.abc import Iterable, Mapping
+from enum import Enum, auto
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
-from pydantic import AwareDatetime, Field, TypeAdapter
+from pydantic import AwareDatetime, Field
 from pydantic.json_schema import SkipJsonSchema
 
-from bundlegen import layout
-from bundlegen.store import formats
-from bundlegen.store.compact_members import MAX_PLAIN_MEMBERS, TABLE_KEY, compact_members, expand_members
+from bundlegen.store.field_types import Sha256
+from bundlegen.store.formats import HISTORY_FORMAT
 from bundlegen.store.payload import StoredPayload
+from bundlegen.store.receipt_order import order_receipts as order_receipts
+from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 from bundlegen.system.json_model import JsonModel
 
-HISTORY_FORMAT: Final = formats.BASE_FORMAT
-"""The format of a new change in memory. On disk it is raised as far as the content requires; see ``formats``."""
 FIRST_CHANGE_NUMBER: Final = 1
 STEP_VERBS: Final = ("link", "apply-config")
 """The verbs that put an installed change into effect on a control plane, and that leave receipts of their own."""
@@ -32,22 +30,7 @@ SUPERSEDES_FILE: Final = "supersedes"
 """The file that names the hosts' latest change in a store that is being rebuilt. The first change records it."""
 ID_LENGTH: Final = 16
 """The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
-_IGNORABLE_FIELDS: Final = (
-    "payload",
-    "id",
-    "parent",
-    "receipts",
-    "lapsedProtections",
-    "changeId",
-    "tools",
-    "furtherSteps",
-    "supersedes",
-    "snapshotSummary",
-    "hasShortCommand",
-)
-"""The fields that are omitted if empty. Earlier releases can ignore them, so they raise no format."""
 
-Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 ChangeId: TypeAlias = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
 HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
 Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
@@ -55,11 +38,24 @@ ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_
 CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
 Feature: TypeAlias = Literal["encrypted-ca-key", "intermediate-ca", "renewed-ca"]
 Protection: TypeAlias = Literal["sealing", "signature", "image-signer", "ca-key-encryption"]
-SnapshotOrigin: TypeAlias = Literal["own", "foreign", "unknown"]
 StoredKeySet: TypeAlias = Annotated[
     dict[Keyword, Annotated[str, Field(pattern=r"^[A-Za-z0-9+/=]+$")]], Field(min_length=1)
 ]
-_Receipt = TypeVar("_Receipt")
+
+
+class Quirk(Enum):
+    """A property of a build that follows from the release that made it. ``migration`` derives these."""
+
+    UNRECORDED_IMAGES = auto()
+    """The history does not have its images, so its hosts may have any."""
+    UNRECORDED_PREDECESSOR = auto()
+    """If it replaces the CA of a store's first change at once, it may be the rebuild of a lost store."""
+    UNSAFE_MAINTENANCE = auto()
+    """Its installer's nightly maintenance can ruin a member."""
+    NO_SAFE_MAINTENANCE = auto()
+    """Its installer has that maintenance or an older one, so it is no remedy."""
+    OPTIONAL_PROTECTIONS = auto()
+    """It has no default protections, only those that were asked for."""
 
 
 class StoredMember(JsonModel):
@@ -100,76 +96,6 @@ class Ticket(JsonModel):
     window: str = Field(default="", description="The maintenance window.")
 
 
-class SnapshotMember(JsonModel):
-    """A member that a snapshot lists. The address is the host in its first peer URL."""
-
-    name: str
-    address: str
-
-    @property
-    def is_temporary(self) -> bool:
-        """Whether the name is that of the etcd which the installer runs to save the data of a member that is down."""
-        return self.name.startswith("bundlegen-copy-")
-
-    @property
-    def replaces_members(self) -> bool:
-        """Whether that etcd has started a cluster of its own, as it does to save a database without its WAL."""
-        return self.is_temporary and self.address == "127.0.0.1"
-
-
-class SnapshotSummary(JsonModel):
-    """A summary of an etcd snapshot, without the names or values of any objects."""
-
-    members: tuple[SnapshotMember, ...]
-    member_ids: tuple[str, ...] = Field(
-        default=(), description="the IDs of the present and former members; empty if unknown, and before 0.10"
-    )
-    etcd_version: str | None = Field(description="the major and minor version of the cluster, or null if unknown")
-    revision: int
-    size: int = Field(description="the size of the file")
-    taken_at: AwareDatetime | None = Field(description="the last renewal of a Lease, or null if none can be read")
-    object_count: int = Field(description="the number of Kubernetes objects")
-    objects: dict[str, int] = Field(description="the number of objects of each kind, such as pods")
-    other_key_count: int = Field(description="the number of keys that are not Kubernetes objects")
-
-    @property
-    def cluster_members(self) -> tuple[SnapshotMember, ...]:
-        """The members that tell which cluster the data is from. Saving a database without its WAL replaces them."""
-        return tuple(member for member in self.members if not member.replaces_members)
-
-
-class RestoredSnapshot(SnapshotSummary):
-    """A summary of the snapshot that a restore uses, and its comparison with the cluster."""
-
-    origin: SnapshotOrigin = Field(
-        default="unknown", description="whether the member IDs are those of this cluster; unknown before 0.10"
-    )
-    has_foreign_members: bool = Field(
-        default=False, description="whether the origin is foreign, or unknown and the history has none of the members"
-    )
-    unknown_control_planes: tuple[str, ...] = Field(
-        default=(), description="the control planes in the specification that have no Node of their name in it"
-    )
-
-
-class SealedSnapshot(JsonModel):
-    """The copy of a restore's snapshot that the members' unlock codes open."""
-
-    file: Literal["snapshot.sealed"]
-    size: int
-    sha256: Sha256
-
-
-class RestoreProof(JsonModel):
-    """A restore test in which etcd has served every key of a snapshot."""
-
-    proven_at: AwareDatetime = Field(description="when the test ended, by the clock of the spare machine")
-    snapshot: Sha256 = Field(description="the SHA-256 of the snapshot")
-    snapshot_taken_at: AwareDatetime | None = Field(description="about when it was taken, or null if that is unknown")
-    revision: int = Field(description="the revision of the snapshot")
-    key_count: int
-
-
 class Request(JsonModel):
     """The command-line options of a change, recorded so that the change can be rebuilt.
 
@@ -195,7 +121,6 @@ class Request(JsonModel):
     snapshot: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
     seal: bool = False
     base: bool = False
-    shared_images: bool = False
     thin: bool = False
     embed_payload: bool = False
     split: int | None = None
@@ -215,20 +140,26 @@ class EarlierBuild(JsonModel):
     request: Request = Field(alias="options")
     hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
     sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    quirks: SkipJsonSchema[frozenset[Quirk]] = Field(default=frozenset(), exclude=True)
 
 
-class HistoryHeader(JsonModel):
+class _Line(JsonModel):
+    """The fields of every line."""
+
+    entry: str
+    format: int = Field(default=HISTORY_FORMAT, ge=1, le=HISTORY_FORMAT)
+
+
+class HistoryHeader(_Line):
     """The first line of a history. It ensures that an empty file always means a lost history."""
 
     entry: Literal["begun"] = "begun"
-    format: Literal[1] = 1
 
 
-class FeatureEntry(JsonModel):
-    """A note that the store uses a feature that earlier releases lack. Its format makes them report it as newer."""
+class FeatureEntry(_Line):
+    """A note that the store has begun to use a feature. Only ``encrypted-ca-key`` has an effect."""
 
     entry: Literal["feature"] = "feature"
-    format: Literal[3, 4] = 3
     name: Feature
 
 
@@ -249,7 +180,7 @@ class FurtherStep(JsonModel):
     outcome: str = ""
 
 
-class HistoryEntry(JsonModel):
+class HistoryEntry(_Line):
     """One change in the history.
 
     Attributes:
@@ -259,24 +190,25 @@ class HistoryEntry(JsonModel):
         token: The initial cluster token. If empty, the store's token applies.
         sums: The SHA-256 checksum of the change's SHA256SUMS file.
         earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
-        public_keys: The certified keys of each host, if hosts generate their own keys. Otherwise it is omitted.
-        payload: The image archives, and what each bundle embeds. Omitted without binaries and images, and before 0.5.
-        restore_revision: The revision at which a restore starts the cluster. Omitted otherwise, and before 0.7.
-        moves_in: Whether the change starts the cluster from the snapshot of another one. Otherwise it is omitted.
-        id: The identity of the change, which all its builds share. Omitted before 0.7; see ``lineage``.
+        public_keys: The certified keys of each host, if hosts generate their own keys.
+        payload: The image archives, and what each bundle embeds. None without binaries and images.
+        restore_revision: The revision at which a restore starts the cluster, or 0.
+        moves_in: Whether the change starts the cluster from the snapshot of another one.
+        id: The identity of the change, which all its builds share; see ``lineage``.
+        has_computed_id: Whether ``migration`` has computed the ID, which the bundles and receipts therefore lack.
         parent: The ID of the change that it was built on.
         receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
         supersedes: In a rebuilt store, the highest number of a change that the hosts had from the earlier store.
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
-        tools: The versions of Python and zlib that the change record names. Omitted before 0.8.
-        further_steps: The steps besides the installs that the change needs to be complete. Omitted before 0.8.
-        snapshot_summary: What the snapshot of a restore contains. Omitted if no build had the file, and before 0.9.
-        sealed_snapshot: The sealed copy of that snapshot. Omitted if it travels in the clear, and before 0.11.
-        codes: The number of each host's unlock code. Omitted if nothing is sealed, and before 0.11.
+        tools: The versions of Python and zlib that the change record names.
+        further_steps: The steps besides the installs that the change needs to be complete.
+        snapshot_summary: What the snapshot of a restore contains. None if no build had the file.
+        sealed_snapshot: The sealed copy of that snapshot. None if it travels in the clear.
+        codes: The number of each host's unlock code. Empty if nothing is sealed.
+        quirks: What follows from the release that built it. This is never recorded.
     """
 
     entry: Literal["change"] = "change"
-    format: Literal[1, 2] = 1
     number: ChangeNumber
     name: str
     operation: Keyword
@@ -297,6 +229,7 @@ class HistoryEntry(JsonModel):
     restore_revision: int = Field(default=0, ge=0, lt=10**18)
     moves_in: bool = False
     id: ChangeId = ""
+    has_computed_id: bool = False
     parent: ChangeId = ""
     receipts: tuple[str, ...] = ()
     supersedes: int = Field(default=0, ge=0, le=MAX_SUPERSEDED_NUMBER)
@@ -306,6 +239,7 @@ class HistoryEntry(JsonModel):
     snapshot_summary: RestoredSnapshot | None = None
     sealed_snapshot: SealedSnapshot | None = None
     codes: dict[HostName, Annotated[int, Field(ge=FIRST_CODE, le=1_000_000)]] = Field(default_factory=dict)
+    quirks: SkipJsonSchema[frozenset[Quirk]] = Field(default=frozenset(), exclude=True)
 
     @property
     def code_numbers(self) -> Mapping[str, int]:
@@ -335,50 +269,24 @@ class HistoryEntry(JsonModel):
         return frozenset(member.name for member in self.members) - {previous.name for previous in self.members_before}
 
 
-class CompactMember(StoredMember):
-    """A member whose ``initialCluster`` is an index into the change's ``initialClusters`` table."""
-
-    initial_cluster: int  # type: ignore[assignment]
-
-
-class CompactHistoryEntry(HistoryEntry):
-    """A large cluster's change as it is written to the history.
-
-    A row of ``initialClusters`` holds the number of leading characters to take from the previous row's value, and the
-    text to append to them.
-    """
-
-    format: int = Field(ge=3, le=formats.LATEST_FORMAT)  # type: ignore[assignment]
-    members: tuple[CompactMember, ...] = Field(min_length=1)
-    initial_clusters: tuple[tuple[int, str], ...]
-
-
-class ExtendedHistoryEntry(HistoryEntry):
-    """A change that uses an addition of format 3 or later, as it is written to the history."""
-
-    format: int = Field(ge=3, le=formats.LATEST_FORMAT)  # type: ignore[assignment]
-
-
-class WithdrawalEntry(JsonModel):
+class WithdrawalEntry(_Line):
     """The withdrawal of a change."""
 
     entry: Literal["withdrawn"] = "withdrawn"
-    format: Literal[1] = 1
     number: ChangeNumber
     time: AwareDatetime
 
 
-class ReceiptEntry(JsonModel):
+class ReceiptEntry(_Line):
     """The result of running a bundle on a host, imported from a receipt.
 
     Attributes:
         undone: The changes that the run rolled back. Older entries omit this, which means the bundle's own change.
         file_digest: The SHA-256 checksum of the receipt file. The next receipt has it as ``previous_receipt_digest``.
-        change_id: The ID of the change. Omitted before 0.7.
+        change_id: The ID of the change, or empty if the bundle had none.
     """
 
     entry: Literal["receipt"] = "receipt"
-    format: Literal[1, 4, 7] = 1
     number: ChangeNumber
     host: HostName
     payload_digest: Sha256
@@ -393,7 +301,7 @@ class ReceiptEntry(JsonModel):
     change_id: ChangeId = ""
 
     def get_chain_link(self) -> tuple[AwareDatetime, str, str | None]:
-        """Return what :func:`order_receipts` sorts by."""
+        """Return what ``order_receipts`` sorts by."""
         return self.ended_at, self.file_digest, self.previous_receipt_digest
 
     def is_evidence_for(self, number: int) -> bool:
@@ -401,34 +309,30 @@ class ReceiptEntry(JsonModel):
         return number in (self.number, *self.undone) and not is_no_op_run(self.verb, self.outcome)
 
 
-class HostKeysEntry(JsonModel):
+class HostKeysEntry(_Line):
     """Public keys that a host has generated and offered for certification.
 
     Attributes:
         time: When they were imported.
         public_keys: The keys by certificate name, each as a DER SubjectPublicKeyInfo in Base64.
         signed_by: For the next keys in a receipt, the host's public key that signed them. Empty for an enrollment.
-        verifier: The checksum of the signature verifier that the enrollment installed. Otherwise it is omitted.
-        has_short_command: Whether that verifier accepts a directory, as of 0.10. Otherwise it is omitted.
+        verifier: The checksum of the signature verifier that the enrollment installed, if any.
         after_change: The highest change number above this line. It follows from the position, and is never recorded.
     """
 
     entry: Literal["keys"] = "keys"
-    format: Literal[3, 4, 6] = 3
     host: HostName
     time: AwareDatetime
     public_keys: StoredKeySet
     signed_by: str = ""
     verifier: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
-    has_short_command: bool = False
     after_change: SkipJsonSchema[int] = Field(default=0, exclude=True)
 
 
-class StolenKeysEntry(JsonModel):
+class StolenKeysEntry(_Line):
     """A note that someone else may have every key of a host that appears above this line."""
 
     entry: Literal["stolen"] = "stolen"
-    format: Literal[4] = 4
     host: HostName
     time: AwareDatetime
 
@@ -443,95 +347,6 @@ def is_no_op_run(verb: str, outcome: str) -> bool:
     return verb in ("prepare", *STEP_VERBS) or is_failed_install or outcome in ("refused", "stopped", "repair-undone")
 
 
-def order_receipts(
-    receipts: Iterable[_Receipt], link: Callable[[_Receipt], tuple[Any, str, str | None]]
-) -> list[_Receipt]:
-    """Sort receipts by time, but place each one after its predecessor in case the host's clock was ahead.
-
-    Args:
-        receipts: The receipts, in any order.
-        link: Returns a receipt's time, its checksum and the checksum of its predecessor.
-    """
-    dated = sorted(receipts, key=lambda receipt: link(receipt)[0])
-    # Maps the checksum of each receipt that is not placed yet to the receipts that are waiting for it.
-    followers: dict[str, list[_Receipt]] = {link(receipt)[1]: [] for receipt in dated}
-    ordered: list[_Receipt] = []
-    for receipt in dated:
-        previous = link(receipt)[2]
-        if previous in followers:
-            followers[previous].append(receipt)
-            continue
-        ready = [receipt]
-        while ready:
-            ordered.append(ready.pop(0))
-            ready = followers.pop(link(ordered[-1])[1], []) + ready
-    return ordered
-
-
 HistoryLine: TypeAlias = HistoryEntry | WithdrawalEntry | ReceiptEntry
 HistoryNote: TypeAlias = HistoryHeader | HostKeysEntry | StolenKeysEntry | FeatureEntry
 """A line that describes the store instead of a change."""
-
-
-@cache
-def _line_adapter() -> TypeAdapter[HistoryLine | HistoryNote]:
-    return TypeAdapter(Annotated[HistoryLine | HistoryNote, Field(discriminator="entry")])
-
-
-def parse_history_line(line: bytes) -> HistoryLine | HistoryNote | None:
-    """Parse one line of the history. Return None if it is invalid or a change's name and number disagree."""
-    try:
-        entry = _validate_line(line)
-    except (ValueError, RecursionError):
-        return None
-    if isinstance(entry, HistoryEntry) and entry.name != layout.change_name(entry.number, entry.operation):
-        return None
-    return entry
-
-
-def is_newer_line(line: bytes) -> bool:
-    """Return whether a newer bundlegen wrote a line that this version cannot use.
-
-    The evidence is its format number, its version, or a kind of entry or a feature that this version does not know.
-    """
-    try:
-        data = json.loads(line)
-        if not isinstance(data, dict):
-            return False
-        if formats.has_unknown_format(data) or formats.is_newer_version(data.get("bundlegen")):
-            return True
-    except (ValueError, RecursionError):
-        return False
-    kind, name = data.get("entry"), data.get("name")
-    if kind == "feature":
-        return isinstance(name, str) and name not in get_args(Feature)
-    known_kinds = [model.model_fields["entry"].default for model in get_args(HistoryLine | HistoryNote)]
-    return isinstance(kind, str) and kind not in known_kinds
-
-
-def _validate_line(line: bytes) -> HistoryLine | HistoryNote:
-    """Parse a line in any known format, or raise ValueError."""
-    data = json.loads(line)
-    if not isinstance(data, dict) or formats.has_unknown_format(data):
-        raise ValueError("not a JSON object in a known format")
-    if data.get("format") not in tuple(formats.ADDITIONS):
-        return _line_adapter().validate_json(line)
-    # The raised format exists only on disk, so that an entry equals itself after it was written and read.
-    del data["format"]
-    if data["entry"] == "change":
-        data = {**(expand_members(data) if TABLE_KEY in data else data), "format": HISTORY_FORMAT}
-    return _line_adapter().validate_python(data)
-
-
-def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
-    """Convert an entry to the JSON object that is written to the history, in the lowest format that covers it."""
-    data = entry.model_dump(mode="json", by_alias=True)
-    formats.drop_unused_additions(data)
-    data = {name: value for name, value in data.items() if value or name not in _IGNORABLE_FIELDS}
-    if isinstance(entry, HistoryEntry):
-        # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
-        if entry.format != HISTORY_FORMAT:
-            return data
-        if len(entry.members) > MAX_PLAIN_MEMBERS:
-            data = compact_members(data)
-    return {**data, "format": max(entry.format, formats.find_required_format(data))}

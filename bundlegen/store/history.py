@@ -15,14 +15,14 @@ from bundlegen.store.entries import (
     HistoryLine,
     HostKeysEntry,
     NamedAddress,
+    Quirk,
     ReceiptEntry,
     WithdrawalEntry,
-    order_receipts,
 )
+from bundlegen.store.receipt_order import order_receipts
 
 SUCCESSFUL_OUTCOMES: Final = frozenset({"installed", "removed"})
 UNDONE_OUTCOMES: Final = frozenset({"rolled-back", "uninstalled"})
-_RELEASES_WITH_UNRECORDED_REBUILDS: Final = ("0.5.", "0.6.", "0.7.")
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class History:
     Callers query it once per host or per change, so it builds an index for each such query on first use.
 
     Attributes:
-        features: The features that the store uses or has used, and that earlier releases lack.
+        features: The features that the store uses or has used.
         key_offers: The public keys that hosts have offered, in the order of their import. They belong to no change.
         stolen_keys: The public keys whose private halves someone else may have.
         thefts: For each host that was reported as stolen, the highest change number at its latest report.
@@ -85,8 +85,7 @@ class History:
         if self.superseded_number or not self.builds:
             return False
         return self.builds[0].operation != "create" or any(
-            build.request.now and build.bundlegen.startswith(_RELEASES_WITH_UNRECORDED_REBUILDS)
-            for build in self.builds[1:2]
+            build.request.now and Quirk.UNRECORDED_PREDECESSOR in build.quirks for build in self.builds[1:2]
         )
 
     @property
@@ -132,7 +131,7 @@ class History:
         first_build = next((build for build in self.builds if build.number == number), None)
         earlier = takewhile(lambda entry: entry is not first_build, self.entries)
         entries = tuple(entry for entry in earlier if entry.number < number)
-        if first_build is not None and first_build.id:
+        if first_build is not None and first_build.id and not first_build.has_computed_id:
             # A merge can put the receipts that a colleague has imported above the change.
             unseen = set(History((*entries, first_build)).unlisted_receipts)
             entries = tuple(entry for entry in entries if _shorten_receipt_digest(entry) not in unseen)

@@ -14,14 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.errors import NewerStoreError, StoreError
-from bundlegen.store.entries import (
-    HistoryEntry,
-    HistoryLine,
-    HistoryNote,
-    ReceiptEntry,
-    is_newer_line,
-    parse_history_line,
-)
+from bundlegen.store.entries import HistoryEntry, HistoryLine, HistoryNote, ReceiptEntry
+from bundlegen.store.history_lines import is_newer_line, parse_history_line
 from bundlegen.store.ledger import split_json_lines
 from bundlegen.store.private_files import StagedFiles, make_private_dir, read_private_file
 

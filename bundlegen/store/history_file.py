@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -22,11 +24,10 @@ from bundlegen.store.entries import (
     HistoryNote,
     HostKeysEntry,
     StolenKeysEntry,
-    is_newer_line,
-    parse_history_line,
-    serialize_history_line,
 )
 from bundlegen.store.history import History
+from bundlegen.store.history_lines import is_newer_line, parse_history_line, serialize_history_line
+from bundlegen.store.migration import migrate_entries
 from bundlegen.store.private_files import (
     MAX_LOG_BYTES,
     STORE_JSON,
@@ -40,6 +41,8 @@ from bundlegen.system.files import FileTooLargeError, read_small_file
 HISTORY_FILE: Final = "changes.jsonl"
 _IGNORE_RULES: Final = b"# The files that a killed bundlegen leaves behind.\n.lock\n.new/\n.*.new\n"
 _RESTORE_HINT: Final = "restore it from a backup"
+_entries_by_line: Final[dict[bytes, HistoryLine | HistoryNote]] = {}
+"""The lines of the history that was parsed last."""
 
 
 def load_history(store: Path) -> History:
@@ -58,25 +61,22 @@ def load_history(store: Path) -> History:
                 f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
             ) from None
         return History(superseded_number=_read_superseded_number(store))
-    lines = ledger.split_json_lines(content)
-    if not any(map(bytes.strip, lines)) and (
+    if not any(map(bytes.strip, ledger.split_json_lines(content))) and (
         key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)
     ):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
+    history = _parse_history(path, content)
+    return history if history.builds else replace(history, superseded_number=_read_superseded_number(store))
+
+
+@lru_cache(maxsize=1)
+def _parse_history(path: Path, content: bytes) -> History:
+    """Parse and migrate a history. A command loads it many times, but each load sees the file as it is then."""
     entries: list[HistoryLine] = []
     key_offers: list[HostKeysEntry] = []
     thefts: dict[str, int] = {}
     features, stolen_keys, last_number, encrypted_ca = set(), set[str](), 0, ""
-    for number, line in enumerate(lines, start=1):
-        if not line.strip():
-            continue
-        entry = parse_history_line(line)
-        problem = find_inconsistency(entry) if isinstance(entry, HistoryEntry) else ""
-        if entry is None or problem:
-            if is_newer_line(line):
-                raise NewerStoreError(f"{path}:{number}")
-            details = f": {problem}" if problem else ""
-            raise StoreError(f"{path}:{number} is damaged{details}", hint=_RESTORE_HINT)
+    for entry in _parse_lines(path, content):
         if isinstance(entry, FeatureEntry):
             features.add(entry.name)
             if entry.name == "encrypted-ca-key" and (latest := History(tuple(entries)).latest):
@@ -91,14 +91,35 @@ def load_history(store: Path) -> History:
             last_number = max(last_number, entry.number)
     builds = [entry for entry in entries if isinstance(entry, HistoryEntry)]
     return History(
-        tuple(entries),
+        migrate_entries(entries),
         features=frozenset(features),
         key_offers=tuple(key_offers),
         stolen_keys=frozenset(stolen_keys),
         thefts=thefts,
-        superseded_number=builds[0].supersedes if builds else _read_superseded_number(store),
+        superseded_number=builds[0].supersedes if builds else 0,
         encrypted_ca=encrypted_ca,
     )
+
+
+def _parse_lines(path: Path, content: bytes) -> Iterator[HistoryLine | HistoryNote]:
+    """Yield the entries of a history. After an append, only the new lines are parsed."""
+    known = _entries_by_line.copy()
+    _entries_by_line.clear()
+    for number, line in enumerate(ledger.split_json_lines(content), start=1):
+        if line.strip():
+            entry = _entries_by_line[line] = known.get(line) or _parse_line(path, number, line)
+            yield entry
+
+
+def _parse_line(path: Path, number: int, line: bytes) -> HistoryLine | HistoryNote:
+    entry = parse_history_line(line)
+    problem = find_inconsistency(entry) if isinstance(entry, HistoryEntry) else ""
+    if entry is not None and not problem:
+        return entry
+    if is_newer_line(line):
+        raise NewerStoreError(f"{path}:{number}")
+    details = f": {problem}" if problem else ""
+    raise StoreError(f"{path}:{number} is damaged{details}", hint=_RESTORE_HINT)
 
 
 def _read_superseded_number(store: Path) -> int:
@@ -124,7 +145,8 @@ def _list_host_keys(host: str, entries: Iterable[HistoryLine], offers: Iterable[
 def read_conflict_copies(store: Path) -> Iterator[tuple[Path, HistoryEntry]]:
     """Yield the changes in the copies of the history that a file synchronization tool has left after a conflict."""
     for path in sorted(store.glob("changes?*.jsonl")):
-        for entry in map(parse_history_line, ledger.split_json_lines(read_private_file(path))):
+        parsed = map(parse_history_line, ledger.split_json_lines(read_private_file(path)))
+        for entry in migrate_entries(entry for entry in parsed if isinstance(entry, HistoryLine)):
             if isinstance(entry, HistoryEntry):
                 yield path, entry
 
@@ -135,6 +157,12 @@ def begin_history(store: Path) -> None:
         if ledger.split_json_lines(read_private_file(store / HISTORY_FILE)):
             return
     append_history(store, [HistoryHeader()])
+
+
+def record_encrypted_ca_key(store: Path, history: History) -> None:
+    """Note in the history that the store has an encrypted CA key. The caller must hold the store's lock."""
+    if "encrypted-ca-key" not in history.features:
+        append_history(store, [FeatureEntry(name="encrypted-ca-key")])
 
 
 def keep_new_store_out_of_git(store: Path) -> None:

@@ -34,7 +34,7 @@ from bundlegen.store import authorities, external_ca, generated_ca, key_pairs
 from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
-from bundlegen.store.store_json import FEATURES_FORMAT, InitialCa, StoreInfo
+from bundlegen.store.store_json import InitialCa, StoreInfo
 from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp
 from bundlegen.system.workers import available_cpu_count
@@ -226,9 +226,7 @@ class CertificateIssuer(NamedTuple):
             ca = InitialCa(source="created", fingerprint=signer.fingerprint, validity=seconds)
         token = f"{cluster.name}-{entropy.generate_token()}"
         created = format_timestamp(self.now)
-        return StoreInfo(
-            format=FEATURES_FORMAT, cluster=cluster.name, created=created, token=token, ca=ca, has_history=True
-        )
+        return StoreInfo(cluster=cluster.name, created=created, token=token, ca=ca, has_history=True)
 
 
 def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generator[PrivateKey]:

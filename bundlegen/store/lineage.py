@@ -1,7 +1,7 @@
 """The identity of a change, and the comparison of a history with any other witness of the cluster's changes.
 
 Two copies of a store can each hold a change 2, so a number identifies nothing. As in Git, the ID of a change covers its
-content and its parent. Every rebuild keeps it. The entries of release 0.6 and earlier get theirs by computation.
+content and its parent. Every rebuild keeps it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import pairwise
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH, HistoryEntry, ReceiptEntry, WithdrawalEntry
@@ -45,7 +45,7 @@ class Witness(NamedTuple):
 
     Attributes:
         name: The name of the change. It decides only if the witness has neither an ID nor a digest.
-        id: Its ID, or an empty string before 0.7.
+        id: Its ID, or an empty string if the bundles have none.
         payload_digests: The payload digests of any of its bundles.
     """
 
@@ -57,6 +57,11 @@ class Witness(NamedTuple):
     def number(self) -> int:
         """The number of the change, or 0 if its name is invalid."""
         return layout.parse_change_number(self.name) or 0
+
+    @property
+    def may_predate_history(self) -> bool:
+        """Whether it is a first change without an ID, whose build a store may never have recorded."""
+        return self.number == FIRST_CHANGE_NUMBER and not self.id
 
     def __str__(self) -> str:
         return f"{self.name} (ID {self.id})" if self.id else self.name
@@ -80,7 +85,8 @@ class TracedChange:
         """Return whether ``witness`` shows this change, in any of its builds."""
         if not witness.id and not witness.payload_digests:
             return witness.name == self.entry.name
-        return witness.id == self.id or not self.payload_digests.isdisjoint(witness.payload_digests)
+        has_same_id = bool(witness.id) and witness.id == self.id
+        return has_same_id or not self.payload_digests.isdisjoint(witness.payload_digests)
 
     def __str__(self) -> str:
         return f"{self.entry.name} (ID {self.id}, built {format_timestamp(self.builds[0].time)})"
@@ -100,40 +106,23 @@ class ChangeGraph:
         self.changes: list[TracedChange] = []
         self._by_number: dict[int, list[TracedChange]] = {}
         active: dict[int, TracedChange] = {}
-        for position, entry in enumerate(history.entries):
+        for entry in history.entries:
             if isinstance(entry, WithdrawalEntry):
                 active.pop(entry.number, None)
             elif isinstance(entry, HistoryEntry):
-                earlier_numbers = (number for number in active if number < entry.number)
-                previous = active.get(entry.number - 1) or active.get(max(earlier_numbers, default=0))
-                active[entry.number] = self._add_build(entry, position, "" if previous is None else previous.id)
+                active[entry.number] = self._add_build(entry)
         self.active = [active[number] for number in sorted(active)]
 
-    def _add_build(self, build: HistoryEntry, position: int, previous_id: str) -> TracedChange:
+    def _add_build(self, build: HistoryEntry) -> TracedChange:
         namesakes = self._by_number.setdefault(build.number, [])
-        change = next((other for other in namesakes if self._is_rebuild(other, build, position)), None)
+        change = next((other for other in namesakes if other.id == build.id), None)
         if change is None:
-            computed_id = compute_change_id(previous_id, build.name, sorted(list_payload_digests(build)))
-            change = TracedChange(build.id, build.parent) if build.id else TracedChange(computed_id, previous_id)
+            change = TracedChange(build.id, build.parent)
             namesakes.append(change)
             self.changes.append(change)
         change.builds.append(build)
         change.payload_digests |= list_payload_digests(build)
         return change
-
-    def _is_rebuild(self, change: TracedChange, build: HistoryEntry, position: int) -> bool:
-        """Return whether ``build`` belongs to ``change``. Without an ID, only what no rebuild does rules that out."""
-        if build.id:
-            return build.id == change.id
-        if not change.payload_digests.isdisjoint(list_payload_digests(build)):
-            return True
-        earlier = change.entry
-        if any(getattr(earlier, name) != getattr(build, name) for name in ("name", "cas", "issues", "token")):
-            return False
-        if earlier.bundlegen != build.bundlegen:
-            return True
-        has_run = History(self.history.entries[:position]).hosts_touched_by(earlier)
-        return not has_run and _list_settings(earlier) == _list_settings(build)
 
     def list_by_number(self, number: int) -> list[TracedChange]:
         """Return the changes with this number. Only a history that merges a fork has several."""
@@ -163,8 +152,8 @@ class ChangeGraph:
                 return namesakes[0], namesakes[1]
         by_id = {change.id: change for change in self.changes}
         for previous, change in pairwise([None, *self.active]):
-            # Earlier releases could reinstate a change without its parent.
-            if change is None or not change.builds[0].id or change.parent == (previous.id if previous else ""):
+            # A change that was built without an ID could be reinstated without its parent.
+            if change is None or change.builds[0].has_computed_id or change.parent == (previous.id if previous else ""):
                 continue
             parent = by_id.get(change.parent)
             if other := previous if parent is None or parent in self.active else parent:
@@ -182,8 +171,8 @@ class ChangeGraph:
     def check_installed_change(self, host: str, name: str, change_id: str = "", payload_digest: str = "") -> str:
         """Return how a host's report contradicts the history, worded to follow the store's path, or an empty string."""
         witness = Witness(name, change_id, tuple(filter(None, [payload_digest])))
-        if witness.number == FIRST_CHANGE_NUMBER and not change_id:
-            # Release 0.1 did not record its builds. The CA shows whether a first change is from another store.
+        if witness.may_predate_history:
+            # The CA shows whether a first change is from another store.
             witness = Witness(name)
         relation = self.compare(witness)
         if relation is Relation.SUPERSEDED:
@@ -205,9 +194,3 @@ def list_payload_digests(build: HistoryEntry) -> set[str]:
     """Return the payload digests of a build and of the builds that it regenerates."""
     bundles = [build.hosts, *(earlier.hosts for earlier in build.earlier_builds)]
     return {bundle.payload_digest for hosts in bundles for bundle in hosts.values()}
-
-
-def _list_settings(build: HistoryEntry) -> dict[str, Any]:
-    """Return the recorded specification without the parts that a rebuild takes from the workstation."""
-    pki = build.spec.get("pki")
-    return {**build.spec, "binaries": None, "pki": {**pki, "ca": None} if isinstance(pki, dict) else None}

@@ -9,8 +9,9 @@ from typing import Final
 from pydantic import ValidationError
 
 from bundlegen.errors import StoreError
-from bundlegen.store.entries import ID_LENGTH, RestoreProof
+from bundlegen.store.entries import ID_LENGTH
 from bundlegen.store.private_files import StagedFiles, make_private_dir, read_private_file
+from bundlegen.store.snapshots import RestoreProof
 
 PROOFS_DIR: Final = "restore-tests"
 

@@ -14,9 +14,10 @@ from typing import Annotated, Final, NamedTuple
 from pydantic import Field
 
 from bundlegen.errors import StoreError
-from bundlegen.store.entries import ID_LENGTH, ReceiptEntry, is_no_op_run, order_receipts
+from bundlegen.store.entries import ID_LENGTH, ReceiptEntry, is_no_op_run
 from bundlegen.store.lineage import ChangeGraph, TracedChange, Witness
 from bundlegen.store.private_files import make_private_dir, read_private_file, replace_private_file
+from bundlegen.store.receipt_order import order_receipts
 
 UNKNOWN_RECEIPTS_DIR: Final = "unknown-receipts"
 

@@ -12,9 +12,8 @@ from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.store.private_files import read_private_file
 from bundlegen.system.json_model import JsonModel
 
-STORE_FORMAT: Final = 1
-FEATURES_FORMAT: Final = 2
-"""The format of a store that 0.1 must not use (see ``features``). The fields are the same."""
+STORE_FORMAT: Final = 2
+"""Format 1 has the same fields."""
 
 
 class InitialCa(JsonModel):
@@ -54,7 +53,7 @@ def load_store_info(path: Path, cluster: str) -> StoreInfo | None:
     try:
         content = json.loads(read_private_file(path))
         number = content.get("format") if isinstance(content, dict) else None
-        if isinstance(number, int) and number > FEATURES_FORMAT:
+        if isinstance(number, int) and number > STORE_FORMAT:
             raise NewerStoreError(str(path), f"it has format {number}")
         info = StoreInfo.model_validate(content, strict=True)
     except FileNotFoundError:

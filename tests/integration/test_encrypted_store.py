@@ -158,10 +158,10 @@ def test_several_specifications_share_a_passphrase_from_a_pipe(workdir: Path) ->
     assert b"ENCRYPTED" in (workdir / "pki/six/ca/ca.key").read_bytes()
 
 
-@pytest.mark.long("runs the earlier releases")
+@pytest.mark.long("test_releases.py opens the stores of these releases")
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0"])
 @pytest.mark.parametrize("feature", ["encrypted key", "intermediate CA"])
-def test_store_of_an_earlier_release_takes_the_feature_and_is_then_called_newer(
+def test_store_of_an_earlier_release_takes_the_feature(
     version: str, feature: str, workdir: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     release = OldRelease(tmp_path_factory.mktemp("release"), version)
@@ -174,5 +174,4 @@ def test_store_of_an_earlier_release_takes_the_feature_and_is_then_called_newer(
         write_pki_spec(workdir, ca=write_pem(workdir / "ca.pem", make_ca("etcd CA", ROOT_CA)))
         run_ok(workdir, "rotate-ca", "cluster.yaml")
         write_pki_spec(workdir)
-    (result,) = release.run_all([(workdir, ["build", "cluster.yaml"])])
-    assert (result.returncode, "newer bundlegen" in result.stderr) == (4, True), result.stderr
+    run_ok(workdir, "plan", "cluster.yaml", "renew", *WITH_PASSPHRASE)

@@ -6,19 +6,24 @@ import json
 import os
 import stat
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from bundlegen.errors import StoreError
-from bundlegen.store import entries, history_file, ledger, private_files
+from bundlegen.store import history_file, ledger, private_files
 from bundlegen.store.history import History
+from bundlegen.store.history_lines import serialize_history_line
+from bundlegen.store.migration import migrate_entries
 from tests.support.histories import make_history_entry, make_history_receipt, make_withdrawal
 
-ENTRIES = (
-    make_history_entry(1, "create"),
-    make_history_entry(2, "configure", ["infra1"]),
-    make_history_receipt(1, "infra0"),
-    make_withdrawal(2),
+ENTRIES = migrate_entries(
+    (
+        make_history_entry(1, "create"),
+        make_history_entry(2, "configure", ["infra1"]),
+        make_history_receipt(1, "infra0"),
+        make_withdrawal(2),
+    )
 )
 
 
@@ -43,8 +48,23 @@ def test_begin_history_is_idempotent_and_repairs_partial_header(store: Path) -> 
     (store / history_file.HISTORY_FILE).chmod(0o600)
     for _ in range(2):
         history_file.begin_history(store)
-        assert (store / history_file.HISTORY_FILE).read_bytes() == b'{"entry":"begun","format":1}\n'
+        assert (store / history_file.HISTORY_FILE).read_bytes() == b'{"entry":"begun","format":10}\n'
     assert history_file.load_history(store) == History()
+
+
+def test_each_line_is_parsed_once_and_every_load_sees_the_current_file(store: Path) -> None:
+    history_file.append_history(store, ENTRIES[:2])
+    with patch.object(history_file, "parse_history_line", wraps=history_file.parse_history_line) as parse:
+        first = history_file.load_history(store)
+        assert history_file.load_history(store) is first
+        parse.reset_mock()
+        history_file.append_history(store, ENTRIES[2:])
+        assert history_file.load_history(store) == History(ENTRIES)
+        assert parse.call_count == len(ENTRIES[2:])
+    path = store / history_file.HISTORY_FILE
+    path.write_bytes(path.read_bytes().replace(b'"number":2', b'"number":3'))
+    with pytest.raises(StoreError, match=":2 is damaged"):
+        history_file.load_history(store)
 
 
 def test_append_preserves_existing_bytes(store: Path) -> None:
@@ -61,7 +81,7 @@ def test_large_history_loads_despite_short_reads(store: Path, monkeypatch: pytes
     for entry in ENTRIES:
         history_file.append_history(store, [entry])
     with (store / history_file.HISTORY_FILE).open("ab") as stream:
-        stream.write(json.dumps(entries.serialize_history_line(ENTRIES[1])).encode() + b" " * (64 << 20) + b"\n")
+        stream.write(json.dumps(serialize_history_line(ENTRIES[1])).encode() + b" " * (64 << 20) + b"\n")
     assert history_file.load_history(store) == History((*ENTRIES, ENTRIES[1]))
 
 
@@ -99,16 +119,16 @@ def test_append_on_full_disk_leaves_file_unchanged(store: Path, monkeypatch: pyt
         (b"garbage", r"changes\.jsonl:2 is damaged"),
         (b"\x00\xff", r":2 is damaged"),
         (
-            json.dumps({**entries.serialize_history_line(ENTRIES[1]), "format": 3}).encode(),
+            json.dumps({**serialize_history_line(ENTRIES[1]), "format": 1000}).encode(),
             r":2 was written by a newer bundlegen",
         ),
-        (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "name": "create"}).encode(), r":2 is damaged"),
-        (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "hosts": {}}).encode(), r":2 is damaged"),
+        (json.dumps({**serialize_history_line(ENTRIES[1]), "name": "create"}).encode(), r":2 is damaged"),
+        (json.dumps({**serialize_history_line(ENTRIES[1]), "hosts": {}}).encode(), r":2 is damaged"),
         (
-            json.dumps({**entries.serialize_history_line(ENTRIES[1]), "token": "a'b"}).encode(),
+            json.dumps({**serialize_history_line(ENTRIES[1]), "token": "a'b"}).encode(),
             r":2 is damaged: token",
         ),
-        (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "cas": []}).encode(), r":2 is damaged"),
+        (json.dumps({**serialize_history_line(ENTRIES[1]), "cas": []}).encode(), r":2 is damaged"),
     ],
 )
 def test_damaged_line_raises_store_error(store: Path, line: bytes, message: str) -> None:

@@ -76,7 +76,7 @@ def test_audit_fails_if_a_bundle_has_additional_data(cluster: EnrolledCluster, e
 
 def test_enrolled_keys_are_in_format_3_and_rebuild_is_identical(cluster: EnrolledCluster) -> None:
     lines = (cluster.directory / "pki/prod/changes.jsonl").read_text().splitlines()
-    assert [json.loads(line)["format"] for line in lines] == [1, 3, 3, 3, 10]
+    assert [json.loads(line)["format"] for line in lines] == [10] * 5
     change = get_first_change(cluster)
     original = read_tree(change)
     cluster.install(change, "infra0")
@@ -256,7 +256,7 @@ def test_existing_cluster_switches_without_an_enrollment_and_back(tmp_path: Path
     pems = [read_installed_file(first, "infra0", f"/etc/kubernetes/pki/{path}.key") for path in paths]
     keys = [parse_private_key(pem or b"") for pem in pems]
     cluster.generated["infra0"] = [dict(zip(enrollment.MEMBER_KEYS, keys, strict=True))]
-    assert '"format":3' not in (tmp_path / "pki/prod/changes.jsonl").read_text()
+    assert '"entry":"keys"' not in (tmp_path / "pki/prod/changes.jsonl").read_text()
 
     cluster.write_spec(1)
     [planned] = json.loads(cluster.run("plan", "cluster.yaml", "--json").stdout)["hosts"]

@@ -7,11 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.spec.schema import build_json_schema
 from bundlegen.store import formats
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support.cli import run_bundlegen
-from tests.support.parametrization import LONG
 
 SPEC = """\
 name: c
@@ -27,38 +25,6 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
     return OldRelease(tmp_path_factory.mktemp("release"), [*RELEASE_COMMITS][-1])
 
 
-def list_field_paths(node, definitions, prefix):
-    """Yield the path of every field that a JSON Schema describes, in the notation of ``formats.ADDITIONS``."""
-    if "$ref" in node:
-        node = definitions[node["$ref"].rpartition("/")[2]]
-    for child in (*node.get("anyOf", ()), *([node["items"]] if "items" in node else ())):
-        yield from list_field_paths(child, definitions, prefix)
-    for name, child in node.get("properties", {}).items():
-        yield f"{prefix}.{name}"
-        yield from list_field_paths(child, definitions, f"{prefix}.{name}")
-
-
-def test_every_new_specification_field_is_listed_under_the_latest_format(release: OldRelease, tmp_path: Path) -> None:
-    old, new = json.loads(release.run(["schema"], tmp_path).stdout), build_json_schema()
-    old_paths, new_paths = ({*list_field_paths(schema, schema["$defs"], "change.spec")} for schema in (old, new))
-    assert "change.spec.hosts.machineID" in old_paths
-    # The history records the list form of extraArgs as a mapping, and these protections apart from the specification.
-    unrecorded = [f"change.spec.{path}" for path in ("etcd.extraArgs", "pki.encryptCaKey", "pki.seal")]
-    listed = tuple(f"{path}." for path in (*formats.ADDITIONS[formats.LATEST_FORMAT], *unrecorded))
-    assert [path for path in sorted(new_paths - old_paths) if not f"{path}.".startswith(listed)] == []
-
-
-@pytest.mark.parametrize("version", [pytest.param(version, marks=LONG) for version in RELEASE_COMMITS][:-1])
-def test_every_earlier_release_refuses_its_store_once_this_one_has_built_a_change(tmp_path: Path, version: str) -> None:
-    release = OldRelease(tmp_path / "release", version)
-    (tmp_path / "c.yaml").write_text(SPEC.replace("profile: cis\n", ""))
-    release.run(["build", "c.yaml"], tmp_path)
-    run_bundlegen(tmp_path, "build", "c.yaml")
-    run_bundlegen(tmp_path, "renew", "c.yaml")
-    (result,) = release.run_all([(tmp_path, ["build", "c.yaml", "--output", "other"])])
-    assert result.returncode == 4, result.stderr
-
-
 def test_store_with_a_later_change_is_newer_to_the_release_and_to_this_one(release: OldRelease, tmp_path: Path) -> None:
     (tmp_path / "c.yaml").write_text(SPEC)
     run_bundlegen(tmp_path, "build", "c.yaml")
@@ -69,7 +35,7 @@ def test_store_with_a_later_change_is_newer_to_the_release_and_to_this_one(relea
     history = tmp_path / "pki/c/changes.jsonl"
     header, change = map(json.loads, history.read_text().splitlines())
     change["spec"]["etcd"]["futureField"] = "x"
-    history.write_text(f"{json.dumps(header)}\n{json.dumps(change | {'format': formats.LATEST_FORMAT + 1})}\n")
+    history.write_text(f"{json.dumps(header)}\n{json.dumps(change | {'format': formats.HISTORY_FORMAT + 1})}\n")
     status = run_bundlegen(tmp_path, "status", expect=4)
     assert ("newer bundlegen" in status.stdout, "damaged" in status.stdout) == (True, False)
 

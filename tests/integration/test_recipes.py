@@ -47,11 +47,6 @@ class Checkout:
         head, tail = file.read_text().split(after)
         file.write_text(head + after + textwrap.indent(text, " " * indent) + tail)
 
-    def add_to_latest_format(self, item: str) -> None:
-        file = self.directory / "bundlegen/store/formats.py"
-        *_, latest = re.findall(r"^    \d+: \(", file.read_text(), re.MULTILINE)
-        file.write_text(file.read_text().replace(latest, latest + item))
-
     def run(self, *arguments: str, expect: int = 0) -> str:
         result = subprocess.run(
             [sys.executable, "-m", "bundlegen", *arguments],
@@ -87,10 +82,9 @@ def checkout(tmp_path: Path) -> Checkout:
 
 @pytest.fixture
 def with_quota_field(checkout: Checkout) -> Checkout:
-    field, row, addition = read_examples("Add a field for an etcd flag")
+    field, row, *_ = read_examples("Add a field for an etcd flag")
     checkout.insert(MODEL, ETCD_FIELDS, field)
     checkout.insert(MODEL, "FLAG_FIELDS: Final[Mapping[str, FlagField]] = {\n", row)
-    checkout.add_to_latest_format(addition)
     return checkout
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from datetime import UTC, datetime
 from pathlib import Path
@@ -14,7 +13,7 @@ from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import NEW_CA, CaSelection, RequiredCertificates
 from bundlegen.pki.issuance import CertKeyPair, certificate_pem
 from bundlegen.spec.model import Cluster
-from bundlegen.store import ca_copies, discovery, features, history_file, store_json
+from bundlegen.store import ca_copies, discovery, history_file
 from bundlegen.store.entries import HostKeysEntry, StolenKeysEntry
 from bundlegen.store.store import IssuedCertificates, Store, require_pinned_ca_in_store
 from bundlegen.store.unlock_codes import ensure_unlock_codes, list_code_files
@@ -193,12 +192,11 @@ def test_rebuild_refuses_a_store_that_has_lost_certificates(store: Path) -> None
         opened.load_issued(RequiredCertificates(CLUSTER), "create", NOW)
 
 
-def test_feature_is_recorded_once_and_locks_out_releases_without_a_history(store: Path) -> None:
+def test_feature_is_recorded_once(store: Path) -> None:
     issue(store)
     for _ in range(2):
-        features.record_features(store, history_file.load_history(store), ["encrypted-ca-key"])
+        history_file.record_encrypted_ca_key(store, history_file.load_history(store))
         assert (store / history_file.HISTORY_FILE).read_text().count("encrypted-ca-key") == 1
-    assert json.loads((store / "store.json").read_text())["format"] == store_json.FEATURES_FORMAT
 
 
 @pytest.mark.parametrize(

@@ -11,6 +11,7 @@ from bundlegen import upstream
 from bundlegen.errors import ConflictError, SpecError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR
 from bundlegen.spec.load import load_spec
+from bundlegen.store.migration import migrate_entries
 from tests.support.change_planning import HOSTS
 from tests.support.planned_cluster import PlannedCluster
 from tests.support.specs import minimal_spec_data
@@ -39,7 +40,7 @@ def make_old_cluster(*, ran=("infra0", "infra1", "infra2"), recorded=None, **fie
     spec |= {"pki": spec["pki"] | {"caKeyHost": "infra0"}, **(recorded or {})}
     request = entry.request.model_copy(update={"seal": False})
     old = entry.model_copy(update={"spec": spec, "request": request, "bundlegen": "0.10.0"})
-    site.history = replace(site.history, entries=(old,))
+    site.history = replace(site.history, entries=migrate_entries([old]))
     if ran:
         site.run(plan, *ran)
     return site

@@ -8,61 +8,35 @@ import pytest
 
 from bundlegen.errors import StoreError
 from bundlegen.plan.recorded_spec import parse_recorded_spec
-from bundlegen.store import formats
-from bundlegen.store.entries import (
-    HISTORY_FORMAT,
-    FeatureEntry,
-    Request,
-    is_newer_line,
-    parse_history_line,
-    serialize_history_line,
-)
+from bundlegen.store.formats import HISTORY_FORMAT
+from bundlegen.store.history_lines import is_newer_line, parse_history_line, serialize_history_line
 from tests.support.histories import make_history_entry
 
 SPEC = {"name": "c", "kubernetesVersion": "v1.35.9", "hosts": [{"name": "a", "address": "10.0.0.1"}]}
-CHANGE = make_history_entry(2, "configure", format=HISTORY_FORMAT).model_copy(update={"spec": SPEC})
+CHANGE = make_history_entry(2, "configure").model_copy(update={"spec": SPEC})
 
 
 def encode(data):
     return json.dumps(data).encode()
 
 
-@pytest.mark.parametrize(
-    ("addition", "entry"),
-    [
-        ("change.spec.hosts.rack", CHANGE.model_copy(update={"spec": {"profile": "cis", "hosts": [{"rack": ""}]}})),
-        ("change.options.seal", CHANGE.model_copy(update={"request": Request(seal=True)})),
-        ("change.hosts.*.sha256", CHANGE),
-        ("feature.name=renewed-ca", FeatureEntry(name="renewed-ca")),
-    ],
-)
-def test_line_with_an_addition_round_trips_and_is_newer_to_a_reader_without_it(monkeypatch, addition, entry):
-    monkeypatch.setitem(formats.ADDITIONS, 4, (addition,))
-    data = serialize_history_line(entry)
-    assert data["format"] == 4
-    assert parse_history_line(encode(data)) == entry
-    monkeypatch.setitem(formats.ADDITIONS, 4, ())
-    assert parse_history_line(encode(data)) is None
-    assert is_newer_line(encode(data))
-
-
-def test_unused_addition_is_left_out_and_keeps_the_format(monkeypatch):
-    monkeypatch.setitem(formats.ADDITIONS, 4, ("change.options.seal", "change.operation=other"))
-    data = serialize_history_line(CHANGE)
-    assert (data["format"], "seal" in data["options"]) == (2, False)
-    assert parse_history_line(encode(data)) == CHANGE
+@pytest.mark.parametrize("number", range(1, HISTORY_FORMAT + 1))
+def test_line_of_any_format_is_read_as_the_current_one(number):
+    assert serialize_history_line(CHANGE)["format"] == HISTORY_FORMAT
+    assert parse_history_line(encode(serialize_history_line(CHANGE) | {"format": number})) == CHANGE
 
 
 @pytest.mark.parametrize(
     ("changed", "is_newer"),
     [
-        ({"format": formats.LATEST_FORMAT + 1, "spec": {**SPEC, "profile": "cis"}}, True),
+        ({"format": HISTORY_FORMAT + 1, "spec": {**SPEC, "profile": "cis"}}, True),
         ({"entry": "other"}, True),
         ({"entry": "feature", "format": 3, "name": "other"}, True),
         ({"members": None, "bundlegen": "0.100.0"}, True),
         ({"members": None, "bundlegen": "0.3.0"}, False),
         ({"members": None, "bundlegen": ["9.0.0"]}, False),
         ({"format": [4]}, False),
+        ({"format": 0}, False),
         ({"entry": None}, False),
     ],
 )
