@@ -97,6 +97,10 @@ def read_licenses(component: Distribution) -> str:
     texts = [
         Path(str(component.locate_file(name))).read_text("utf-8", "replace") for name in names if ".py" not in name
     ]
+    # Some wheels omit the license of a library that is compiled into them.
+    texts += [
+        path.read_text("utf-8") for path in Path(__file__).parent.glob(f"licenses/{component.metadata['Name']}/*")
+    ]
     return "\n".join(texts) or f"License: {component.metadata['License'] or 'see its home page'}\n"
 
 

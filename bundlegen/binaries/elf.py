@@ -69,8 +69,7 @@ def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
             raise InvalidValueError(f"is {describe_content(head)}, not a Linux executable", format_download_hint())
         digest.update(block)
         size += len(block)
-        if size > MAX_BINARY_BYTES:
-            raise InvalidValueError(f"is larger than {MAX_BINARY_BYTES >> 30} GiB", format_download_hint())
+        require_binary_size(size)
         window = tail + block
         tail = window[-_OVERLAP_BYTES:]
         if len(versions) < _MAX_VERSIONS:
@@ -82,6 +81,12 @@ def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
         raise InvalidValueError(f"is {program.decode()}, not {name}", "correct the path")
     version = f"v{versions.pop().decode()}" if len(versions) == 1 else ""
     return Executable(name, version, architecture, size, digest.hexdigest())
+
+
+def require_binary_size(size: int) -> None:
+    """Raise InvalidValueError if no binary, and no release archive, has ``size`` bytes."""
+    if size > MAX_BINARY_BYTES:
+        raise InvalidValueError(f"is larger than {MAX_BINARY_BYTES >> 30} GiB", format_download_hint())
 
 
 def format_download_hint() -> str:

@@ -6,7 +6,6 @@ import tarfile
 import zlib
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import Final
 
 from bundlegen import layout
 from bundlegen.binaries.sources import read_release_file
@@ -15,12 +14,15 @@ from bundlegen.bundle.pieces import PayloadPiece, write_image_piece
 from bundlegen.errors import ConflictError, OutputError
 from bundlegen.spec.sections import Binaries
 from bundlegen.spec.types import Executable
-
-_COMPRESSION_LEVEL: Final = 4  # Level 6 takes twice as long for kubelet and saves only 4 %.
+from bundlegen.store.payload import Compressor
 
 
 def compress_binaries(
-    binaries: Binaries, names: Collection[str], scratch: Path, step: Callable[[str, int, int], None]
+    binaries: Binaries,
+    names: Collection[str],
+    scratch: Path,
+    compressor: Compressor,
+    step: Callable[[str, int, int], None],
 ) -> dict[str, PayloadPiece]:
     """Compress the binaries called ``names`` into the ``scratch`` directory, and return their pieces by name.
 
@@ -38,7 +40,7 @@ def compress_binaries(
             for name, blocks in read_release_file(field, Path(path)):
                 file = pending[name]
                 entry = BundleEntry(layout.binary_path(name), layout.MODE_EXECUTABLE, file.sha256, file.size, "")
-                pieces[name] = write_image_piece(entry, blocks, scratch / name, _COMPRESSION_LEVEL)
+                pieces[name] = write_image_piece(entry, blocks, scratch / name, compressor)
                 del pending[name]
         except OSError as error:
             raise OutputError(

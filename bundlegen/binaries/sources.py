@@ -146,6 +146,7 @@ def read_release_file(field: str, path: Path) -> Iterator[tuple[str, Iterator[by
         OSError: The file cannot be read. A damaged archive also raises the exceptions of gzip and tarfile.
     """
     with open_regular_file(path) as stream:
+        elf.require_binary_size(path.stat().st_size)
         if field != "containerd":
             yield field, _read_blocks(stream)
             return

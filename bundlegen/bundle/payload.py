@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from hashlib import sha256
 from typing import Final
 
 from bundlegen import layout
@@ -10,6 +11,7 @@ from bundlegen.bundle import pieces
 from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.store.payload import Compressor, StoredFile
 
 PAYLOAD_FILE_INDEX: Final = "PIECES"
 """The file in the first piece of the shared payload file that lists the other pieces."""
@@ -54,13 +56,25 @@ def build_carrier_entries(
     return entries + [make_entry(path, text, layout.MODE_PLAIN, description) for path, text, description in indexes]
 
 
-def list_payload_file_pieces(
+def read_payload_file_blocks(
     items: Sequence[PayloadItem], pieces_by_path: Mapping[str, PayloadPiece]
-) -> list[PayloadPiece]:
-    """Return the pieces of the shared payload file: an index, followed by one piece for each item.
+) -> Iterator[bytes]:
+    """Yield the content of the shared payload file: an index, followed by one piece for each item.
 
-    The file names no cluster or change, so its bytes depend only on the items.
+    The file names no cluster or change, so its bytes depend only on the items and their compressor.
     """
     named_pieces = [(item.name, pieces_by_path[item.path]) for item in items]
-    index = pieces.build_file_piece(PAYLOAD_FILE_INDEX, pieces.render_image_index(named_pieces))
-    return [index, *(piece for _, piece in named_pieces)]
+    yield from pieces.build_file_piece(PAYLOAD_FILE_INDEX, pieces.render_image_index(named_pieces)).blocks()
+    for _, piece in named_pieces:
+        yield from piece.blocks()
+
+
+def measure_payload_file(
+    items: Sequence[PayloadItem], pieces_by_path: Mapping[str, PayloadPiece], compressor: Compressor
+) -> StoredFile:
+    """Describe the shared payload file without writing it."""
+    digest, size = sha256(), 0
+    for block in read_payload_file_blocks(items, pieces_by_path):
+        digest.update(block)
+        size += len(block)
+    return StoredFile(size=size, sha256=digest.hexdigest(), compressor=compressor)

@@ -4,26 +4,27 @@ A makeself archive can consist of several pieces, and a gzip stream of several m
 compress shared content only once: install.sh and image.sh are the leading gzip members of every bundle's first piece,
 and each container image archive and each binary is a piece of its own.
 
-The output is reproducible. It depends only on the bundle plan and on zlib, never on the time, user or paths of the
-build machine.
+The output is reproducible. It depends only on the bundle plan and on the versions of zlib and libdeflate, never on the
+time, user, paths or CPUs of the build machine.
 """
 
 from __future__ import annotations
 
 import hashlib
 import io
-import os
 import tarfile
 import zlib
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from functools import lru_cache, partial
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import deflate
+
 from bundlegen import layout
 from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest
+from bundlegen.store.payload import DEFAULT_COMPRESSOR, Compressor
+from bundlegen.system.threads import map_ahead, open_thread_pool
 
 MTIME: Final = 315532800
 """1980-01-01. GNU tar warns about timestamps in or before 1970, and about those ahead of a slow host clock."""
@@ -36,7 +37,11 @@ SHARED_SCRIPTS: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
 
 _SHARED_COMPRESSION_LEVEL: Final = 2  # Level 4 takes half as long again for the installer, and saves only 23 kB.
 _COMPRESSION_LEVEL: Final = 6  # Level 9 takes four times as long and barely shrinks the per-host files.
-_MAX_THREADS: Final = 8
+_ITEM_LEVELS: Final = {"libdeflate": (4, 1), "zlib": (6, 4)}
+"""The levels for image archives and for binaries. libdeflate's are three times as fast, for 2 to 4 % more bytes.
+
+Other levels would give other bytes than the payload files that histories record.
+"""
 _BLOCK_SIZE: Final = 1 << 20
 _TAR_END_MARKER: Final = bytes(2 * tarfile.BLOCKSIZE)
 
@@ -104,7 +109,7 @@ def build_file_piece(name: str, content: bytes) -> PayloadPiece:
 
 
 def write_image_piece(
-    image: BundleEntry, source: Iterable[bytes], target: Path, level: int = _COMPRESSION_LEVEL
+    image: BundleEntry, source: Iterable[bytes], target: Path, compressor: Compressor = DEFAULT_COMPRESSOR
 ) -> PayloadPiece:
     """Compress one container image archive or binary into the new file ``target`` and return the resulting piece.
 
@@ -114,7 +119,7 @@ def write_image_piece(
         image: The planned entry, with the expected size and checksum.
         source: The content of the image archive, in blocks.
         target: The file to create.
-        level: The compression level.
+        compressor: The library to compress with.
 
     Raises:
         OSError: The file cannot be written.
@@ -132,9 +137,14 @@ def write_image_piece(
         yield bytes(-image.size % tarfile.BLOCKSIZE) + _TAR_END_MARKER
 
     digest = hashlib.sha256()
-    with target.open("xb") as stream:
-        compress = partial(_compress_gzip_member, level=level)
-        for compressed in _parallel_map(compress, _rechunk(generate_tar(), GZIP_MEMBER_SIZE)):
+    image_level, binary_level = _ITEM_LEVELS[compressor]
+    level = image_level if layout.is_image_archive(image.destination) else binary_level
+
+    def compress(chunk: bytes) -> bytes | bytearray:
+        return _compress_gzip_member(chunk, level) if compressor == "zlib" else deflate.gzip_compress(chunk, level)
+
+    with target.open("xb") as stream, open_thread_pool() as pool:
+        for compressed in map_ahead(pool, compress, _rechunk(generate_tar(), GZIP_MEMBER_SIZE)):
             digest.update(compressed)
             stream.write(compressed)
         size = stream.tell()
@@ -177,23 +187,10 @@ def _rechunk(blocks: Iterable[bytes], size: int) -> Iterator[bytes]:
     for block in blocks:
         buffer += block
         while len(buffer) >= size:
-            yield bytes(buffer[:size])
+            yield bytes(memoryview(buffer)[:size])
             del buffer[:size]
     if buffer:
         yield bytes(buffer)
-
-
-def _parallel_map(function: Callable[[bytes], bytes], items: Iterable[bytes]) -> Iterator[bytes]:
-    """Apply ``function`` to each item in a thread pool and yield the results in order, with bounded read-ahead."""
-    threads = min(os.cpu_count() or 1, _MAX_THREADS)
-    running: deque[Future[bytes]] = deque()
-    with ThreadPoolExecutor(threads) as pool:
-        for item in items:
-            running.append(pool.submit(function, item))
-            if len(running) > threads:
-                yield running.popleft().result()
-        while running:
-            yield running.popleft().result()
 
 
 @lru_cache(maxsize=4)

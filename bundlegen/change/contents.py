@@ -47,6 +47,7 @@ from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.payload import StoredPayload
 from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system.text import truncate_list
+from bundlegen.system.threads import map_ahead, open_thread_pool
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.change_files import load_change_files
 from bundlegen.verify.check_directory import check_change_directory
@@ -127,15 +128,19 @@ def _write_bundles(
     """Compress the images and binaries, and write the host bundles, the base bundle and the shared files."""
     request = plan.request
     hosts, contents, base = [], [], None
-    with staging.scratch_dir() as scratch:
+    with staging.scratch_dir() as scratch, open_thread_pool() as pool:
         payload = pack_payload(staging, plan, payload, scratch, progress)
         codes = sealing.obtain_codes(plan, store.path)
         extras = BundleExtras(payload, codes if request.seal else {})
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)
-        for done, bundle in enumerate(chain(render_bundles(plan, issued, extras), base_bundles), start=1):
+
+        def write(bundle: BundlePlan) -> tuple[BundlePlan, RecordBundle]:
             embedded = [payload.pieces[item.path] for item in bundle.items if item.place == "bundle"]
-            bundle_record = _write_bundle(staging, plan, bundle, stub, embedded)
+            return bundle, _write_bundle(staging, plan, bundle, stub, embedded)
+
+        bundles = chain(render_bundles(plan, issued, extras), base_bundles)
+        for done, (bundle, bundle_record) in enumerate(map_ahead(pool, write, bundles), start=1):
             if bundle.machine is None:
                 base = bundle_record
             else:

@@ -11,7 +11,9 @@ import re
 import tarfile
 import zlib
 from collections.abc import Container, Iterator, Mapping, Sequence
+from concurrent.futures import wait
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -22,9 +24,11 @@ from bundlegen.errors import Problem, SpecError
 from bundlegen.images import contents
 from bundlegen.images.contents import ArchiveEntry, Image, ImageError, find_common_architecture
 from bundlegen.system.prose import mark_command
+from bundlegen.system.threads import open_thread_pool
 
 _BLOCK_SIZE: Final = 1 << 20
 _MAX_ENTRIES: Final = 20000
+_MAX_INDEX_NAME_LENGTH: Final = 100
 _MAX_HEADER_BYTES: Final = 1 << 20
 _MAX_BUFFERED_BYTES: Final = 32 << 20
 _MAX_UNPACKED_BYTES: Final = 64 << 30
@@ -97,6 +101,32 @@ def _decompress(path: Path) -> Iterator[bytes]:
             yield from _read_blocks(raw)
 
 
+def require_archive_outline(path: Path) -> None:
+    """Refuse what is evidently no image archive, in a time that does not depend on its size.
+
+    That takes the tar headers of an uncompressed file, and the first header of any other.
+
+    Raises:
+        ImageError: The file is not an image archive.
+        OSError: The file cannot be read.
+    """
+    names = set()
+    try:
+        with tarfile.open(path, "r:", tarinfo=BoundedTarInfo) as tar:
+            for member in islice(iter(tar.next, None), _MAX_ENTRIES):
+                tar.members = []  # type: ignore[attr-defined]
+                names.add(member.name[:_MAX_INDEX_NAME_LENGTH].removeprefix("./"))
+            if tar.next() is not None:
+                return
+    except (IsADirectoryError, tarfile.TarError, ValueError, OverflowError, RecursionError):
+        try:
+            tarfile.TarInfo.frombuf(_HashingStream(read_tar_blocks(path)).read(tarfile.BLOCKSIZE), "utf-8", "replace")
+        except tarfile.HeaderError as error:
+            raise ImageError(_DAMAGED) from error
+    else:
+        contents.require_image_index(names)
+
+
 def read_archive(path: Path, *, for_podman: bool = False) -> Archive:
     """Read an archive and verify the checksums of its content.
 
@@ -107,6 +137,7 @@ def read_archive(path: Path, *, for_podman: bool = False) -> Archive:
         ImageError: The archive is not a valid image archive.
         OSError: The archive cannot be read.
     """
+    require_archive_outline(path)
     stream = _HashingStream(read_tar_blocks(path))
     images, entries = _read_images(stream)
     if not for_podman or not contents.is_multi_image_layout(entries):
@@ -153,9 +184,12 @@ def read_archives(paths: Sequence[Path], spec: Path, *, for_podman: bool = False
     """
     archives: dict[str, Archive] = {}
     problems = []
-    for path in paths:
+    with open_thread_pool() as pool:
+        results = [pool.submit(read_archive, path, for_podman=for_podman) for path in paths]
+        wait(results)
+    for path, result in zip(paths, results, strict=True):
         try:
-            archive = read_archive(path, for_podman=for_podman)
+            archive = result.result()
         except ImageError as error:
             problems.append(Problem(str(spec), "images", f"{path} {error.message}", error.hint))
         except OSError as error:

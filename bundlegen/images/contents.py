@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from bundlegen.system.text import pluralize
@@ -62,18 +62,23 @@ class Image(NamedTuple):
     architecture: str
 
 
+def require_image_index(names: Container[str]) -> None:
+    """Raise ImageError unless an archive with the files ``names`` has one that lists images."""
+    if "manifest.json" not in names and not ("oci-layout" in names and "index.json" in names):
+        raise ImageError("has neither manifest.json nor an OCI layout", "use an archive saved by skopeo or docker")
+
+
 def parse_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> tuple[Image, ...]:
     """Return the images described by an archive's files and links.
 
     Raises:
         ImageError: The archive is incomplete, damaged or contains no Linux image.
     """
+    require_image_index(entries)
     if "oci-layout" in entries and "index.json" in entries:
         images = _add_repo_tags(tuple(image for image, _ in _parse_oci_layout(entries)), entries)
-    elif "manifest.json" in entries:
-        images = tuple(_parse_docker_images(entries, links))
     else:
-        raise ImageError("has neither manifest.json nor an OCI layout", "use an archive saved by skopeo or docker")
+        images = tuple(_parse_docker_images(entries, links))
     if not images:
         raise ImageError("contains no image")
     return images

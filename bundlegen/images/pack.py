@@ -10,10 +10,15 @@ from bundlegen.bundle.payload import build_item_entry
 from bundlegen.bundle.pieces import PayloadPiece, write_image_piece
 from bundlegen.errors import OutputError
 from bundlegen.images import archive
+from bundlegen.store.payload import Compressor
 
 
 def compress_archives(
-    items: Sequence[PayloadItem], archives: archive.ImageArchives, scratch: Path, step: Callable[[str, int, int], None]
+    items: Sequence[PayloadItem],
+    archives: archive.ImageArchives,
+    scratch: Path,
+    compressor: Compressor,
+    step: Callable[[str, int, int], None],
 ) -> dict[str, PayloadPiece]:
     """Compress the archives among ``items`` into the ``scratch`` directory, and return their pieces by path.
 
@@ -27,7 +32,7 @@ def compress_archives(
         step("compressing images", number, len(items))
         try:
             blocks = archive.read_tar_blocks(image.path, image.prefix)
-            pieces[item.path] = write_image_piece(build_item_entry(item), blocks, scratch / str(number))
+            pieces[item.path] = write_image_piece(build_item_entry(item), blocks, scratch / str(number), compressor)
         except OSError as error:
             raise OutputError(
                 f"cannot pack {image.path}: {error.strerror}", hint="free up disk space and try again"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from bundlegen.binaries.downloads import format_download_remedy
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload import measure_payload_file
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import ConflictError, SpecError, UsageError
 from bundlegen.images import required
@@ -18,7 +20,7 @@ from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.plan import payload as planning
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import load_recorded_cluster
-from bundlegen.store.payload import StoredArchive, StoredFile, StoredPayload
+from bundlegen.store.payload import DEFAULT_COMPRESSOR, StoredArchive, StoredFile, StoredPayload
 from bundlegen.system.invocation import SPEC, Command
 
 
@@ -208,18 +210,20 @@ def pack_payload(
         needs_file = bool(items) and payload.archives is not None
     else:
         needs_file = is_thin and not payload_file.stage_earlier_copy(staging, file)
+    compressor = DEFAULT_COMPRESSOR if file is None else file.compressor
+    obtain_pieces = partial(downloads.obtain_pieces, scratch=scratch, progress=progress, compressor=compressor)
     if not needs_file or downloads.list_unavailable(items):
-        return replace(payload, pieces=downloads.obtain_pieces(payload.carried_items, scratch, progress))
+        return replace(payload, pieces=obtain_pieces(payload.carried_items))
     try:
-        pieces = downloads.obtain_pieces(items, scratch, progress)
+        pieces = obtain_pieces(items)
     except (SpecError, ConflictError):
         if downloads.error is None:
             raise
         # An earlier change had a damaged copy of an item. The shared file must not hold up this change.
-        return replace(payload, pieces=downloads.obtain_pieces(payload.carried_items, scratch, progress))
+        return replace(payload, pieces=obtain_pieces(payload.carried_items))
     if is_thin:
-        return replace(payload, pieces=pieces, file=payload_file.stage_payload_file(staging, items, pieces))
-    return replace(payload, pieces=pieces, file=payload_file.measure_payload_file(items, pieces))
+        return replace(payload, pieces=pieces, file=payload_file.stage_payload_file(staging, items, pieces, compressor))
+    return replace(payload, pieces=pieces, file=measure_payload_file(items, pieces, compressor))
 
 
 def list_payload_warnings(plan: Plan, payload: ChangePayload) -> Iterator[str]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.binaries import sources
 from bundlegen.binaries.downloads import format_download_remedy
+from bundlegen.binaries.elf import require_binary_size
 from bundlegen.binaries.pack import compress_binaries
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
@@ -23,7 +23,8 @@ from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
-from bundlegen.store.payload import StoredArchive
+from bundlegen.store.payload import DEFAULT_COMPRESSOR, Compressor, StoredArchive
+from bundlegen.system.threads import open_thread_pool
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,7 @@ class Downloads:
         checksum: One checksum for all files, from which the next build can tell that they have not changed.
         error: Why the files cannot be used. If this is set, the other attributes come from the history.
         parsed_archives: The archive files, if they had to be parsed.
+        change: The change that describes the current payload, if there is one.
     """
 
     spec: LoadedSpec
@@ -45,6 +47,7 @@ class Downloads:
     checksum: str = ""
     error: SpecError | None = None
     parsed_archives: archive.ImageArchives | None = None
+    change: HistoryEntry | None = None
 
     @property
     def images(self) -> tuple[Image, ...]:
@@ -58,23 +61,28 @@ class Downloads:
         return [item for item in others if item.path not in pieces]
 
     def obtain_pieces(
-        self, items: Sequence[PayloadItem], scratch: Path, progress: Callable[[str, int, int], None]
+        self,
+        items: Sequence[PayloadItem],
+        scratch: Path,
+        progress: Callable[[str, int, int], None],
+        compressor: Compressor = DEFAULT_COMPRESSOR,
     ) -> dict[str, PayloadPiece]:
-        """Compress ``items`` into the ``scratch`` directory or find them in earlier changes. Return pieces by path.
+        """Find ``items`` in earlier changes, or compress them into the ``scratch`` directory. Return pieces by path.
 
         Raises:
             BundlegenError: An item is nowhere to be found, or a file cannot be read or written.
         """
-        others = self._list_not_downloaded(items)
-        pieces = salvage.find_pieces(others, self.cluster_output, verify=True)
+        pieces = self._find_recorded_pieces(items, compressor)
+        others = [item for item in self._list_not_downloaded(items) if item.path not in pieces]
+        pieces |= salvage.find_pieces(others, self.cluster_output, verify=True)
         if missing := [item for item in others if item.path not in pieces]:
             raise self.explain_unavailable(missing[0])
         if archives := [item for item in items if not item.is_binary and item.path not in pieces]:
             files = self.parsed_archives or _read_archives(self.spec)
-            pieces |= pack.compress_archives(archives, files, scratch, progress)
+            pieces |= pack.compress_archives(archives, files, scratch, compressor, progress)
         names = [item.name for item in items if item.path not in pieces]
         if names and (binaries := self.spec.cluster.binaries) is not None:
-            compressed = compress_binaries(binaries, names, scratch, progress)
+            compressed = compress_binaries(binaries, names, scratch, compressor, progress)
             pieces |= {layout.binary_path(name): piece for name, piece in compressed.items()}
         return pieces
 
@@ -85,6 +93,18 @@ class Downloads:
             f"{self.cluster_output} have that file any longer",
             hint="for an earlier change, use the specification and the downloads that it was built from",
         )
+
+    def _find_recorded_pieces(self, items: Sequence[PayloadItem], compressor: Compressor) -> dict[str, PayloadPiece]:
+        """Return the pieces of those ``items`` that ``compressor`` has already compressed for ``change``."""
+        if self.change is None or not items:
+            return {}
+        payload = get_recorded_payload(self.change)
+        if payload.file is None or payload.file.compressor != compressor:
+            return {}
+        recorded = list_items(load_recorded_cluster(self.change, self.spec.cluster), payload.archives or ())
+        unchanged = {(item.path, item.sha256) for item in items} & {(item.path, item.sha256) for item in recorded}
+        pieces = salvage.find_recorded_pieces(recorded, payload.file, self.cluster_output) if unchanged else {}
+        return {path: pieces[path] for path, _ in unchanged if pieces}
 
     def _list_not_downloaded(self, items: Sequence[PayloadItem]) -> list[PayloadItem]:
         downloaded = () if self.error else list_items(self.spec.cluster, self.archives or ())
@@ -119,8 +139,8 @@ def read_downloads(
         archives = recorded.archives
         if archives is None:
             archives = salvage.recover_archives(fallback, cluster_output / fallback.name)
-        return replace(recorded, archives=archives, error=error)
-    return downloads
+        return replace(recorded, archives=archives, error=error, change=change)
+    return replace(downloads, change=change)
 
 
 def _identify_files(loaded: LoadedSpec, change: HistoryEntry | None, cluster_output: Path) -> Downloads:
@@ -169,7 +189,12 @@ def _hash_files(loaded: LoadedSpec) -> str:
         **{f"{layout.IMAGES_DIR}/{path.name}": path for path in loaded.images},
     }
     try:
-        with ThreadPoolExecutor(4) as pool:
+        # Hashing a wrong file could take minutes.
+        for field in fields:
+            require_binary_size(paths[field].stat().st_size)
+        for image in loaded.images:
+            archive.require_archive_outline(image)
+        with open_thread_pool() as pool:
             checksums = dict(zip(paths, pool.map(_hash_file, paths.values()), strict=True))
     except (OSError, ValueError):
         return ""  # Parsing the file reports the cause.

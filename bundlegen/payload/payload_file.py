@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from hashlib import sha256
 from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
-from bundlegen.bundle.payload import list_payload_file_pieces
+from bundlegen.bundle.payload import read_payload_file_blocks
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
@@ -22,7 +21,7 @@ from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import load_spec
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry
-from bundlegen.store.payload import StoredFile
+from bundlegen.store.payload import DEFAULT_COMPRESSOR, Compressor, StoredFile
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system.files import file_sha256, translate_write_errors
 
@@ -53,7 +52,9 @@ def export_payload_file(
     with staging_directory(path) as staging:
         if file is None or not stage_earlier_copy(staging, file):
             with staging.scratch_dir() as scratch:
-                file = stage_payload_file(staging, items, downloads.obtain_pieces(items, scratch, progress))
+                compressor = DEFAULT_COMPRESSOR if file is None else file.compressor
+                pieces = downloads.obtain_pieces(items, scratch, progress, compressor)
+                file = stage_payload_file(staging, items, pieces, compressor)
         with translate_write_errors(path):
             (staging.path / path.name).replace(path)
     return path, file
@@ -83,27 +84,13 @@ def _list_change_items(change: HistoryEntry | None, downloads: Downloads) -> tup
     return planning.list_items(cluster, archives or ())
 
 
-def measure_payload_file(items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece]) -> StoredFile:
-    """Return the size and checksum of the file without writing it."""
-    digest, size = sha256(), 0
-    for block in _read_blocks(items, pieces):
-        digest.update(block)
-        size += len(block)
-    return StoredFile(size=size, sha256=digest.hexdigest())
-
-
 def stage_payload_file(
-    staging: StagingDirectory, items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece]
+    staging: StagingDirectory, items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece], compressor: Compressor
 ) -> StoredFile:
     """Write the file. SHA256SUMS does not list it, because a change is complete without it."""
-    size, checksum = staging.write(layout.PAYLOAD_FILE, _read_blocks(items, pieces))
+    size, checksum = staging.write(layout.PAYLOAD_FILE, read_payload_file_blocks(items, pieces))
     del staging.checksums[layout.PAYLOAD_FILE]
-    return StoredFile(size=size, sha256=checksum)
-
-
-def _read_blocks(items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece]) -> Iterator[bytes]:
-    for piece in list_payload_file_pieces(items, pieces):
-        yield from piece.blocks()
+    return StoredFile(size=size, sha256=checksum, compressor=compressor)
 
 
 def stage_earlier_copy(staging: StagingDirectory, file: StoredFile) -> bool:

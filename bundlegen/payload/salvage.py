@@ -1,23 +1,24 @@
-"""Recovery of binaries and image archives from the bundles in the output directory, after the downloads are lost."""
+"""Reuse of the binaries and image archives in the output directory, to save compression or replace lost downloads."""
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload import measure_payload_file
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import VerificationError
 from bundlegen.plan.payload import describe_archive
 from bundlegen.store.entries import HistoryEntry
-from bundlegen.store.payload import StoredArchive
-from bundlegen.system.files import file_sha256, open_regular_file
+from bundlegen.store.payload import StoredArchive, StoredFile
+from bundlegen.system.files import file_sha256
 from bundlegen.verify import payload_file
+from bundlegen.verify.piece_scan import read_piece
 from bundlegen.verify.reader import Bundle, read_bundle
-from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
+from bundlegen.verify.unpack import PayloadContents, PayloadError
 
 
 def find_pieces(items: Collection[PayloadItem], cluster_output: Path, *, verify: bool) -> dict[str, PayloadPiece]:
@@ -37,15 +38,36 @@ def find_pieces(items: Collection[PayloadItem], cluster_output: Path, *, verify:
     return pieces
 
 
+def find_recorded_pieces(
+    items: Sequence[PayloadItem], file: StoredFile, cluster_output: Path
+) -> dict[str, PayloadPiece]:
+    """Return the pieces of all ``items`` by path, or none unless together they are the recorded shared payload file.
+
+    That checksum proves both what the pieces contain, and that compressing the items again would give the same bytes.
+    """
+    pieces = find_pieces(items, cluster_output, verify=False)
+    with suppress(OSError):
+        if len(pieces) == len(items) and measure_payload_file(items, pieces, file.compressor) == file:
+            return pieces
+    return {}
+
+
 def _list_pieces(cluster_output: Path) -> Iterator[tuple[str, str, PayloadPiece]]:
     """Yield the name, the content's checksum if known, and the piece of each item in the output directory."""
     for path in (cluster_output / layout.PAYLOAD_FILE, *sorted(cluster_output.glob(f"*/{layout.PAYLOAD_FILE}"))):
         with suppress(OSError, PayloadError):
             yield from ((name, "", piece) for name, piece in payload_file.list_pieces(path))
-    for path in sorted(cluster_output.glob(f"*/*{layout.BUNDLE_SUFFIX}")):
+    # Most bundles of a long history carry no item, so the largest come first.
+    for path in sorted(cluster_output.glob(f"*/*{layout.BUNDLE_SUFFIX}"), key=lambda path: (-_get_size(path), path)):
         with suppress(VerificationError):
             # Only the headers are read if a checksum is given.
             yield from _list_bundle_pieces(read_bundle(path, known_sha256="unchecked"))
+
+
+def _get_size(path: Path) -> int:
+    with suppress(OSError):
+        return path.stat().st_size
+    return 0
 
 
 def _list_bundle_pieces(bundle: Bundle) -> Iterator[tuple[str, str, PayloadPiece]]:
@@ -71,17 +93,11 @@ def _contains_item(piece: PayloadPiece, item: PayloadItem) -> bool:
 
 def _read_piece(piece: PayloadPiece, *, look_into_images: bool = False) -> PayloadContents | None:
     """Decompress ``piece``. Return None unless it matches its checksum and contains only files."""
-    if piece.path is None:
-        return None
-    contents = PayloadContents(piece.size, look_into_images)
     try:
-        with open_regular_file(piece.path) as stream:
-            stream.seek(piece.offset)
-            reader = PieceReader(stream, piece.size, hashlib.sha256(), contents)
-            unpack_piece(reader, contents)
+        contents = read_piece(piece, PayloadContents(piece.size, look_into_images))
     except (OSError, PayloadError):
         return None
-    return contents if reader.digest.hexdigest() == piece.sha256 and not contents.directories else None
+    return None if contents.directories else contents
 
 
 def recover_archives(change: HistoryEntry, directory: Path) -> tuple[StoredArchive, ...] | None:

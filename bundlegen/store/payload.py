@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, Literal, TypeAlias
 
 from pydantic import Field
 
 from bundlegen.system.json_model import JsonModel
+
+Compressor: TypeAlias = Literal["zlib", "libdeflate"]
+DEFAULT_COMPRESSOR: Final[Compressor] = "libdeflate"
 
 _Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 _FileName: TypeAlias = Annotated[str, Field(pattern=r"^[A-Za-z0-9._+@-]+$")]
@@ -30,10 +33,16 @@ class StoredArchive(JsonModel):
 
 
 class StoredFile(JsonModel):
-    """The size and checksum of the shared payload file."""
+    """The shared payload file.
+
+    Attributes:
+        compressor: The library that gives these bytes. A payload keeps it until an item changes, because sites store
+            the file and approve its checksum. 0.10 and earlier had only zlib.
+    """
 
     size: int
     sha256: _Sha256
+    compressor: Compressor = "zlib"
 
 
 class StoredPayload(JsonModel):

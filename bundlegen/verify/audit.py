@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Literal, TypeAlias
 
@@ -17,7 +17,7 @@ from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import format_table, pluralize, sanitize_line, truncate_list
 from bundlegen.verify import check_bundle, origin, secret_scan
 from bundlegen.verify.attachments import Attachments, is_zip_archive, open_attachments
-from bundlegen.verify.key_audit import AuditedKey, find_shared_keys, index_private_keys
+from bundlegen.verify.key_audit import AuditedKey, BundleKeys, find_shared_keys, index_private_keys, list_bundle_keys
 from bundlegen.verify.reader import Bundle, EnrollScriptError, read_bundle
 from bundlegen.verify.system_files import explain_system_file
 
@@ -31,7 +31,7 @@ class Audit:
     """The result of an audit. Files are named by their relative paths.
 
     Attributes:
-        bundles: The bundles, with the content of only their keys and certificates.
+        bundles: The fingerprints of the keys in each bundle.
         key_states: Whether the keys in each bundle are readable, sealed or absent.
         keys: The private keys by fingerprint.
         faults: A message for each shared key, and for each bundle that fails its check.
@@ -42,7 +42,7 @@ class Audit:
         has_damaged_bundle: Whether a bundle could not be read.
     """
 
-    bundles: dict[str, Bundle] = field(default_factory=dict)
+    bundles: dict[str, BundleKeys] = field(default_factory=dict)
     key_states: dict[str, KeyState] = field(default_factory=dict)
     keys: dict[str, AuditedKey] = field(default_factory=dict)
     faults: list[str] = field(default_factory=list)
@@ -107,7 +107,7 @@ def audit_path(path: Path, origins: origin.OriginCheck, *, is_nested: bool = Fal
             raise VerificationError(
                 f"{path} contains no bundles", hint="specify a change directory or the output directory"
             )
-    audit.keys = index_private_keys(list(audit.bundles.values()))
+    audit.keys = index_private_keys(audit.bundles.values())
     audit.faults[:0] = find_shared_keys(audit.keys)
     return audit
 
@@ -201,8 +201,7 @@ def _audit_bundle(name: str, path: Path, origins: origin.OriginCheck | None, aud
         audit.vouchers[name] = result.voucher
     if state == "absent" and not result.faults:
         audit.without_secrets.append(name)
-    pki_files = {file: content for file, content in bundle.files.items() if file.endswith((".crt", ".key"))}
-    audit.bundles[name] = replace(bundle, files=pki_files, stub=b"")
+    audit.bundles[name] = list_bundle_keys(bundle, name)
 
 
 def _classify_keys(bundle: Bundle) -> KeyState:
@@ -220,7 +219,7 @@ def audit_to_json(audit: Audit) -> AuditOutput:
         "bundles": list(audit.bundles),
         "keyStates": audit.key_states,
         "keys": [
-            {"fingerprint": key.fingerprint, "path": key.path, "bundles": _list_bundles_with_key(audit, key)}
+            {"fingerprint": key.fingerprint, "path": key.path, "bundles": [bundle.name for bundle in key.bundles]}
             for key in audit.keys.values()
         ],
         "faults": audit.faults,
@@ -247,7 +246,7 @@ def _format_keys(audit: Audit) -> str:
         caption += " An x marks the bundle that has it."
     rows = []
     for key in audit.keys.values():
-        names = _list_bundles_with_key(audit, key)
+        names = [bundle.name for bundle in key.bundles]
         cells = tuple("x" if name in names else "-" for name in audit.bundles) if use_columns else (" ".join(names),)
         rows.append((key.fingerprint, key.path, *cells))
     return f"{caption}\n\n{format_table(header, rows)}"
@@ -265,8 +264,3 @@ def _summarize(audit: Audit) -> Iterator[str]:
     yield (
         "These files may be attached to a ticket." if audit.is_attachable else "Do NOT attach these files to a ticket."
     )
-
-
-def _list_bundles_with_key(audit: Audit, key: AuditedKey) -> list[str]:
-    """Return the relative paths of the bundles that contain ``key``."""
-    return [name for name, bundle in audit.bundles.items() if any(bundle is other for other in key.bundles)]

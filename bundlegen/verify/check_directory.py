@@ -19,11 +19,13 @@ from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.verify import check_bundle, check_record, key_audit, payload_file, shared_images
 from bundlegen.verify.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding, warn_about_partial_check
 from bundlegen.verify.check_bundle import BundleCheckResult
-from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
+from bundlegen.verify.reader import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 from bundlegen.verify.system_files import explain_system_file
 
 _MAX_FILES: Final = 100_000
+_MAX_REHASHED_BYTES: Final = 256 << 20
+"""A larger file that has already been refused is not hashed only to tell whether it was damaged in transit."""
 
 
 def check_change_directory(
@@ -45,17 +47,15 @@ def check_change_directory(
     specifications: dict[object, CanonicalSpec] = {}
     unproven: tuple[str, ...] = ()
     unreadable = ""
-    for name, expected in files.checksums.items():
+    for name in files.checksums:
         if not os.path.lexists(files.directory / name):
             yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
-        elif not files.has_valid_checksum(name):
-            yield VerifyFinding(name, files.describe_mismatch(name))
-        elif name.endswith(layout.BUNDLE_SUFFIX):
-            known_sha256 = expected if files.just_written else ""
+        elif not name.endswith(layout.BUNDLE_SUFFIX):
+            if not files.has_valid_checksum(name):
+                yield VerifyFinding(name, files.describe_mismatch(name))
+        else:
             try:
-                bundle = read_bundle(
-                    files.directory / name, known_sha256=known_sha256, look_into_images=not files.just_written
-                )
+                bundle = read_listed_bundle(files, name)
             except UnsupportedFormatError as error:
                 unproven, unreadable = (error.message,), name
                 continue
@@ -84,6 +84,29 @@ def check_change_directory(
         yield from check_record.check_change_record(
             files, results, skip_documents=files.just_written, recompute_comparison=recompute_comparison
         )
+
+
+def read_listed_bundle(files: ChangeFiles, name: str) -> Bundle:
+    """Read a bundle of the change, and compare the bytes that were read with SHA256SUMS.
+
+    Raises:
+        VerificationError: The file does not match its checksum, or ``read_bundle`` refuses it.
+    """
+    path, expected = files.directory / name, files.checksums[name]
+    if files.just_written:
+        return read_bundle(path, known_sha256=expected)
+    try:
+        bundle = read_bundle(path, look_into_images=True)
+    except VerificationError as error:
+        is_fatal = not isinstance(error, EnrollScriptError | UnsupportedFormatError)
+        if (is_fatal and path.is_file() and path.stat().st_size > _MAX_REHASHED_BYTES) or files.has_valid_checksum(
+            name
+        ):
+            raise
+    else:
+        if bundle.sha256 == expected and not path.is_symlink():
+            return bundle
+    raise VerificationError(files.describe_mismatch(name))
 
 
 def _is_record_only(files: ChangeFiles) -> bool:
@@ -191,7 +214,7 @@ def _check_duplicates(bundles: list[Bundle]) -> Iterator[VerifyFinding]:
     for owner in sorted({owner for owner in owners if owners.count(owner) > 1}):
         yield VerifyFinding(owner, "has more than one bundle in this change")
     for message in key_audit.find_shared_keys(
-        key_audit.index_private_keys([bundle for bundle in bundles if not bundle.is_base])
+        key_audit.index_private_keys(key_audit.list_bundle_keys(bundle) for bundle in bundles if not bundle.is_base)
     ):
         yield VerifyFinding("private keys", message)
 

@@ -126,7 +126,12 @@ def _check_payload_file_checksum(
             yield VerifyFinding(layout.RECORD_JSON, f"does not name {path.name}, although a bundle needs it")
     elif record.payload.file != path.name:
         yield VerifyFinding(layout.RECORD_JSON, f"names another shared payload file than {path.name}")
-    elif not files.just_written and os.path.lexists(path) and record.payload.sha256 not in (None, file_sha256(path)):
+    elif (
+        not files.just_written
+        and os.path.lexists(path)
+        and record.payload.sha256
+        and not _has_checksum(path, record.payload.size, record.payload.sha256)
+    ):
         yield VerifyFinding(path.name, f"does not match its checksum in {layout.RECORD_JSON}")
 
 
@@ -137,8 +142,13 @@ def _check_sealed_snapshot(files: ChangeFiles, record: ChangeRecord) -> Iterator
         return
     if record.sealed_snapshot is None or not record.snapshot:
         yield VerifyFinding(path.name, "does not belong to this change")
-    elif file_sha256(path) != record.sealed_snapshot.sha256:
+    elif not _has_checksum(path, record.sealed_snapshot.size, record.sealed_snapshot.sha256):
         yield VerifyFinding(path.name, f"does not match its checksum in {layout.RECORD_JSON}")
+
+
+def _has_checksum(path: Path, size: int | None, checksum: str) -> bool:
+    """Return whether a file has this size and checksum. A file of another size is not read."""
+    return path.is_file() and path.stat().st_size == size and file_sha256(path) == checksum
 
 
 def _compare_records(record: ChangeRecord, expected_record: ChangeRecord) -> Iterator[VerifyFinding]:

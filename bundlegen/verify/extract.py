@@ -53,5 +53,5 @@ def _create_file(staging: Path, directory: Path, name: str) -> IO[bytes]:
     with translate_write_errors(directory / name, _DESTINATION_HINT):
         missing = [parent for parent in target.relative_to(staging).parents if not (staging / parent).exists()]
         for parent in reversed(missing):
-            (staging / parent).mkdir(mode=layout.MODE_PRIVATE_DIR)
+            (staging / parent).mkdir(mode=layout.MODE_PRIVATE_DIR, exist_ok=True)  # Several threads extract.
         return os.fdopen(os.open(target, _CREATE_FLAGS, layout.MODE_SECRET), "wb")

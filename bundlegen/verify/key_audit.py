@@ -2,11 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from bundlegen.verify import certs
 from bundlegen.verify.reader import Bundle
+
+
+class BundleKeys(NamedTuple):
+    """What an audit keeps of a bundle.
+
+    Attributes:
+        name: The name of the bundle in reports.
+        owner: The cluster and the host that the bundle is for.
+        paths: The destination of each private key, by its fingerprint.
+    """
+
+    name: str
+    owner: tuple[str, str]
+    paths: Mapping[str, str]
 
 
 @dataclass
@@ -15,32 +30,32 @@ class AuditedKey:
 
     fingerprint: str
     path: str
-    bundles: list[Bundle] = field(default_factory=list)
+    bundles: list[BundleKeys] = field(default_factory=list)
 
 
-def index_private_keys(bundles: Sequence[Bundle]) -> dict[str, AuditedKey]:
-    """Return all private keys in the bundles, indexed by the fingerprint of the public key.
+def list_bundle_keys(bundle: Bundle, name: str = "") -> BundleKeys:
+    """Return the private keys in a bundle. A key that cannot be parsed is identified by the checksum of its file."""
+    paths: dict[str, str] = {}
+    for line in bundle.manifest:
+        if line.destination.startswith("/") and line.destination.endswith(".key"):
+            paths.setdefault(_get_key_fingerprint(bundle, line.destination) or f"file:{line.sha256}", line.destination)
+    return BundleKeys(name or bundle.path.name, (bundle.conf["CLUSTER"], bundle.conf["HOST"]), paths)
 
-    A key that cannot be parsed is indexed by the checksum of its file.
-    """
+
+def index_private_keys(bundles: Iterable[BundleKeys]) -> dict[str, AuditedKey]:
+    """Return all private keys in the bundles, indexed by the fingerprint of the public key."""
     keys: dict[str, AuditedKey] = {}
     for bundle in bundles:
-        for line in bundle.manifest:
-            if not (line.destination.startswith("/") and line.destination.endswith(".key")):
-                continue
-            fingerprint = _get_key_fingerprint(bundle, line.destination) or f"file:{line.sha256}"
-            key = keys.setdefault(fingerprint, AuditedKey(fingerprint, line.destination))
-            if all(bundle is not other for other in key.bundles):
-                key.bundles.append(bundle)
+        for fingerprint, path in bundle.paths.items():
+            keys.setdefault(fingerprint, AuditedKey(fingerprint, path)).bundles.append(bundle)
     return keys
 
 
 def find_shared_keys(keys: Mapping[str, AuditedKey]) -> Iterator[str]:
     """Yield a message for each private key that appears in the bundles of more than one host."""
     for key in keys.values():
-        hosts = {(bundle.conf["CLUSTER"], bundle.conf["HOST"]) for bundle in key.bundles}
-        if len(hosts) > 1:
-            names = " and ".join(sorted({bundle.path.name for bundle in key.bundles}))
+        if len({bundle.owner for bundle in key.bundles}) > 1:
+            names = " and ".join(sorted({bundle.name.rpartition("/")[2] for bundle in key.bundles}))
             yield f"the key {key.fingerprint[:32]} ({key.path}) is in more than one bundle: {names}"
 
 

@@ -17,6 +17,7 @@ from bundlegen.images.contents import list_image_references
 from bundlegen.system.files import open_regular_file
 from bundlegen.verify.change_files import VerifyFinding
 from bundlegen.verify.image_index import parse_pieces_file
+from bundlegen.verify.piece_scan import PieceChecksumError, scan_items
 from bundlegen.verify.reader import Bundle
 from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
 
@@ -59,7 +60,7 @@ def list_pieces(path: Path) -> list[tuple[str, PayloadPiece]]:
         contents = PayloadContents(0)
         index_size = _measure_first_gzip_member(stream.read(_MAX_INDEX_BYTES))
         stream.seek(0)
-        unpack_piece(PieceReader(stream, index_size, hashlib.sha256(), contents), contents)
+        unpack_piece(PieceReader(stream, index_size, contents), contents)
     try:
         entries = parse_pieces_file(contents.files.get(PAYLOAD_FILE_INDEX))
     except ValueError as error:
@@ -74,16 +75,15 @@ def list_pieces(path: Path) -> list[tuple[str, PayloadPiece]]:
 
 def _scan_pieces(path: Path) -> PayloadContents:
     """Unpack every piece in memory. Raise PayloadError if the file has anything but binaries and image archives."""
+    names = {piece: name for name, piece in list_pieces(path)}
     with open_regular_file(path) as stream:
         contents = PayloadContents(os.fstat(stream.fileno()).st_size, look_into_images=True)
-        for name, piece in list_pieces(path):
-            stream.seek(piece.offset)
-            reader = PieceReader(stream, piece.size, hashlib.sha256(), contents)
-            unpack_piece(reader, contents)
-            reader.drain()
-            if reader.digest.hexdigest() != piece.sha256:
-                raise PayloadError(f"has the wrong checksum for {name}")
-    if contents.directories or contents.files:
+        stream.seek(contents.size - sum(piece.size for piece in names))
+        try:
+            scan_items(stream, list(names), contents, hashlib.sha256())
+        except PieceChecksumError as error:
+            raise PayloadError(f"has the wrong checksum for {names[error.piece]}") from error
+    if contents.directories or len(contents.sizes) != len(contents.images) + len(contents.binaries):
         raise PayloadError("contains files other than binaries and image archives")
     return contents
 

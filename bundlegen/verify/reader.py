@@ -10,9 +10,10 @@ import os
 import re
 import stat
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
+from itertools import accumulate
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
@@ -29,15 +30,9 @@ from bundlegen.system.prose import mark_command
 from bundlegen.verify import image_index
 from bundlegen.verify.image_index import ImageIndexEntry
 from bundlegen.verify.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
+from bundlegen.verify.piece_scan import PieceChecksumError, read_piece, require_piece_checksum, scan_items
 from bundlegen.verify.system_files import explain_system_file
-from bundlegen.verify.unpack import (
-    ImageFileOpener,
-    ImageScanResult,
-    PayloadContents,
-    PayloadError,
-    PieceReader,
-    unpack_piece,
-)
+from bundlegen.verify.unpack import ImageFileOpener, ImageScanResult, PayloadContents, PayloadError
 
 _MAX_STUB_BYTES: Final = 256 * 1024
 _MANIFEST_LINE: Final = re.compile(r"(0[0-7]{3}) ([a-z_][a-z0-9_-]*:[a-z_][a-z0-9_-]*) ([0-9a-f]{64}) (\S+)", re.ASCII)
@@ -211,32 +206,27 @@ def _parse_bundle(
         _reject_split_part(path)
     if status.st_size != expected_size:
         raise _damaged_error(path, f"its size is {status.st_size} bytes, expected {expected_size}")
-    file_digest = hashlib.sha256(stub)
     contents = PayloadContents(status.st_size, look_into_images)
-    pieces, position = [], stub_length
-    archives: list[tuple[str, PayloadPiece]] = []
-    binaries: dict[str, PayloadPiece] = {}
-    for number, (size, expected) in enumerate(zip(sizes, checksums, strict=True), start=1):
-        stream.seek(position)
-        position += size
-        headers_only = bool(known_sha256) and number > 1
-        reader = PieceReader(stream, size, file_digest, contents, headers_only=headers_only)
-        paths_before = set(contents.sizes)
-        pieces.append(
-            PayloadPiece(size, expected, unpack_piece(reader, contents, headers_only=headers_only, save=save))
-        )
-        archive, binary = _identify_piece(path, number, contents.sizes.keys() - paths_before)
-        if binary:
-            binaries[binary] = pieces[-1]
-        elif archive and binaries:
-            raise _damaged_error(path, "it has an image archive in the wrong place")
-        elif archive:
-            archives.append((archive, pieces[-1]))
-        if headers_only:
-            continue
-        reader.drain()
-        if reader.digest.hexdigest() != expected:
-            raise _damaged_error(path, f"payload section {number} does not match its checksum")
+    offsets = accumulate(sizes, initial=stub_length)
+    declared = [
+        PayloadPiece(*fields, 0, path=path, offset=next(offsets)) for fields in zip(sizes, checksums, strict=True)
+    ]
+    file_digest = hashlib.sha256(stub)
+    stream.seek(stub_length)
+    try:
+        if not known_sha256:
+            require_piece_checksum(stream, declared[0], file_digest)
+        file_sizes = [dict(read_piece(declared[0], contents).sizes)]
+        if known_sha256:
+            scans = [read_piece(piece, PayloadContents(piece.size), headers_only=True) for piece in declared[1:]]
+            for scan in scans:
+                contents.add(scan)
+        else:
+            scans = scan_items(stream, declared[1:], contents, file_digest, save)
+    except PieceChecksumError as error:
+        number = declared.index(error.piece) + 1
+        raise _damaged_error(path, f"payload section {number} does not match its checksum") from error
+    pieces, archives, binaries = _identify_pieces(path, declared, [*file_sizes, *(scan.sizes for scan in scans)])
     for label, script in ((layout.ENROLL_LABEL, layout.ENROLL_SCRIPT), (layout.REPORT_LABEL, layout.REPORT_SCRIPT)):
         if f'\nlabel="{label} '.encode() in stub and layout.MANIFEST not in contents.files:
             has_private_key = any(b"PRIVATE KEY-----" in data for data in contents.files.values())
@@ -315,6 +305,29 @@ def _parse_piece_list(path: Path, stub: bytes) -> tuple[list[int], list[str]]:
             path, "its self-extraction script does not contain a valid list of payload sizes and checksums"
         )
     return [int(size) for size in sizes[1].split()], checksums[1].decode().split()
+
+
+def _identify_pieces(
+    path: Path, declared: Sequence[PayloadPiece], file_sizes: Sequence[Mapping[str, int]]
+) -> tuple[list[PayloadPiece], list[tuple[str, PayloadPiece]], dict[str, PayloadPiece]]:
+    """Return all pieces, those with an image archive, and those with a binary, given the files in each.
+
+    Raises:
+        VerificationError: A piece has other files than its position allows.
+    """
+    pieces: list[PayloadPiece] = []
+    archives: list[tuple[str, PayloadPiece]] = []
+    binaries: dict[str, PayloadPiece] = {}
+    for number, (piece, sizes) in enumerate(zip(declared, file_sizes, strict=True), start=1):
+        pieces.append(PayloadPiece(piece.size, piece.sha256, sum(sizes.values())))
+        archive, binary = _identify_piece(path, number, sizes.keys())
+        if binary:
+            binaries[binary] = pieces[-1]
+        elif archive and binaries:
+            raise _damaged_error(path, "it has an image archive in the wrong place")
+        elif archive:
+            archives.append((archive, pieces[-1]))
+    return pieces, archives, binaries
 
 
 def _identify_piece(path: Path, number: int, names: AbstractSet[str]) -> tuple[str, str]:

@@ -94,23 +94,23 @@ def _is_enroll_directory(files: ChangeFiles) -> bool:
 
 def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
     """Verify one bundle, using the SHA256SUMS, signature and shared payload file next to it if they exist."""
-    directory = path.absolute().parent
+    directory, files = path.absolute().parent, None
     try:
         if os.path.lexists(directory / layout.CHECKSUMS_FILE) or allowed is not None:
             files = load_change_files(directory)
             yield from _verify_signature(files, allowed, signer)
             if path.name not in files.checksums:
                 yield VerifyFinding(path.name, f"is not listed in {layout.CHECKSUMS_FILE}")
-            elif not files.has_valid_checksum(path.name):
-                yield VerifyFinding(path.name, files.describe_mismatch(path.name))
-                return
         else:
             yield VerifyFinding(
                 path.name,
                 f"cannot verify its origin: {layout.CHECKSUMS_FILE} is not in the same directory",
                 fatal=False,
             )
-        bundle = read_bundle(path, look_into_images=True)
+        if files is not None and path.name in files.checksums:
+            bundle = check_directory.read_listed_bundle(files._replace(directory=path.parent), path.name)
+        else:
+            bundle = read_bundle(path, look_into_images=True)
     except EnrollScriptError as error:
         if error.has_private_key:
             yield VerifyFinding(path.name, "contains an unexpected private key")

@@ -5,10 +5,14 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.system.files import open_regular_file
 from bundlegen.verify.change_files import ChangeFiles, VerifyFinding, warn_about_partial_check
+from bundlegen.verify.piece_scan import PieceChecksumError, require_piece_checksum
 from bundlegen.verify.reader import Bundle
 
 
@@ -30,14 +34,13 @@ def check_images_file(bundle: Bundle) -> Iterator[VerifyFinding]:
     if not os.path.lexists(path):
         message = f"its images were not verified: {path.name} is not in the same directory"
         yield warn_about_partial_check(bundle.path.name, message)
-    elif path.stat().st_size != sum(image.size for image in bundle.images) or not all(
-        _is_intact(PayloadPiece(image.size, image.sha256, 0, path=path, offset=image.offset)) for image in bundle.images
-    ):
+    elif not _has_pieces(path, bundle):
         yield VerifyFinding(path.name, f"does not have the images that {bundle.path.name} names")
 
 
-def _is_intact(piece: PayloadPiece) -> bool:
-    digest = hashlib.sha256()
-    for block in piece.blocks():
-        digest.update(block)
-    return digest.hexdigest() == piece.sha256
+def _has_pieces(path: Path, bundle: Bundle) -> bool:
+    with suppress(PieceChecksumError), open_regular_file(path) as stream:
+        for image in bundle.images:
+            require_piece_checksum(stream, PayloadPiece(image.size, image.sha256, 0), hashlib.sha256())
+        return not stream.read(1)
+    return False

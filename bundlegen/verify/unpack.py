@@ -74,6 +74,25 @@ class PayloadContents:
     unpacked_bytes: int = 0
     buffered_bytes: int = 0
 
+    def add(self, other: PayloadContents) -> None:
+        """Add the contents of a further piece, except for ``files``. Raise PayloadError at a duplicate or a limit."""
+        for name in (*other.directories, *other.sizes):
+            self.require_new_entry(name)
+        self.directories |= other.directories
+        self.sizes |= other.sizes
+        self.checksums |= other.checksums
+        self.images |= other.images
+        self.binaries |= other.binaries
+        self.unpacked_bytes += other.unpacked_bytes
+        self.count_unpacked(b"")
+
+    def require_new_entry(self, name: str) -> None:
+        """Raise PayloadError if a file or directory called ``name`` would be a duplicate, or one too many."""
+        if len(self.sizes) + len(self.directories) >= _MAX_TAR_MEMBERS:
+            raise PayloadError("contains too many files")
+        if name in self.sizes or name in self.directories:
+            raise PayloadError(f"contains {name[:200]!r} twice")
+
     def count_unpacked(self, block: bytes) -> bytes:
         """Add ``block`` to the decompressed total and return it. Raise PayloadError if the limit is exceeded."""
         self.unpacked_bytes += len(block)
@@ -88,7 +107,6 @@ class PieceReader:
     Args:
         stream: The file, positioned at the start of the piece.
         size: The compressed size of the piece.
-        file_digest: The running hash of the entire file, which this reader also updates.
         contents: The accumulator that enforces the limit on decompressed data.
         headers_only: Whether only the first tar header will be read, so that reading ahead would be wasted.
 
@@ -96,19 +114,10 @@ class PieceReader:
         digest: The running hash of the compressed piece.
     """
 
-    def __init__(
-        self,
-        stream: IO[bytes],
-        size: int,
-        file_digest: hashlib._Hash,
-        contents: PayloadContents,
-        *,
-        headers_only: bool = False,
-    ) -> None:
+    def __init__(self, stream: IO[bytes], size: int, contents: PayloadContents, *, headers_only: bool = False) -> None:
         self._read_size = _HEADER_READ_SIZE if headers_only else _BLOCK_SIZE
         self._stream = stream
         self._remaining = size
-        self._file_digest = file_digest
         self._decompressed_blocks = self._inflate(contents)
         self._buffer = b""
         self._offset = 0  # Trimming the buffer after every small file would copy it each time.
@@ -122,17 +131,11 @@ class PieceReader:
         self._offset += len(result)
         return result
 
-    def drain(self) -> None:
-        """Read and hash the rest of the compressed piece without decompressing it."""
-        while self._read_compressed():
-            pass
-
     def _read_compressed(self) -> bytes:
         """Read and hash the next block of compressed data. Return empty bytes at the end of the piece."""
         block = self._stream.read(min(self._read_size, self._remaining))
         self._remaining -= len(block)
         self.digest.update(block)
-        self._file_digest.update(block)
         return block
 
     def _inflate(self, contents: PayloadContents) -> Iterator[bytes]:
@@ -162,7 +165,7 @@ class PieceReader:
             if not data:
                 raise PayloadError("is truncated")
             block = inflater.decompress(data, _MAX_INFLATED_BLOCK_SIZE)
-            if number <= len(pieces.SHARED_SCRIPTS) and data is start and inflater.unused_data:
+            if number <= len(pieces.SHARED_SCRIPTS) and data is start and block and inflater.unused_data:
                 _gzip_member_cache[number] = (data[: -len(inflater.unused_data)], block)
             if block:
                 yield contents.count_unpacked(block)
@@ -172,8 +175,8 @@ class PieceReader:
 
 def unpack_piece(
     piece: PieceReader, contents: PayloadContents, *, headers_only: bool = False, save: ImageFileOpener | None = None
-) -> int:
-    """Add the files in a piece to ``contents`` and return their total size in bytes.
+) -> None:
+    """Add the files in a piece to ``contents``.
 
     Args:
         piece: The piece to read.
@@ -184,27 +187,21 @@ def unpack_piece(
     Raises:
         PayloadError: The piece contains anything that bundlegen does not write.
     """
-    total = 0
     try:
         while header := _read_tar_header(piece):
             name, size, is_directory = header
-            if len(contents.sizes) + len(contents.directories) >= _MAX_TAR_MEMBERS:
-                raise PayloadError("contains too many files")
-            if name in contents.sizes or name in contents.directories:
-                raise PayloadError(f"contains {name[:200]!r} twice")
+            contents.require_new_entry(name)
             if is_directory:
                 contents.directories.add(name)
                 continue
             contents.sizes[name] = size
-            total += size
             if headers_only:
-                return total
+                return
             contents.checksums[name] = _read_file(piece, contents, name, size, save)
             if any(piece.take(-size % tarfile.BLOCKSIZE)):
                 raise PayloadError("contains unexpected data between files")
     except zlib.error as error:
         raise PayloadError("cannot be decompressed") from error
-    return total
 
 
 def _read_tar_header(piece: PieceReader) -> tuple[str, int, bool] | None:

@@ -80,6 +80,7 @@ IO_MODULES = (
     "system.pager",
     "system.process",
     "system.signals",
+    "system.threads",
     "system.git",
     "system.workers",
 )

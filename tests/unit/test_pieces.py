@@ -8,8 +8,10 @@ import io
 import itertools
 import os
 import tarfile
+from dataclasses import replace
 from pathlib import Path
 
+import deflate
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -103,7 +105,7 @@ def test_image_piece_does_not_depend_on_the_cpu_count(
     packed = (tmp_path / "piece").read_bytes()
     assert (piece.size, piece.sha256) == (len(packed), hashlib.sha256(packed).hexdigest())
     assert b"".join(piece.blocks()) == packed
-    members = [pieces._compress_gzip_member(chunk) for chunk in pieces._rechunk([gzip.decompress(packed)], 2048)]
+    members = [deflate.gzip_compress(chunk, 4) for chunk in pieces._rechunk([gzip.decompress(packed)], 2048)]
     assert packed == b"".join(members)
     assert len(members) > 3
     with open_piece(packed) as tar:
@@ -111,6 +113,17 @@ def test_image_piece_does_not_depend_on_the_cpu_count(
         extracted = tar.extractfile(member)
         assert extracted is not None
         assert (member.name, extracted.read()) == ("./images/etcd.tar", CONTENT)
+
+
+@pytest.mark.parametrize(
+    ("path", "checksum"), [("images/etcd.tar", "98237e270bc2716d"), ("/opt/bundlegen/bin/kubelet", "a4a337a553da0b2f")]
+)
+def test_compressed_item_has_the_same_bytes_on_every_machine(path: str, checksum: str, tmp_path: Path) -> None:
+    """If another version of libdeflate fails this, it cannot write the payload files that histories record."""
+    content = b"".join(b"%d," % (number * number % 9973) for number in range(60_000))
+    entry = make_image_entry(content)
+    piece = pieces.write_image_piece(replace(entry, destination=path), [content], tmp_path / "piece")
+    assert piece.sha256[:16] == checksum
 
 
 def test_image_modified_while_reading_is_refused(tmp_path: Path) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import hashlib
 import io
 import tarfile
 
@@ -32,7 +31,7 @@ def make_header(**fields: object) -> bytes:
 def unpack(archive: bytes) -> dict[str, bytes]:
     piece = gzip.compress(archive, 1)
     contents = PayloadContents(len(piece))
-    unpack_piece(PieceReader(io.BytesIO(piece), len(piece), hashlib.sha256(), contents), contents)
+    unpack_piece(PieceReader(io.BytesIO(piece), len(piece), contents), contents)
     return contents.files
 
 
@@ -76,7 +75,7 @@ def test_installer_is_decompressed_only_for_the_first_bundle(monkeypatch: pytest
     piece = gzip.compress(installer, 1) + gzip.compress(END)
 
     def read_installer() -> bytes:
-        reader = PieceReader(io.BytesIO(piece), len(piece), hashlib.sha256(), PayloadContents(len(piece)))
+        reader = PieceReader(io.BytesIO(piece), len(piece), PayloadContents(len(piece)))
         return reader.take(len(installer))
 
     assert read_installer() == installer
