@@ -6,7 +6,7 @@ import os
 import sys
 import traceback
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Final
@@ -83,7 +83,7 @@ def run_command(arguments: Arguments, console: Console) -> int:
     # When enroll is given a PATH, it only imports files, so it needs no signing key.
     if default_key is not None and not arguments.paths:
         arguments = arguments._replace(sign_key=default_key)
-    with use_invocation(invocation), console.show_activity():
+    with use_invocation(invocation), console.show_activity(), _prepare_keys(arguments):
         module = import_module(module_name)
         try:
             exit_code: int = module.run(arguments, console)
@@ -96,6 +96,15 @@ def run_command(arguments: Arguments, console: Console) -> int:
             error_class = VerificationError if arguments.command in _VERIFYING_COMMANDS else ToolError
             raise error_class("out of memory", hint="use a machine with more memory") from error
     return exit_code
+
+
+def _prepare_keys(arguments: Arguments) -> AbstractContextManager[None]:
+    """Return the context in which ``build`` generates a new cluster's keys while its modules are imported."""
+    if arguments.command != "build" or len(arguments.specs) != 1:
+        return nullcontext()
+    from bundlegen.commands.first_keys import prepare_first_keys  # Imported here to keep the other commands fast.
+
+    return prepare_first_keys(arguments)
 
 
 def _find_default_signing_key(arguments: Arguments) -> Path | None:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
@@ -19,7 +18,6 @@ from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, ca_request, cross_request
 from bundlegen.pki.host_keys import decode_public_key
 from bundlegen.pki.issuance import (
-    RSA_BITS,
     CertKeyPair,
     HostCertificate,
     Leaf,
@@ -32,12 +30,12 @@ from bundlegen.pki.issuance import (
 )
 from bundlegen.store import authorities, external_ca, generated_ca, key_pairs
 from bundlegen.store.inventory import StoreInventory
+from bundlegen.store.key_generation import generate_keys
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
 from bundlegen.store.store_json import InitialCa, StoreInfo
 from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp
-from bundlegen.system.workers import available_cpu_count
 
 IssuanceProgress: TypeAlias = Callable[[int, int], None]
 """A progress callback that receives the number of certificates issued so far and the total."""
@@ -227,19 +225,3 @@ class CertificateIssuer(NamedTuple):
         token = f"{cluster.name}-{entropy.generate_token()}"
         created = format_timestamp(self.now)
         return StoreInfo(cluster=cluster.name, created=created, token=token, ca=ca, has_history=True)
-
-
-def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generator[PrivateKey]:
-    """Yield a new key for each algorithm, in order, using up to ``jobs`` threads (default: one per CPU).
-
-    OpenSSL releases the GIL while it searches for RSA primes. ECDSA keys are too cheap to benefit from threads.
-    """
-    workers = min(jobs or available_cpu_count(), len(algorithms))
-    if workers <= 1 or not RSA_BITS.keys() & set(algorithms):
-        yield from map(entropy.generate_key, algorithms)
-        return
-    pool = ThreadPoolExecutor(workers, thread_name_prefix="key")
-    try:
-        yield from pool.map(entropy.generate_key, algorithms)
-    finally:
-        pool.shutdown(cancel_futures=True)

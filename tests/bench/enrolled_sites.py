@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from bundlegen.store.issuer import generate_keys
+from bundlegen.store.key_generation import generate_keys
 from tests.bench.sites import SITES
 from tests.bench.timing import cost
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, run_cli_in_process, write_spec

@@ -10,8 +10,8 @@ from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
 SITES = 40
 KEYS = """
-from bundlegen.store import issuer
-for key in issuer.generate_keys(["RSA-2048"] * {count}): pass
+from bundlegen.store import key_generation
+for key in key_generation.generate_keys(["RSA-2048"] * {count}): pass
 """
 
 
