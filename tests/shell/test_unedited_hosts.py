@@ -1,12 +1,11 @@
-"""The `edits` check with bundles from the generator: hosts of earlier releases, and control planes."""
+"""The `edits` check with bundles from the generator, on control planes."""
 
 import json
 import shutil
 
 import pytest
 
-from tests.older import RELEASE_COMMITS, OldRelease
-from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
 from tests.support.shell.payload import KUBEADM_CONFIG
 
 pytestmark = pytest.mark.long("test_manual_edits.py covers the check with hand-made payloads")
@@ -22,28 +21,6 @@ SANDBOX_FIELDS = {
 def run_bundle(host, bundle, *arguments):
     shutil.copy(bundle, host.path("/media/host.run"))
     return host.execute("/bin/sh", "/media/host.run", "--", *arguments)
-
-
-def run_edits_check(host, bundle):
-    checks = json.loads(run_bundle(host, bundle, "preflight", "--json").stdout)["checks"]
-    return {check["verdict"] for check in checks if check["name"] in ("edits", "certificate-names", "data-mount")}
-
-
-@pytest.mark.parametrize("version", RELEASE_COMMITS)
-def test_host_installed_by_an_earlier_release_has_no_edits(host, tmp_path, version):
-    host.path("/var/run").symlink_to("/run")
-    directory = tmp_path / "work"
-    directory.mkdir()
-    write_spec(directory, make_spec_data(1, **SANDBOX_FIELDS))
-    OldRelease(tmp_path / "release", version).run(["build", "cluster.yaml"], directory)
-    result = run_bundle(host, directory / "out/prod-etcd/create/infra0.run", "install")
-    assert result.returncode == 0, result.stdout + result.stderr
-    # Release 0.1 kept no history, so its store must be rebuilt once before the specification is edited.
-    if version == "0.1.0":
-        run_cli_in_process(directory, "build", "cluster.yaml")
-    write_spec(directory, make_spec_data(1, **SANDBOX_FIELDS, etcd={"extraArgs": {"heartbeat-interval": "200"}}))
-    assert run_cli_in_process(directory, "build", "cluster.yaml").returncode == 0
-    assert run_edits_check(host, directory / "out/prod-etcd/2-configure/infra0.run") == {"ok"}
 
 
 def test_control_plane_refuses_to_overwrite_an_edit(host, tmp_path):

@@ -28,7 +28,7 @@ get_history_position() {
 has_missed_change() {
   local change=$1 installed installed_number number
   [[ -n ${change} ]] || return 1
-  installed=$(installed_conf_value CHANGE) || installed=create
+  installed=$(print_installed_change)
   parse_number installed_number "$(get_history_position "${installed}")" || return 1
   parse_number number "$(get_change_number "${change}")" && ((installed_number < number))
 }
@@ -110,8 +110,7 @@ check_history() {
   local installed='' installed_number=0 uninstalled=create hint summary
   INCLUDED_SKIPPED_CHANGE=''
   if is_same_host_installed; then
-    # Release 0.1 had only one change and did not record its name.
-    installed=$(installed_conf_value CHANGE) || installed=create
+    installed=$(print_installed_change)
     installed_number=$(get_history_position "${installed}")
   elif [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     find_last_uninstalled_change

@@ -54,7 +54,7 @@ has_forked_change() {
 # Fails the history check with both sides of the fork and the ways out.
 report_forked_change() {
   local installed message hint
-  installed=$(installed_conf_value CHANGE) || installed=create
+  installed=$(print_installed_change)
   message="this host has run change ${installed} (ID $(print_installed_change_id)), but change ${CONF[CHANGE]}"
   message+=" (ID ${CONF[CHANGE_ID]}) is from a copy of the PKI store that lacks it"
   hint="The store has forked or is out of date. Get the copy that built the installed change, and build again."

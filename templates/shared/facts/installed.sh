@@ -20,6 +20,11 @@ installed_conf_value() {
   printf '%s' "${value}"
 }
 
+# Prints the name of the installed change. Release 0.1 had only one change and did not record its name.
+print_installed_change() {
+  installed_conf_value CHANGE || printf create
+}
+
 # Tests whether the installed bundle.conf has the same value for a key as this bundle. A missing value counts as empty.
 # Arguments: key.
 is_same_setting_installed() {

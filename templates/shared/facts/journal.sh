@@ -75,12 +75,17 @@ declare -rA JOURNAL_PATTERNS=(
 # Arguments: the journal's directory; the keyword.
 # Returns: 1 if there is no such entry.
 read_journal_entry() {
-  local dir=$1 keyword=$2 text=''
+  local dir=$1 keyword=$2 text='' fields
   if [[ -f ${dir}/journal ]]; then
     read_text "${dir}/journal" text
   fi
   [[ $'\n'${text} =~ $'\n'"${keyword}"(\ ([^$'\n']*))?$'\n' ]] || return 1
-  printf '%s' "${BASH_REMATCH[2]}"
+  fields=${BASH_REMATCH[2]}
+  # Release 0.1 had only one change and did not record its name.
+  if [[ ${keyword} == begin && ${fields} =~ ^[a-z]+\ [0-9a-f]{64}\ [0-9]+$ ]]; then
+    fields+=' create'
+  fi
+  printf '%s' "${fields}"
 }
 
 # Tests whether a journal has an entry with a given keyword.
@@ -102,8 +107,6 @@ read_journal_header() {
     fail "${dir}/journal is damaged: its header is missing or invalid; nothing was changed"
   fi
   read -r _ "${digest_variable?}" _ CHANGE <<< "${header}"
-  # Release 0.1 had only one change and did not record its name.
-  CHANGE=${CHANGE:-create}
 }
 
 # Tests whether the journal in the given directory was written by a run of this bundle.

@@ -20,8 +20,6 @@ print_machine_facts() {
   mapfile -t addresses < <(ip -oneline address show scope global | awk '{ split($4, parts, "/"); print parts[1] }')
   if has_interrupted_transaction && ! has_journal_entry "${HOST_STATE_DIR}/transaction" commit; then
     read -r _ _ _ interrupted <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin)"
-    # Release 0.1 had only one change and did not record its name.
-    interrupted=${interrupted:-create}
   fi
   json_printf '"format": 1,\n"bundlegenVersion": %s,\n"cluster": %s,\n"host": %s,\n"createdAt": %s,\n' \
     "${CONF[BUNDLEGEN_VERSION]}" "${CONF[CLUSTER]}" "${host}" "$(iso_time "${now}")"
@@ -114,7 +112,7 @@ join_json_items() {
 print_installation_facts() {
   local host address change version digest not_before fingerprint file expiry earliest=0 pki_dir=${CONF[PKI_DIR]}
   host=$(installed_conf_value HOST) && address=$(installed_conf_value ADDRESS) || return 1
-  change=$(installed_conf_value CHANGE) || change=create
+  change=$(print_installed_change)
   version=$(installed_conf_value BUNDLEGEN_VERSION) || version=''
   parse_number not_before "$(installed_conf_value NOT_BEFORE)" || true
   fingerprint=$(openssl x509 -in "${CA_FILE}" -outform DER | sha256sum) || fingerprint=''

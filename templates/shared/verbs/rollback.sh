@@ -44,15 +44,6 @@ do_uninstall() {
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
 
-# Tests whether a journal's "begin" entry belongs to a given change.
-# Arguments: the entry; the name of the change.
-is_header_of_change() {
-  local header=$1 change=$2 journaled_change
-  read -r _ _ _ journaled_change <<< "${header}"
-  # Release 0.1 had only one change and did not record its name.
-  [[ ${journaled_change:-create} == "${change}" ]]
-}
-
 # Selects the journals of the newest change, if this bundle made it. The installer's copy on the host accepts any.
 # Exits if this bundle's change has been followed by a newer one.
 # Arguments: the name of the array that receives the selection; the name of a variable that is set to "repair-undone" if
@@ -72,7 +63,7 @@ select_journals_of_newest_change() {
       fi
       if [[ ${header} != *" ${newest_digest} "* ]]; then
         # The change stays installed if the host ran it before, from a bundle that another version of bundlegen built.
-        if is_header_of_change "${header}" "${CHANGE}"; then
+        if [[ ${header} == *" ${CHANGE}" ]]; then
           printf -v "${outcome_variable}" '%s' repair-undone
           log_info "This undoes only the rerun of ${CHANGE}. The change was first installed by a different bundle."
           log_info "Then, to roll back ${CHANGE} itself, run: ${INSTALLED_COMMAND} rollback"
