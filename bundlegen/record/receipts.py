@@ -21,8 +21,9 @@ from bundlegen import layout
 from bundlegen.record.comparison import RecordModel, Sha256Hex
 from bundlegen.record.open_steps import OpenSteps
 from bundlegen.record.schema import ChangeRecord, RecordHost, Timestamp
-from bundlegen.store.entries import STEP_VERBS, ChangeId, ReceiptEntry, is_no_op_run, order_receipts
+from bundlegen.store.entries import STEP_VERBS, ChangeId, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import SUCCESSFUL_OUTCOMES, UNDONE_OUTCOMES
+from bundlegen.store.receipt_order import order_receipts
 from bundlegen.system.json_model import JsonModel
 
 _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')

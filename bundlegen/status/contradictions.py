@@ -19,6 +19,7 @@ from bundlegen.store import generated_ca, history_copies, history_file, ways_out
 from bundlegen.store.entries import HistoryEntry, HistoryLine, HistoryNote, ReceiptEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, Witness, list_payload_digests
+from bundlegen.store.migration import migrate_entries
 from bundlegen.store.runs import UNKNOWN_RECEIPTS_DIR, Run, UnknownReceipt, find_last_runs, load_unknown_receipts
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, get_invocation, quote_path
@@ -166,7 +167,7 @@ def _describe_lost_lines(
     entries = [entry for copied in lost.values() for entry in copied]
     subjects = dict.fromkeys(_name_entry(entry) for entry in entries if not isinstance(entry, ReceiptEntry))
     lines = (entry for entry in entries if isinstance(entry, HistoryLine))
-    fork = ChangeGraph(History((*graph.history.entries, *lines))).find_fork()
+    fork = ChangeGraph(History(migrate_entries((*graph.history.entries, *lines)))).find_fork()
     state = "is out of date" if fork is None else "has forked"
     message = f"{store} {state}: its history has lost {_format_names(subjects)}. {_LOSS_CAUSES}"
     if fork is None:

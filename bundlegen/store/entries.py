@@ -16,7 +16,6 @@ from pydantic.json_schema import SkipJsonSchema
 from bundlegen.store.field_types import Sha256
 from bundlegen.store.formats import HISTORY_FORMAT
 from bundlegen.store.payload import StoredPayload
-from bundlegen.store.receipt_order import order_receipts as order_receipts
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 from bundlegen.system.json_model import JsonModel
 
