@@ -1,7 +1,7 @@
 """Record a commit as the release of the current version, and start the next version.
 
-The script builds sample bundles and Packer templates with that commit, adds their checksums to the table of releases,
-and sets the new version and its date. Commit the result.
+The script builds sample bundles and Packer templates with that commit, records their checksums, and sets the new
+version and its date. Commit the result, and freeze its files with tests/freeze_release.py.
 
 Usage:
   release.py NEXT_VERSION [COMMIT]
@@ -23,8 +23,8 @@ from pathlib import Path
 from docopt import docopt
 
 from bundlegen import __version__, layout
-from bundlegen.packer import checksum_template
-from bundlegen.releases import RELEASES_TABLE, ReleaseFact, load_release_facts
+from bundlegen.packer import RELEASED_TEMPLATES_TABLE, checksum_template
+from bundlegen.releases import RELEASES_TABLE, ReleaseFact
 from bundlegen.verify.known_scripts import get_manifest_checksum
 from bundlegen.verify.reader import read_bundle
 
@@ -81,11 +81,14 @@ def describe_release(commit: str, work_dir: Path) -> Iterator[ReleaseFact]:
 
 
 def record_release(facts: list[ReleaseFact]) -> None:
-    """Append a release to the table, without the Packer files that an earlier release already generated."""
-    listed_files = {(fact.checksum, fact.name) for fact in load_release_facts("packer")}
-    rows = [" ".join(fact) for fact in facts if (fact.checksum, fact.name) not in listed_files]
+    """Append a release to the table of releases. Its Packer files take the place of the previous release's."""
+    rows = [" ".join(fact) for fact in facts if fact.kind != "packer"]
     with (ROOT / "templates" / RELEASES_TABLE).open("a") as table:
         table.write("\n".join(["", *rows, ""]))
+    path = ROOT / "templates" / RELEASED_TEMPLATES_TABLE
+    header = [line for line in path.read_text().splitlines() if line.startswith("#")]
+    rows = [f"{fact.checksum} {fact.name}" for fact in facts if fact.kind == "packer"]
+    path.write_text("\n".join([*header, *rows, ""]))
 
 
 def start_version(version: str, earliest_date: str) -> None:

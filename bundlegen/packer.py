@@ -16,19 +16,15 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.releases import load_release_facts
 from bundlegen.system.jinja import get_jinja_environment
-from bundlegen.system.resources import read_template
+from bundlegen.system.resources import read_table_rows, read_template
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
 
 _SCRIPTS: Final = ("bake.sh", "check.sh", "finish.sh", "wait.sh")
-_RELEASED_VARIANTS: Final = (
-    (b"Optional scripts that customize the image", b"Scripts that install the container runtime and kubelet"),
-    (b"[]   # Not needed: base.run installs the container runtime and kubelet.", b'["install-runtime-and-kubelet.sh"]'),
-)
-"""What releases 0.4 to 0.7 wrote if the specification had ``binaries``, and what the table of releases has instead."""
+RELEASED_TEMPLATES_TABLE: Final = "versions/packer.txt"
+"""The result of :func:`checksum_template` and the path of each file that the latest release generates."""
 
 
 class Builder(NamedTuple):
@@ -89,23 +85,21 @@ def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
 
 
 def is_generated_template(path: str, content: bytes, current_text: str, cluster_name: str) -> bool:
-    """Return whether this or an earlier release generated ``content`` at ``path``, for any specification of a cluster.
+    """Return whether this version or the latest release generates ``content`` at ``path``, for any specification.
 
     Args:
         path: The path below ``out/<cluster>/packer/``.
         content: The content of the existing file.
-        current_text: What this release generates there for the current specification.
+        current_text: What this version generates there for the current specification.
         cluster_name: The name of the cluster.
     """
-    checksums = {fact.checksum for fact in load_release_facts("packer") if fact.name == path}
+    checksums = {checksum for checksum, name in read_table_rows(RELEASED_TEMPLATES_TABLE) if name == path}
     checksums.add(checksum_template(current_text.encode(), cluster_name))
     return checksum_template(content, cluster_name) in checksums
 
 
 def checksum_template(content: bytes, cluster_name: str) -> str:
     """Return the SHA-256 of a generated file, with placeholders where the templates insert values of the cluster."""
-    for text_with_binaries, usual_text in _RELEASED_VARIANTS:
-        content = content.replace(text_with_binaries, usual_text)
     name, version = re.escape(cluster_name), r"v?\d+\.\d+\.\d+[\w.+-]*"
     inserted_values = (
         rf'(base\.run of the cluster |image of the etcd cluster |bundlegen-cluster += "){name}(?=[ "])',

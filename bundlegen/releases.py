@@ -1,4 +1,4 @@
-"""The earlier releases of bundlegen and the files that they generated, from ``versions/releases.txt``."""
+"""The earlier releases of bundlegen and their installers, from ``versions/releases.txt``."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class ReleaseFact(NamedTuple):
 
 
 @cache
-def load_release_facts(kind: Literal["commit", "installer", "packer"]) -> tuple[ReleaseFact, ...]:
+def load_release_facts(kind: Literal["commit", "installer"]) -> tuple[ReleaseFact, ...]:
     """Return the rows of one kind, from the oldest release to the newest."""
     facts = (ReleaseFact(*row) for row in read_table_rows(RELEASES_TABLE))
     return tuple(fact for fact in facts if fact.kind == kind)

@@ -17,6 +17,7 @@ from bundlegen.verify.reader import read_bundle
 from tests.support import builds, image_archives
 from tests.support.cli import run_bundlegen
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
+from tests.support.frozen import FROZEN_RELEASES, thaw_site
 from tests.support.manual import read_code_blocks
 from tests.support.packer_templates import (
     checksum_variables,
@@ -38,6 +39,20 @@ def templates_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def list_printed_commands(output: str) -> list[list[str]]:
     """Return the arguments of each bundlegen command in the printed steps."""
     return [shlex.split(line) for line in re.findall(r"^ +bundlegen (.*)", output, re.MULTILINE)]
+
+
+def test_templates_of_the_latest_release_are_updated_only_if_they_are_unedited(tmp_path: Path) -> None:
+    site = thaw_site(FROZEN_RELEASES[-1], "plain", tmp_path)
+    spec = site / "cluster.yaml"
+    spec.write_text(spec.read_text().replace("v1.31.4", "v1.31.5"))
+    template = site / "out/prod/packer/qemu/bundlegen.pkr.hcl"
+    original = template.read_text()
+    template.write_text(original.replace('"prod-base"', '"mine-base"'))
+    assert "qemu/bundlegen.pkr.hcl differs" in run_bundlegen(site, "packer", expect=CONFLICT).stderr
+    template.write_text(original)
+    run_bundlegen(site, "packer")
+    run_bundlegen(site, "packer", "--output", "fresh")
+    assert builds.read_tree(site / "out/prod/packer") == builds.read_tree(site / "fresh/prod/packer")
 
 
 def test_repeated_steps_keep_the_variables_and_the_key_of_the_user(tmp_path: Path) -> None:

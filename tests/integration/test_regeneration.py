@@ -9,10 +9,9 @@ import pytest
 
 from bundlegen import __version__, layout
 from bundlegen.system.text import format_timestamp
-from bundlegen.upstream import parse_version
 from bundlegen.verify.reader import read_bundle
 from tests.older import RELEASE_COMMITS, RELEASED_ETCD_IMAGE, OldRelease
-from tests.support import binaries, image_archives, records
+from tests.support import image_archives, records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
 
 LATEST_RELEASE = [*RELEASE_COMMITS][-1]
@@ -192,34 +191,3 @@ def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(
 
     assert run_json(tmp_path, f"build {original} {signer} --replace")["outcome"] == "replace"
     assert b"ops" in read_bundle(tmp_path / CREATE / "base.run").content(layout.SPEC_FILE)
-
-
-@pytest.mark.long("it concerns only the Packer templates of earlier releases")
-def test_packer_updates_released_templates_only_if_they_are_unedited(tmp_path):
-    (cluster := tmp_path / "cluster").mkdir()
-    write_spec(cluster, make_spec_data(2))
-    # The templates of this release differ from the current ones.
-    OldRelease(tmp_path / "old", "0.3.0").run(["packer", "cluster.yaml"], cluster)
-    template = cluster / "out/prod/packer/qemu/bundlegen.pkr.hcl"
-    original = template.read_text()
-    template.write_text(original.replace('"prod-base"', '"mine-base"'))
-    assert "qemu/bundlegen.pkr.hcl differs" in run(cluster, "packer cluster.yaml", 4).stderr
-    template.write_text(original)
-    assert run_json(cluster, "packer cluster.yaml")["written"] is True
-    run(cluster, "packer cluster.yaml --output fresh")
-    assert read_tree(cluster / "out/prod/packer") == read_tree(cluster / "fresh/prod/packer")
-
-
-@pytest.mark.long("test_packer_updates_released_templates_only_if_they_are_unedited covers one release")
-@pytest.mark.parametrize("version", RELEASE_COMMITS)
-@pytest.mark.parametrize("has_binaries", [False, True])
-def test_packer_recognizes_the_templates_of_every_release(tmp_path, version, has_binaries):
-    if has_binaries and parse_version(version) < parse_version("0.4.0"):
-        pytest.skip("that release has no binaries section")
-    fields = (
-        {"binaries": binaries.write_release_files(tmp_path, "v1.33.1"), "images": ["*.tar"]} if has_binaries else {}
-    )
-    write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.33.1", **fields))
-    OldRelease(tmp_path / "old", version).run(["packer", "cluster.yaml"], tmp_path)
-    write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.34.3"))
-    run(tmp_path, "packer cluster.yaml")
