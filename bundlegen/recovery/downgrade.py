@@ -68,5 +68,6 @@ def _find_witness(survey: Survey) -> Report | None:
 def _find_minor_upgrade(survey: Survey) -> str:
     """Return the name of the current change if it has raised etcd's minor version, or else an empty string."""
     *earlier, current = survey.timeline.started
-    is_minor_upgrade = bool(earlier) and earlier[-1].etcd_version < current.etcd_version
-    return current.name if is_minor_upgrade and current.operation == "upgrade" else ""
+    if current.operation != "upgrade" or not earlier:
+        return ""
+    return current.name if earlier[-1].details.etcd_version < current.details.etcd_version else ""

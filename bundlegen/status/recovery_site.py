@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
@@ -18,13 +19,14 @@ from bundlegen.pki.validation import parse_certificate
 from bundlegen.plan.defaults import postpone_defaults
 from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
 from bundlegen.plan.recorded_spec import list_host_differences, load_recorded_cluster
-from bundlegen.recovery.inputs.changes import compute_key_ids, list_edited_fields, summarize_changes
-from bundlegen.recovery.inputs.site import CaState, Change, Site, SourceText
+from bundlegen.recovery.inputs.changes import compute_key_ids, list_edited_fields, plan_details, summarize_changes
+from bundlegen.recovery.inputs.site import CaState, ChangeDetails, Site, SourceText
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import find_first_expiry
 from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
@@ -73,15 +75,18 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     if info is None:
         raise StoreError(f"{store / STORE_JSON} is missing", hint="restore it from a backup")
 
+    fingerprints = dict.fromkeys(ca for change in history.changes for ca in change.cas)
     try:
-        cas = {ca: authorities.ca_certificate_path(store, info, ca) for change in history.changes for ca in change.cas}
+        cas = {ca: authorities.ca_certificate_path(store, info, ca) for ca in fingerprints}
     except MissingFilesError as error:
         text = format_before_rebuild(f"{error.message}.", [f"To keep this store, {error.hint}"])
         return replace(site, history=history, store_conflict=text, ca_dirs=contradictions.list_generated_cas(store))
 
     recorded = load_recorded_cluster(latest, cluster)
     edits = list_host_differences(recorded, postpone_defaults(_with_recorded_binaries(cluster, recorded), recorded))
-    withdrawn = (history.find_by_number(number) for number in range(1, history.next_number))
+    withdrawn = map(
+        history.find_by_number, set(range(1, history.next_number)) - {item.number for item in history.changes}
+    )
     unknown = contradictions.find_output_contradiction(store, history, site.output)
     offers = history.key_offers_by_host
     inventories = {
@@ -89,11 +94,11 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     }
     return replace(
         site,
-        changes=tuple(_describe_changes(site, info, history, external)),
+        changes=tuple(summarize_changes(history, info.token, partial(_load_details, site, info, history, external))),
         cluster=_with_recorded_binaries(cluster, recorded),
         history=history,
         can_write_payload=can_export_payload_file(loaded.path, pki, latest, site.output),
-        withdrawn=frozenset(change.name for change in withdrawn if change and change not in history.changes),
+        withdrawn=frozenset(change.name for change in withdrawn if change),
         ca_state=site.ca_state if external else _judge_ca(cluster, _read_ca(cas[latest.cas[-1]]), None, now),
         ca_problem=ca_problem or _find_passphrase_problem(cas[latest.cas[-1]]),
         ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},
@@ -110,20 +115,22 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     )
 
 
-def _describe_changes(site: Site, info: StoreInfo, history: History, external: Authority | None) -> Iterator[Change]:
-    summaries = summarize_changes(history, site.cluster, info.token)
-    for entry, (change, cluster) in zip(history.changes, summaries, strict=True):
-        hosts = {host.name: host for host in cluster.all_hosts}
-        bundles = {
-            name: bundle._replace(
-                expiry=find_first_expiry(site.store, info, entry, cluster, hosts[name])[0] if name in hosts else None,
-                exists=(site.output / entry.name / layout.bundle_name(name)).is_file(),
-            )
-            for name, bundle in change.bundles.items()
-        }
-        signer = _read_ca(authorities.ca_certificate_path(site.store, info, entry.cas[-1]))
-        ca_state = _judge_ca(site.cluster, signer, external, site.now, is_rotating=len(entry.cas) > 1)
-        yield replace(change, bundles=bundles, ca_state=ca_state)
+def _load_details(
+    site: Site, info: StoreInfo, history: History, external: Authority | None, entry: HistoryEntry
+) -> ChangeDetails:
+    """Plan a change again, and read its certificates."""
+    details, cluster = plan_details(history, entry, site.cluster)
+    hosts = {host.name: host for host in cluster.all_hosts}
+    bundles = {
+        name: bundle._replace(
+            expiry=find_first_expiry(site.store, info, entry, cluster, hosts[name])[0] if name in hosts else None,
+            exists=(site.output / entry.name / layout.bundle_name(name)).is_file(),
+        )
+        for name, bundle in details.bundles.items()
+    }
+    signer = _read_ca(authorities.ca_certificate_path(site.store, info, entry.cas[-1]))
+    ca_state = _judge_ca(site.cluster, signer, external, site.now, is_rotating=len(entry.cas) > 1)
+    return details._replace(bundles=bundles, ca_state=ca_state)
 
 
 def _with_recorded_binaries(cluster: Cluster, recorded: Cluster) -> Cluster:

@@ -5,10 +5,12 @@ import shutil
 import pytest
 import yaml
 
+from bundlegen.recovery.inputs import changes as change_summaries
 from bundlegen.store.history_file import load_history
 from bundlegen.upstream import get_default_version
 from tests.support.recovery.workstation import (
     create_site,
+    describe_blank_machine,
     describe_member,
     diagnose,
     run_workstation_steps,
@@ -92,3 +94,20 @@ def test_new_store_keeps_sealing_and_names_the_protections_that_are_off(tmp_path
     assert load_history(tmp_path / PKI / "prod").latest.request.seal
     encryption, trust = diagnosis["notes"][-2:]
     assert ("bundlegen encrypt-ca-key prod" in encryption, "put trust back" in trust) == (True, True)
+
+
+def test_only_the_changes_that_the_steps_depend_on_are_planned_again(tmp_path, monkeypatch):
+    site = create_site(tmp_path, PLAIN_SITE)
+    reports = [describe_member(site, name) for name in site.host_names]
+    for _ in range(3):
+        site.run("renew", "--new")
+    for report in reports:
+        report["installed"]["change"] = "4-renew"
+    write_reports(site, *reports[:2], describe_blank_machine("infra2", reports[2]["installed"]["address"]))
+    planned, decide_rebuild = set(), change_summaries.decide_rebuild
+    monkeypatch.setattr(
+        change_summaries,
+        "decide_rebuild",
+        lambda *arguments: planned.add(arguments[1].name) or decide_rebuild(*arguments),
+    )
+    assert (diagnose(site, "reports")["strategy"], planned) == ("replace", {"4-renew"})

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.recovery.inputs.etcd_facts import ListedMember
 from bundlegen.recovery.inputs.report import Report
-from bundlegen.recovery.inputs.site import BundleFacts, Change, Site
+from bundlegen.recovery.inputs.site import BundleFacts, Change, ChangeDetails, Site
 from bundlegen.store.lineage import ChangeGraph
 
 
@@ -38,7 +38,7 @@ class Timeline(NamedTuple):
 
     def find_newest_change(self, host: str) -> Change | None:
         """Return the newest started change that has a bundle for ``host``."""
-        return next((change for change in reversed(self.started) if host in change.bundles), None)
+        return next((change for change in reversed(self.started) if host in change.hosts), None)
 
 
 def build_timeline(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Timeline:
@@ -99,7 +99,8 @@ def _plan_adoption(site: Site, reports: Sequence[Report]) -> Change:
     installed = {report.installed.host: report.installed.address for report in reports if report.installed is not None}
     members = {host.name: installed.get(host.name, host.address) for host in site.cluster.hosts}
     bundles = {host.name: BundleFacts() for host in site.cluster.all_hosts}
-    return Change(number=1, operation="adopt", bundles=bundles, members=members)
+    details = ChangeDetails(bundles)
+    return Change(number=1, operation="adopt", hosts=frozenset(bundles), members=members, load_details=lambda: details)
 
 
 def _has_started(change: Change, previous: Change, reports: Sequence[Report]) -> bool:
@@ -121,7 +122,7 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
         report.installed.host if report.installed else report.host for report in reports if _has_history(report)
     }
     # The control planes run their bundles last, so their reports do not show whether the members have run it.
-    if hosts_with_history.isdisjoint(change.bundles.keys() & change.members.keys() or change.bundles):
+    if hosts_with_history.isdisjoint(change.hosts.intersection(change.members) or change.hosts):
         return True
     listed = {member.address for member in find_member_list(reports)}
     before, after = set(previous.members.values()), set(change.members.values())

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
 from bundlegen.pki.catalog import KeySet
 from bundlegen.plan.decision import decide_rebuild
@@ -12,47 +13,54 @@ from bundlegen.plan.defaults import apply_defaults, postpone_defaults
 from bundlegen.plan.operations.operation import is_member_identity
 from bundlegen.plan.recorded_spec import list_host_differences
 from bundlegen.plan.transition import Transition
-from bundlegen.recovery.inputs.site import BundleFacts, Change, compute_cluster_id, get_etcd_version
+from bundlegen.recovery.inputs.site import BundleFacts, Change, ChangeDetails, compute_cluster_id, get_etcd_version
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 
 
-def summarize_changes(history: History, spec: Cluster, store_token: str) -> Iterator[tuple[Change, Cluster]]:
-    """Yield each active change and its specification, without the facts that only the disk has."""
-    cluster_id, previous_trust = "", None
+def summarize_changes(
+    history: History, store_token: str, load_details: Callable[[HistoryEntry], ChangeDetails]
+) -> Iterator[Change]:
+    """Yield each active change. ``load_details`` is called only for those whose details are used."""
+    cluster_id = ""
     for entry in history.changes:
-        operation, transition = decide_rebuild(history, entry, spec)
         # In a first restore, the hosts derive the ID from the snapshot. It stays unknown, as after an adoption.
         if entry.operation in ("create", "restore") and not entry.moves_in:
             cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or store_token)
-        # The hosts may have run a build by an earlier release, which has recorded no codes.
-        facts = BundleFacts(remembers_code=bool(entry.codes))
-        codes = entry.code_numbers
-        change = Change(
+        yield Change(
             number=entry.number,
             operation=entry.operation,
-            bundles={
-                name: facts._replace(key_ids=compute_key_ids(entry.public_keys.get(name, {})), code=codes.get(name))
-                for name in entry.hosts
-            },
+            hosts=frozenset(entry.hosts),
             members={member.name: member.address for member in entry.members},
+            load_details=partial(load_details, entry),
+            codes=entry.code_numbers,
+            # The hosts may have run a build by an earlier release, which has recorded no codes.
+            remembers_codes=bool(entry.codes),
             cluster_id=cluster_id,
-            ca_round=operation.get_ca_round(transition),
             joining=_list_joining_members(entry),
             confirmed_hosts=frozenset(history.hosts_that_completed(entry)),
             touched_hosts=frozenset(history.hosts_touched_by(entry)),
             built_at=entry.time,
             moves_in=entry.moves_in,
-            etcd_version=get_etcd_version(transition.cluster),
-            payload_id=repr((entry.spec.get("binaries"), entry.payload and entry.payload.archives)),
-            edited_fields=list_edited_fields(_drop_new_defaults(transition, spec)),
-            ca_key_host=transition.cluster.ca_key_host,
-            signed_for=previous_trust or transition.cluster.trust,
         )
-        previous_trust = transition.cluster.trust
-        yield change, transition.cluster
+
+
+def plan_details(history: History, entry: HistoryEntry, spec: Cluster) -> tuple[ChangeDetails, Cluster]:
+    """Return the details of a change, without those that only the disk has, and its specification."""
+    operation, transition = decide_rebuild(history, entry, spec)
+    cluster, previous = transition.cluster, transition.previous_cluster
+    details = ChangeDetails(
+        bundles={name: BundleFacts(key_ids=compute_key_ids(entry.public_keys.get(name, {}))) for name in entry.hosts},
+        ca_round=operation.get_ca_round(transition),
+        etcd_version=get_etcd_version(cluster),
+        payload_id=repr((entry.spec.get("binaries"), entry.payload and entry.payload.archives)),
+        edited_fields=list_edited_fields(_drop_new_defaults(transition, spec)),
+        ca_key_host=cluster.ca_key_host,
+        signed_for=(previous.trust if previous else None) or cluster.trust,
+    )
+    return details, cluster
 
 
 def _drop_new_defaults(transition: Transition, spec: Cluster) -> Iterable[SpecDifference]:

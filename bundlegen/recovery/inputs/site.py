@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum, auto
@@ -26,15 +26,11 @@ class BundleFacts(NamedTuple):
         expiry: When its first certificate expires, or None for a bundle that has yet to be built.
         key_ids: The IDs of the private keys that the host must hold. Empty if the bundle carries its keys.
         exists: Whether the file is in the output directory.
-        code: The number of the unlock code that it needs, or None.
-        remembers_code: Whether the host has that code after the run.
     """
 
     expiry: datetime | None = None
     key_ids: frozenset[str] = frozenset()
     exists: bool = True
-    code: int | None = None
-    remembers_code: bool = True
 
 
 class CaState(Enum):
@@ -49,21 +45,13 @@ class CaState(Enum):
     """It has expired, or would expire before a new certificate."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class Change:
-    """A change in the history, or one that the recovery will build.
+class ChangeDetails(NamedTuple):
+    """The facts about a change that only its plan and its certificates show.
 
     Attributes:
-        bundles: The bundles by host, in the order in which they run.
-        members: The addresses of the members after the change, by name.
-        cluster_id: The ID that etcd has after the change, in hexadecimal. Empty for an adopted cluster.
+        bundles: The bundles by host.
         ca_round: For a CA rotation, ``1``, ``2``, ``now`` or ``renewal``.
         ca_state: The state of its CA, compared with ``pki.ca``.
-        joining: The members that the change adds or replaces.
-        confirmed_hosts: The hosts whose imported receipts show that they have completed it.
-        touched_hosts: The hosts that may have any part of it, even from a run that failed.
-        built_at: When it was built, or None if it has yet to be.
-        moves_in: Whether it starts the cluster from the snapshot of another one.
         etcd_version: The major and minor version of its etcd, or zeros if the image tag does not show them.
         payload_id: A value that is the same for changes with the same binaries and images.
         edited_fields: The fields of the specification that it changes, apart from the identity of a member.
@@ -71,23 +59,57 @@ class Change:
         signed_for: The keys of which one has signed it. A change that replaces the keys is signed with a previous one.
     """
 
-    number: int
-    operation: str
     bundles: Mapping[str, BundleFacts]
-    members: Mapping[str, str]
-    cluster_id: str = ""
     ca_round: str = ""
     ca_state: CaState = CaState.VALID
-    joining: frozenset[str] = frozenset()
-    confirmed_hosts: frozenset[str] = frozenset()
-    touched_hosts: frozenset[str] = frozenset()
-    built_at: datetime | None = None
-    moves_in: bool = False
     etcd_version: tuple[int, int] = (0, 0)
     payload_id: str = ""
     edited_fields: tuple[str, ...] = ()
     ca_key_host: str | None = None
     signed_for: Trust | None = None
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class Change:
+    """A change in the history, or one that the recovery will build.
+
+    Attributes:
+        hosts: The hosts that have a bundle.
+        members: The addresses of the members after the change, by name.
+        load_details: Returns the other facts. That is slow, and a diagnosis needs them for only a few changes.
+        codes: The number of the unlock code of each host whose bundle needs one.
+        remembers_codes: Whether a host has its code after the run.
+        cluster_id: The ID that etcd has after the change, in hexadecimal. Empty for an adopted cluster.
+        joining: The members that the change adds or replaces.
+        confirmed_hosts: The hosts whose imported receipts show that they have completed it.
+        touched_hosts: The hosts that may have any part of it, even from a run that failed.
+        built_at: When it was built, or None if it has yet to be.
+        moves_in: Whether it starts the cluster from the snapshot of another one.
+    """
+
+    number: int
+    operation: str
+    hosts: frozenset[str]
+    members: Mapping[str, str]
+    load_details: Callable[[], ChangeDetails]
+    codes: Mapping[str, int] = field(default_factory=dict)
+    remembers_codes: bool = True
+    cluster_id: str = ""
+    joining: frozenset[str] = frozenset()
+    confirmed_hosts: frozenset[str] = frozenset()
+    touched_hosts: frozenset[str] = frozenset()
+    built_at: datetime | None = None
+    moves_in: bool = False
+
+    @cached_property
+    def details(self) -> ChangeDetails:
+        """The result of ``load_details``."""
+        return self.load_details()
+
+    @property
+    def ca_round(self) -> str:
+        """The round of a CA rotation. Any other change has none, and its details stay unread."""
+        return self.details.ca_round if self.operation == "rotate-ca" else ""
 
     @property
     def name(self) -> str:

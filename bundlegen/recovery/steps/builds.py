@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.plan.unlock_codes import choose_code_numbers
-from bundlegen.recovery.inputs.site import BundleFacts, CaState, Change
+from bundlegen.recovery.inputs.site import BundleFacts, CaState, Change, ChangeDetails
 from bundlegen.recovery.steps import file_runs
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
@@ -59,15 +59,19 @@ def build_change(runbook: Runbook, description: str, request: Request, *options:
     }
     words = [*request.hosts, *(["--by", request.by] if request.by else []), *options]
     words += [flag for flag, is_set in flags.items() if is_set]
-    codes = choose_code_numbers(plan)
+    details = ChangeDetails(
+        bundles=dict.fromkeys(plan.hosts, BundleFacts()),
+        ca_round=plan.ca_round,
+        ca_key_host=plan.cluster.ca_key_host,
+        payload_id=runbook.changes[-1].details.payload_id if runbook.changes else "",
+    )
     change = Change(
         number=plan.number,
         operation=plan.operation.name,
-        bundles={host: BundleFacts(code=codes.get(host)) for host in plan.hosts},
+        hosts=frozenset(plan.hosts),
         members={member.name: member.address for member in plan.members},
-        ca_round=plan.ca_round,
-        ca_key_host=plan.cluster.ca_key_host,
-        payload_id=runbook.changes[-1].payload_id if runbook.changes else "",
+        load_details=lambda: details,
+        codes=choose_code_numbers(plan),
     )
     for machine in runbook.machines_by_target.values():
         # The change takes an enrollment that the operator has imported already.
@@ -124,7 +128,7 @@ def _withdraw_unstarted_changes(runbook: Runbook) -> None:
             Command("withdraw", SPEC, "--change", change.name),
             "Exit status 0.",
         )
-    fields = [*(name for change in unstarted for name in change.edited_fields), *runbook.site.unbuilt_edits]
+    fields = [*(name for change in unstarted for name in change.details.edited_fields), *runbook.site.unbuilt_edits]
     if fields and not runbook.survey.timeline.needs_adoption:
         runbook.forecast.undo_edits()
         remark = " trust.signers is what the allowed signers file contains." if "trust.signers" in fields else ""

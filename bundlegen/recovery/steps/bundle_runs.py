@@ -36,7 +36,7 @@ def install(
     machine.change_number, machine.open_change, machine.has_foreign_history = change.number, "", False
     machine.has_new_install, machine.is_blank, machine.enrolled_verifier = True, False, ""
     runbook.mark_changed(machine)
-    predates_trust = change.built_at is not None and change.signed_for is None
+    predates_trust = change.built_at is not None and change.details.signed_for is None
     machine.has_payload, machine.has_verifier = True, runbook.site.cluster.trust is not None and not predates_trust
 
 
@@ -69,6 +69,7 @@ def run_changing_bundle(
         description += " Any file that was edited by hand is saved and replaced."
     if machine.has_foreign_history:
         words = [*words, "--ignore", "history"]
+        description += " The option --ignore history is needed because the new store lacks the host's change."
     run_bundle(runbook, machine, change, shlex.join(words), description=description, expected=expected, copy=copy)
 
 
@@ -98,7 +99,7 @@ def run_bundle(
         machine,
         file,
         arguments,
-        signed_for=change.signed_for,
+        signed_for=change.details.signed_for,
         is_accepted=is_accepted,
         writes_back=writes_back,
     )
@@ -110,22 +111,24 @@ def run_bundle(
 
 def _track_secrets(runbook: Runbook, machine: Machine, change: Change, verb: str) -> None:
     """Note whether a run asks for an unlock code, and whether it takes the CA key off the machine."""
-    host, bundle = machine.target.name, change.bundles[machine.target.name]
+    host, code = machine.target.name, change.codes.get(machine.target.name)
     if verb == "uninstall" or (machine.is_blank and machine in runbook.given_up):
         machine.known_codes.clear()
-    if verb in ("install", "prepare") and bundle.code is not None and bundle.code not in machine.known_codes:
+    if verb in ("install", "prepare") and code is not None and code not in machine.known_codes:
         runbook.asking_hosts.setdefault(change.name, {})[host] = None
-        if bundle.remembers_code:
-            machine.known_codes.add(bundle.code)
+        if change.remembers_codes:
+            machine.known_codes.add(code)
     installed = machine.report and machine.report.installed
-    if verb == "install" and installed and installed.has_ca_key and change.ca_key_host != host:
+    if verb == "install" and installed and installed.has_ca_key and change.details.ca_key_host != host:
         runbook.ca_key_removal = runbook.ca_key_removal or (host, change.name)
 
 
 def _establish_signer(runbook: Runbook, machine: Machine, change: Change) -> None:
     """Let report.run give a new machine bundlegen-apply, so that nobody has to type a public key there."""
     trust = runbook.script_trust if runbook.has_report_script else runbook.forecast.spec.trust
-    is_useful = runbook.site.cluster.trust is not None and trust is not None and change.signed_for in (None, trust)
+    is_useful = (
+        runbook.site.cluster.trust is not None and trust is not None and change.details.signed_for in (None, trust)
+    )
     if is_useful and machine.is_blank and not machine.enrolled_verifier:
         description = "Let the machine verify the signature of its bundle."
         file_runs.run_report_script(runbook, machine, description, "Exit status 0.", [])

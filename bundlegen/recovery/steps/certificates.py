@@ -44,7 +44,7 @@ def rebuild_store(runbook: Runbook) -> None:
     else:
         is_encrypted = site.encrypts_ca_key and site.cluster.pki.ca_files is None
         builds.build_change(runbook, description, Request(), *(["--encrypt-ca-key"] if is_encrypted else []))
-    runbook.changes[-1] = replace(runbook.changes[-1], bundles={})
+    runbook.changes[-1] = replace(runbook.changes[-1], hosts=frozenset())
     if keeps_ca:
         builds.build_change(runbook, "Build bundles with new certificates.", Request(operation="renew"))
     else:
@@ -260,7 +260,9 @@ def lacks_keys(runbook: Runbook, machine: Machine) -> bool:
     if change is None or machine.report is None:
         return change is None or name in runbook.survey.lost
     site = runbook.site
-    needed = site.enrolled_key_ids.get(name) or change.bundles[name].key_ids | site.next_key_ids.get(name, frozenset())
+    needed = site.enrolled_key_ids.get(name) or change.details.bundles[name].key_ids | site.next_key_ids.get(
+        name, frozenset()
+    )
     return not needed <= machine.report.key_ids
 
 

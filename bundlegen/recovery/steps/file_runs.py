@@ -148,7 +148,7 @@ def _can_verify(runbook: Runbook, machine: Machine, signed_for: Trust) -> bool:
     if not machine.has_verifier:
         return machine.enrolled_verifier == compute_verifier_checksum(signed_for)
     # The host trusts the keys that its next change was signed for.
-    next_trust = next((missed.signed_for for missed in runbook.list_missed_changes(machine)), None)
+    next_trust = next((missed.details.signed_for for missed in runbook.list_missed_changes(machine)), None)
     installed_trust = next_trust or runbook.site.cluster.trust or signed_for
     return format_signers_command(signed_for) == format_signers_command(installed_trust)
 

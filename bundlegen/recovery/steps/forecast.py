@@ -24,7 +24,7 @@ from bundlegen.plan.recorded_spec import drop_removed_control_planes, load_recor
 from bundlegen.plan.unlock_codes import choose_code_numbers, list_hosts_with_code
 from bundlegen.recovery.result import NoPlanError
 from bundlegen.spec import canonical, rules_hosts
-from bundlegen.spec.model import Cluster
+from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store.entries import (
     HISTORY_FORMAT,
     BundleChecksums,
@@ -47,8 +47,8 @@ class Forecast:
         self.history = history
         self._now = now
         self._lost_codes = frozenset(lost_codes)
-        recorded = [load_recorded_cluster(change, spec) for change in history.changes]
-        self._hosts = {host.name: host for cluster in (*recorded, spec) for host in cluster.hosts}
+        self._recorded_changes = history.changes
+        self._hosts = {host.name: host for host in spec.hosts}
         # A running cluster may break a rule that is newer than it.
         self._tolerated_problems = _list_host_problems(spec)
 
@@ -68,7 +68,7 @@ class Forecast:
     def set_members(self, members: Mapping[str, str], machine_ids: Mapping[str, str]) -> None:
         """List exactly these members, and update those machine IDs that the specification sets."""
         for name, address in members.items():
-            host = self._hosts[name]
+            host = self._hosts.get(name) or self._find_recorded_host(name)
             machine_id = host.machine_id and machine_ids.get(name, host.machine_id)
             self._hosts[name] = host.model_copy(update={"address": address, "machine_id": machine_id})
         self.spec = self.spec.model_copy(update={"hosts": tuple(self._hosts[name] for name in members)})
@@ -134,6 +134,11 @@ class Forecast:
         self._lost_codes -= set(list_hosts_with_code(plan))
         self._append(self._make_entry(plan))
         return plan
+
+    def _find_recorded_host(self, name: str) -> HostSpec:
+        """Return a member that the specification no longer lists, as the last change with it has recorded it."""
+        change = next(change for change in reversed(self._recorded_changes) if name in change.members_by_name)
+        return next(host for host in load_recorded_cluster(change, self.spec).hosts if host.name == name)
 
     def _append(self, entry: HistoryLine) -> None:
         self.history = replace(self.history, entries=(*self.history.entries, entry))

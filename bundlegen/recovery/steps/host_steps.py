@@ -356,7 +356,7 @@ def list_control_planes_without_bundle(runbook: Runbook) -> list[Machine]:
     machines = []
     for machine in runbook.control_planes:
         change = runbook.find_newest_change(machine.target.name)
-        expiry = change and change.bundles[machine.target.name].expiry
+        expiry = change and change.details.bundles[machine.target.name].expiry
         if (expiry and expiry <= runbook.site.now) or (
             needs_bundle(runbook, machine) and certificates.needs_new_bundle(runbook, machine)
         ):

@@ -16,14 +16,14 @@ def list_payload_files(runbook: Runbook, machine: Machine, change: Change) -> li
     if not runbook.site.has_payload or machine.has_payload:
         return []
     file = runbook.site.output / layout.PAYLOAD_FILE
-    if runbook.payload_id != change.payload_id:
+    if runbook.payload_id != change.details.payload_id:
         require_downloads(runbook)
         step = "Write the binaries and images to one file.", Command("payload", SPEC, "--change", change.name)
         if runbook.payload_id is None:
             runbook.prepare_on_workstation(*step, f"{file} exists.")
         else:
             runbook.add_workstation_step(*step, f"{file} exists.")
-        runbook.payload_id = change.payload_id
+        runbook.payload_id = change.details.payload_id
         for other in runbook.machines_by_target.values():
             other.files.pop(file.name, None)
     return [file]

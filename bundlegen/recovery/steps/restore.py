@@ -124,7 +124,7 @@ def _list_hosts_without_bundle(runbook: Runbook) -> list[Machine]:
     machines = []
     for member in runbook.survey.members:
         change = runbook.find_newest_change(member.name)
-        expiry = change and change.bundles[member.name].expiry
+        expiry = change and change.details.bundles[member.name].expiry
         if expiry and expiry <= runbook.site.now:
             machines.append(runbook.get_member_machine(member))
     return machines + host_steps.list_control_planes_without_bundle(runbook)

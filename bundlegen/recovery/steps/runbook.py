@@ -98,7 +98,7 @@ class Runbook:
     def ca_state(self) -> CaState:
         """The state of the CA that is active once the changes that no host has started are withdrawn."""
         timeline = self.survey.timeline
-        return self.site.ca_state if timeline.needs_adoption else timeline.current.ca_state
+        return self.site.ca_state if timeline.needs_adoption else timeline.current.details.ca_state
 
     def get_final_member(self) -> Machine:
         """Return a machine that is a member after the steps so far, preferably the last one that a step is on."""
@@ -110,15 +110,15 @@ class Runbook:
     def list_missed_changes(self, machine: Machine) -> list[Change]:
         """Return the changes that have a bundle for the machine's host and that it has not completed."""
         name = machine.target.name
-        return [change for change in self.changes if name in change.bundles and change.number > machine.change_number]
+        return [change for change in self.changes if name in change.hosts and change.number > machine.change_number]
 
     def get_newest_change(self, machine: Machine) -> Change:
         """Return the newest change that has a bundle for a host of the cluster."""
-        return next(change for change in reversed(self.changes) if machine.target.name in change.bundles)
+        return next(change for change in reversed(self.changes) if machine.target.name in change.hosts)
 
     def find_newest_change(self, host: str) -> Change | None:
         """Return the newest change that has a bundle for ``host``."""
-        return next((change for change in reversed(self.changes) if host in change.bundles), None)
+        return next((change for change in reversed(self.changes) if host in change.hosts), None)
 
     def add_workstation_step(
         self,

@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen.recovery.inputs.changes import compute_key_ids, summarize_changes
+from bundlegen.recovery.inputs.changes import compute_key_ids, plan_details, summarize_changes
 from bundlegen.recovery.inputs.site import CaState, Change
 from bundlegen.recovery.steps.forecast import Forecast
 from bundlegen.spec.model import Cluster
@@ -86,7 +86,7 @@ class Built:
 
     def get_code(self, host: str) -> tuple[str, str, int] | None:
         """Return what identifies the unlock code of a bundle, if it needs one."""
-        number = self.change.bundles[host].code
+        number = self.change.codes.get(host)
         return None if number is None else (self.store, host, number)
 
     @property
@@ -239,7 +239,8 @@ class Model:
         self.workstation.spec = self.describe_cluster()
         plan = self.workstation.build(request, renews_ca=renews_ca)
         history, previous = self.workstation.history, self.history[-1] if self.history else None
-        *_, (change, _) = summarize_changes(history, self.workstation.spec, "")
+        details, _ = plan_details(history, history.latest, self.workstation.spec)
+        *_, change = summarize_changes(history, "", lambda _: details)
         cluster_id = self.new_id() if change.operation in ("create", "restore") else ""
         change = replace(change, cluster_id=cluster_id or (previous.change.cluster_id if previous else ""))
         change = replace(change, built_at=self.now)

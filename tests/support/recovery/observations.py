@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 
 from bundlegen import __version__
 from bundlegen.recovery.inputs.report import Report
-from bundlegen.recovery.inputs.site import BundleFacts, CaState, EnrollmentFile, Site, SourceText
-from tests.support.recovery.model import START, Data, Machine, Model
+from bundlegen.recovery.inputs.site import BundleFacts, CaState, ChangeDetails, EnrollmentFile, Site, SourceText
+from tests.support.recovery.model import START, Built, Data, Machine, Model
 
 FIRST_HOST_LINE = 10
 MOUNT_POINTS = {"data": "/var/lib/etcd", "certificates": "/etc/kubernetes/pki"}
@@ -175,24 +176,27 @@ def _describe_peer(model: Model, machine: Machine, address: str) -> dict[str, ob
     }
 
 
+def _describe_details(model: Model, built: Built) -> ChangeDetails:
+    bundles = {
+        name: BundleFacts(
+            built.expiry.get(name),
+            frozenset([built.keys[name]] if name in built.keys else []),
+            exists=Path("out/prod", built.name, f"{name}.run") in model.files,
+        )
+        for name in built.change.hosts
+    }
+    return built.change.details._replace(bundles=bundles, ca_state=model.ca_state)
+
+
 def describe_site(model: Model) -> Site:
     """Return what the workstation would find out."""
     choices, history = model.choices, model.workstation.history
     changes = tuple(
         replace(
             built.change,
-            ca_state=model.ca_state,
+            load_details=partial(_describe_details, model, built),
             confirmed_hosts=frozenset(history.hosts_that_completed(entry)),
             touched_hosts=frozenset(history.hosts_touched_by(entry)),
-            bundles={
-                name: BundleFacts(
-                    built.expiry.get(name),
-                    frozenset([built.keys[name]] if name in built.keys else []),
-                    exists=Path("out/prod", built.name, f"{name}.run") in model.files,
-                    code=bundle.code,
-                )
-                for name, bundle in built.change.bundles.items()
-            },
         )
         for built, entry in zip(model.history, history.changes, strict=True)
     )

@@ -85,7 +85,7 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
         model.files[Path(command.split()[-1])] = "runner"
     elif " unlock-codes " in command:
         (built,) = (built for built in model.history if f"--change {built.name} " in command)
-        hosts = [host for host in built.change.bundles if re.search(rf"\b{host}\b", step.description)]
+        hosts = [host for host in built.change.hosts if re.search(rf"\b{host}\b", step.description)]
         model.carried_codes |= set(map(built.get_code, hosts))
     elif "download.sh" in command:
         model.has_downloads = True
