@@ -173,7 +173,7 @@ def convert_to_json(cluster: str, recovery: Recovery) -> DiagnoseOutput:
                 "address": step.target.address if step.target else None,
                 "description": step.description,
                 "copy": [str(path) for path in step.copy],
-                "command": step.command,
+                "command": step.full_command,
                 "expected": step.expected,
                 "exitCodes": list(step.exit_codes),
                 "fetch": [{"source": item.source, "destination": str(item.destination)} for item in step.fetch],

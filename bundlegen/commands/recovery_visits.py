@@ -139,7 +139,7 @@ class _Drive:
         for path in step.files:
             if path.name == FALLBACK_RUNNER:
                 continue  # Trust must not come from the drive.
-            if run is not None and f"{HOST_DIR}/{path.name}" not in run.command:
+            if run is not None and path not in run.host_files:
                 if path.parent != run.file.parent:
                     self._outbound[f"cp {quote_path(path)} {self._name_directory(run)}/"] = None
                     if path.suffix == ".db":
@@ -154,16 +154,15 @@ class _Drive:
                 yield format_visit(f"install -m 600 {self._loose_dir}/{path.name} {HOST_DIR}/")
 
     def _format_command(self, step: RecoveryStep) -> Iterator[str]:
-        if step.command is None:
-            return
-        if step.run is None:
-            names = (path.name for path in (*step.files, *(item.destination for item in step.fetch)))
-            uses_working_directory = any(f" {name}" in step.command for name in names)
-            yield format_visit(step.command, HOST_DIR if uses_working_directory else "")
-            return
-        condition, _, end = step.command.partition(step.run.command)
-        for line in self._format_run(step, step.run):
-            yield f"sudo {condition}{line}{end}" if condition and not isinstance(line, Remark) else line
+        if step.run is not None:
+            for line in self._format_run(step, step.run):
+                yield (
+                    f"sudo {step.skip_test} || {{ {line}; }}"
+                    if step.skip_test and not isinstance(line, Remark)
+                    else line
+                )
+        elif step.full_command is not None:
+            yield format_visit(step.full_command)
 
     def _format_run(self, step: RecoveryStep, run: FileRun) -> Iterator[str]:
         """Yield the line that runs a file from the drive, or two of them if the state of the machine is unknown."""
@@ -217,7 +216,7 @@ def _merge_reports(visits: Sequence[Visit]) -> list[Visit]:
     """Make one step of the consecutive ones that write a report with the same commands."""
     merged: list[Visit] = []
     for visit in visits:
-        is_report = visit.description.startswith(_REPORT_DESCRIPTION)
+        is_report = visit.host_step is not None and visit.host_step.purpose == "report"
         if is_report and merged and replace(merged[-1], targets=visit.targets) == visit:
             merged[-1] = replace(visit, targets=(*merged[-1].targets, *visit.targets))
         else:

@@ -61,8 +61,10 @@ def decide_from_spec(history: History, spec: Cluster, locate: FieldLocator, requ
     differences = list_host_differences(previous, cluster)
     if not differences:
         return decide_rebuild(history, latest, spec)
-    _require_no_unconfirmed_revert(history, latest, spec)
-    operation = _select_single_operation(differences, latest, locate)
+    # --by is for machines that are lost, with their receipts. It removes a new member whether or not that has joined.
+    if not (request.by and latest.operation == "add"):
+        _require_no_unconfirmed_revert(history, latest, spec)
+    operation = _select_single_operation(differences, latest, spec, locate)
     transition = Transition(
         number=history.next_number,
         cluster=cluster,
@@ -264,15 +266,18 @@ def _require_no_unconfirmed_revert(history: History, latest: HistoryEntry, spec:
     if earlier is None or has_edits(earlier, spec):
         return
     if not history.hosts_touched_by(latest):
+        hint = format_unconfirmed_change_hint(spec.name, latest.name)
+        if latest.operation == "add":
+            hint += f"; if a new machine was lost meanwhile, run: {Command('build', SPEC, '--by', spec.hosts[0].name)}"
         raise ConflictError(
             f"the specification reverts {latest.name}, but without receipts, bundlegen cannot tell whether any host "
             "has run that change",
-            hint=format_unconfirmed_change_hint(spec.name, latest.name),
+            hint=hint,
         )
 
 
 def _select_single_operation(
-    differences: Sequence[SpecDifference], latest: HistoryEntry, locate: FieldLocator
+    differences: Sequence[SpecDifference], latest: HistoryEntry, spec: Cluster, locate: FieldLocator
 ) -> Operation:
     """Return the operation that applies all ``differences``, or raise SpecError if there is no single one."""
     operations = registry.operations_for_differences(differences)
@@ -283,8 +288,21 @@ def _select_single_operation(
     if len(operations) > 1:
         order = ", then ".join(operation.name for operation in operations)
         message = f"these edits need {len(operations)} operations, but a change can contain only one"
-        problems.append(Problem(locate(()), "", message, f"build and run one change at a time: {order}"))
+        hint = f"build and run one change at a time: {order}"
+        if registry.REMOVE in operations and any(operation.adds_members for operation in operations):
+            hint += _describe_removal_first(latest, spec)
+        problems.append(Problem(locate(()), "", message, hint))
     raise SpecError(problems)
+
+
+def _describe_removal_first(latest: HistoryEntry, spec: Cluster) -> str:
+    """Return the order for a member that is lost, as a further clause. While it is listed, no other one can join."""
+    remaining = [host.name for host in spec.hosts if host.name in latest.members_by_name]
+    established = [name for name in remaining if name not in latest.new_members] or remaining
+    if not established:
+        return ""
+    command = Command("build", SPEC, "--by", established[0])
+    return f"; but if a member that leaves is lost, remove it first: undo the other edits, and run: {command}"
 
 
 def _describe_differences(

@@ -17,6 +17,7 @@ from bundlegen.recovery.result import Finding, GivenUpData
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.ways_out import format_before_rebuild, list_ways_out
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_timestamp, truncate_list
 
 _MAX_REPORT_AGE_HOURS: Final = 24
@@ -42,7 +43,13 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     for member in survey.members:
         yield from _list_member_findings(runbook, member)
     for target in survey.former_members:
-        yield Finding(target.name, "former-member", f"{target.name} was to be removed, but etcd still lists it.")
+        message = f"{target.name} was to be removed, but etcd still lists it."
+        if target.name in survey.abandoned_members:
+            message = (
+                f"{target.name} was lost while it was being added, and etcd admits no other member until it is "
+                f"removed. After the steps, list the next machine in {site.spec}, and run: {Command('build', SPEC)}"
+            )
+        yield Finding(target.name, "former-member", message)
     for entry in survey.phantom_members:
         message = f"etcd lists a member at {entry.address} that is not in the store, and that has never started."
         yield Finding("", "unknown-member", message)

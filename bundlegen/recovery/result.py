@@ -41,10 +41,11 @@ class FileRun(NamedTuple):
 
     Attributes:
         file: Its path on the workstation.
-        command: The part of the step's command that verifies and runs it.
+        command: The command that verifies and runs it.
         arguments: The verb and the options that a person has to type.
         writes_back: Whether it can leave its receipts, or the files that the step fetches, next to itself.
         leaves_receipt: Whether the store needs the host's receipts afterward.
+        host_files: The files of the step that it reads from :data:`HOST_DIR`. It finds the others next to itself.
     """
 
     file: Path
@@ -53,6 +54,7 @@ class FileRun(NamedTuple):
     proof: Proof
     writes_back: bool
     leaves_receipt: bool = False
+    host_files: tuple[Path, ...] = ()
 
     @property
     def is_script(self) -> bool:
@@ -75,6 +77,7 @@ class RecoveryStep:
         files: All files that the command needs, including those that an earlier step has left on the host.
         run: The file that the command runs, if any.
         bundlegen_command: The words of ``command``, if it runs bundlegen.
+        skip_test: The test that succeeds if ``command`` is not needed, if it may not be.
     """
 
     place: Place
@@ -89,6 +92,12 @@ class RecoveryStep:
     run: FileRun | None = None
     bundlegen_command: Command | None = None
     purpose: Purpose = "other"
+    skip_test: str = ""
+
+    @property
+    def full_command(self) -> str | None:
+        """``command``, preceded by ``skip_test`` if there is one."""
+        return f"{self.skip_test} || {{ {self.command}; }}" if self.skip_test else self.command
 
 
 class Finding(NamedTuple):

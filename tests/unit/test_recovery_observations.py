@@ -352,7 +352,7 @@ def test_withdrawn_change_of_a_member_without_a_leader_is_rolled_back_unless_it_
     site = replace(describe_site(rehearsal.model), withdrawn=frozenset({change}))
     recovery = plan_recovery(site, rehearsal.reports, ())
     assert f"db1 has {change} installed, although that change was withdrawn." in recovery.notes
-    assert recovery.findings[-1].message.endswith("rollback") == is_rolled_back
+    assert ("install.sh rollback" in recovery.findings[-1].message) == is_rolled_back
 
 
 def test_refuted_alarm_is_cleared_before_a_member_starts():

@@ -33,7 +33,8 @@ class Survey(Evidence):
 
     @cached_property
     def _assessed_members(self) -> tuple[Member, ...]:
-        return tuple(conditions.assess_member(self, self.comparison, name) for name in self.timeline.current.members)
+        names = (name for name in self.timeline.current.members if name not in self.abandoned_members)
+        return tuple(conditions.assess_member(self, self.comparison, name) for name in names)
 
     @cached_property
     def members(self) -> tuple[Member, ...]:

@@ -156,9 +156,26 @@ class Evidence:
         return listed
 
     @cached_property
+    def abandoned_members(self) -> frozenset[str]:
+        """The new members whose machines were lost during their addition. They are removed instead of replaced.
+
+        Until then, the cluster admits no other member. One that votes already is removed only if the specification no
+        longer lists it.
+        """
+        change, specified = self.timeline.current, {host.name for host in self.site.cluster.hosts}
+        if change.operation != "add" or not self.serving_reports:
+            return frozenset()
+        return frozenset(
+            name
+            for name in change.joining.intersection(self.lost).difference(self.assignment.by_host)
+            if (entry := self.listed.get(change.members[name])) and (entry.is_learner or name not in specified)
+        )
+
+    @cached_property
     def former_members(self) -> tuple[Target, ...]:
-        """The members that a started change removes, but that etcd still lists."""
-        current = self.timeline.current.members
+        """The members that a started change removes, or that are abandoned, but that etcd still lists."""
+        members = self.timeline.current.members.items()
+        current = {name: address for name, address in members if name not in self.abandoned_members}
         earlier = {address: name for change in self.timeline.started for name, address in change.members.items()}
         unexpected = (address for address in self.listed if address in earlier and address not in current.values())
         return tuple(Target(earlier[address], address) for address in unexpected if earlier[address] not in current)

@@ -215,18 +215,18 @@ def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
         f"The files have the same paths as on {sponsor.target.name}.",
     )
     script = f"join-{name}.sh"
-    local_file = runbook.site.store.parent / script
+    path, local_file = f"{HOST_DIR}/{script}", runbook.site.store.parent / script
     runbook.add_host_step(
         sponsor,
         f"Delete the old node {name}, and write its join command. The file is a secret for two hours.",
-        f"{_KUBECTL} delete node {name} --ignore-not-found && (umask 077 && {layout.JOIN_COMMAND} {name} > {script})",
+        f"{_KUBECTL} delete node {name} --ignore-not-found && (umask 077 && {layout.JOIN_COMMAND} {name} > {path})",
         "Exit status 0.",
-        fetch=[Fetch(f"{HOST_DIR}/{script}", local_file)],
+        fetch=[Fetch(path, local_file)],
     )
     runbook.add_host_step(
         machine,
         "Join the Kubernetes cluster.",
-        f"sh {script} && rm {script} && {WAIT_COMMAND}",
+        f"sh {path} && rm {path} && {WAIT_COMMAND}",
         _describe_health(runbook),
         copy=[local_file],
     )

@@ -61,9 +61,9 @@ def rejoin_members(runbook: Runbook, machines: Sequence[Machine], *, has_newer_d
         if machine in listed[:-1]:
             step, expected = runbook.steps.pop(), "Exit status 0, or 14 if etcd lets it only leave for now."
             runbook.steps.append(replace(step, expected=expected, exit_codes=(0, EXIT_UNHEALTHY)))
-            command = f"test ! -e {layout.state_dir(runbook.site.cluster.name)}/rejoin || {{ {step.command}; }}"
+            skip_test = f"test ! -e {layout.state_dir(runbook.site.cluster.name)}/rejoin"
             repetitions.append(
-                replace(step, description="Finish the rejoin if it had to wait.", command=command, copy=())
+                replace(step, description="Finish the rejoin if it had to wait.", skip_test=skip_test, copy=())
             )
     runbook.steps += repetitions
 
@@ -95,12 +95,21 @@ def apply_wal(runbook: Runbook, machine: Machine, base: Path, file: Path, descri
 
 
 def _take_snapshot(
-    runbook: Runbook, machine: Machine, options: Sequence[str], file: Path, description: str, copy: Sequence[Path] = ()
+    runbook: Runbook, machine: Machine, options: Sequence[str], file: Path, description: str, bases: Sequence[Path] = ()
 ) -> None:
     path = f"{HOST_DIR}/{file.name}"
     words = ["snapshot", *options, "--output", path]
     files = payload.list_payload_files(runbook, machine, runbook.changes[-1])
-    run_verb(runbook, machine, words, description, f"Snapshot: {path}", copy=[*copy, *files], fetch=[Fetch(path, file)])
+    run_verb(
+        runbook,
+        machine,
+        words,
+        description,
+        f"Snapshot: {path}",
+        copy=files,
+        host_files=bases,
+        fetch=[Fetch(path, file)],
+    )
     machine.files[file.name] = file
 
 
@@ -112,13 +121,17 @@ def run_verb(
     expected: str,
     *,
     copy: Sequence[Path] = (),
+    host_files: Sequence[Path] = (),
     fetch: Sequence[Fetch] = (),
 ) -> None:
-    """Add a step that runs the installed copy of the installer if that can do the job, and otherwise report.run."""
+    """Add a step that runs the installed copy of the installer if that can do the job, and otherwise report.run.
+
+    ``words`` name the ``host_files`` in :data:`HOST_DIR`. The installer finds those in ``copy`` by itself.
+    """
     arguments = " ".join(map(quote_host_word, words))
     if machine.has_current_installer and machine.has_payload:
         command = format_installed_command(runbook.site.cluster.name, arguments, has_verifier=machine.has_verifier)
-        runbook.add_host_step(machine, description, command, expected, copy=copy, fetch=fetch)
+        runbook.add_host_step(machine, description, command, expected, copy=[*host_files, *copy], fetch=fetch)
         return
     file_runs.run_file(
         runbook,
@@ -128,5 +141,6 @@ def run_verb(
         description=description,
         expected=expected,
         copy=copy,
+        host_files=host_files,
         fetch=fetch,
     )

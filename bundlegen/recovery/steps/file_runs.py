@@ -68,11 +68,12 @@ def run_file(
     description: str,
     expected: str,
     copy: Sequence[Path] = (),
+    host_files: Sequence[Path] = (),
     fetch: Sequence[Fetch] = (),
     leaves_receipt: bool = False,
 ) -> None:
     """Copy report.run to a machine, and run one of its verbs, whose receipt the store may need."""
-    run = prepare_run(runbook, machine, file, arguments)
+    run = prepare_run(runbook, machine, file, arguments)._replace(host_files=tuple(host_files))
     # A person may verify a local copy of the script, which would write back to the wrong place.
     run = run._replace(leaves_receipt=leaves_receipt, writes_back=leaves_receipt and run.proof != "checksum")
     add_run(runbook, machine, run, description, expected, copy=copy, fetch=fetch)
@@ -167,7 +168,7 @@ def add_run(
     """Add the step that runs a file, which travels with its signature."""
     if run.leaves_receipt:
         runbook.receipt_holders[machine.target] = None
-    files = [run.file, *copy]
+    files = [run.file, *run.host_files, *copy]
     if run.proof != "none":
         files += [run.file.with_name(layout.CHECKSUMS_FILE), run.file.with_name(layout.SIGNATURE_FILE)]
     runbook.add_host_step(

@@ -329,7 +329,7 @@ def reclaim_space(runbook: Runbook, machines: Sequence[Machine], *, is_complete:
         runbook.mark_changed(machine)
         runbook.add_host_step(
             machine,
-            "Compact and defragment the database.",
+            "Compact and defragment the database." + ("" if is_complete else " The cluster may be down meanwhile."),
             layout.MAINTAIN_COMMAND if is_complete else f"{layout.MAINTAIN_COMMAND} --accept-downtime",
             "The database shrinks. Exit status 14 only means that the alarm is still active."
             if not is_complete or machine is not machines[-1]

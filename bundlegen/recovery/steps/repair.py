@@ -16,14 +16,22 @@ from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import NoPlanError, Target
-from bundlegen.recovery.steps import builds, bundle_runs, certificates, completion, data_steps, file_runs, host_steps
+from bundlegen.recovery.steps import (
+    builds,
+    bundle_runs,
+    certificates,
+    completion,
+    confirmations,
+    data_steps,
+    file_runs,
+    host_steps,
+)
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.entries import Request
 from bundlegen.system.prose import mark_command
 
-_CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
 _HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED, Condition.STALLED)
 """The conditions in which a member needs no start. A stalled one serves again after the first step on its host."""
 
@@ -391,15 +399,16 @@ def _catch_up(runbook: Runbook, member: Member) -> None:
 
 def _install_missed_changes(runbook: Runbook, machine: Machine) -> None:
     for change in runbook.list_missed_changes(machine):
-        options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
-        downtime = " The cluster may be down until a majority has it." if "--accept-downtime" in options else ""
-        bundle_runs.install(runbook, machine, change, f"Install {change.name}.{downtime}", *options)
+        _install_change(runbook, machine, change, f"Install {change.name}.")
 
 
 def _reinstall(runbook: Runbook, machine: Machine) -> None:
+    confirmations.confirm_control_planes(runbook, machine, runbook.get_newest_change(machine))
     # A rollback starts etcd again, so it has to come before the stop.
     bundle_runs.roll_back_other_run(runbook, machine, runbook.get_newest_change(machine))
-    has_new_ca = any(change.ca_round in ("now", "renewal") for change in runbook.list_missed_changes(machine))
+    has_new_ca = any(
+        confirmations.needs_downtime(runbook, machine, change) for change in runbook.list_missed_changes(machine)
+    )
     is_indispensable = len(runbook.survey.voters) < 3 or has_new_ca or certificates.has_expired(runbook, machine)
     description = "Stop the member, so that its newest bundle installs everything."
     report = machine.report
@@ -407,6 +416,8 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
     if report and is_locked_out and report.has_failed("member") and not any(peer.is_healthy for peer in report.peers):
         is_indispensable = True
         description += " The option --accept-downtime is needed because no member answers this host."
+    elif is_indispensable:
+        description += " The cluster may be down until this member is back."
     # An earlier step may have started the member, so only the identity of its data is still known.
     machine.expected_data = ":".join(machine.expected_data.split(":")[:2])
     if not machine.was_stopped or machine.has_new_install:
@@ -415,10 +426,15 @@ def _reinstall(runbook: Runbook, machine: Machine) -> None:
 
 
 def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str) -> None:
-    change = runbook.get_newest_change(machine)
-    options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
-    bundle_runs.install(runbook, machine, change, description, *options)
+    _install_change(runbook, machine, runbook.get_newest_change(machine), description)
     machine.lacks_settings = False
+
+
+def _install_change(runbook: Runbook, machine: Machine, change: Change, description: str) -> None:
+    confirmations.confirm_control_planes(runbook, machine, change)
+    options = confirmations.list_rotation_options(runbook, machine, change)
+    downtime = " The cluster may be down until a majority has it." if "--accept-downtime" in options else ""
+    bundle_runs.install(runbook, machine, change, description + downtime, *options)
 
 
 def _repair_membership(runbook: Runbook, broken: Sequence[Member], healthy: Machine) -> None:
@@ -455,7 +471,8 @@ def _let_join(runbook: Runbook, member: Member) -> None:
 def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Machine) -> None:
     """Remove all missing members at once, and build the change that adds those that belong to the cluster again."""
     targets: list[Target] = [machine.target for machine in machines]
-    before = runbook.changes[-1].members
+    abandoned = runbook.survey.abandoned_members
+    before = {name: address for name, address in runbook.changes[-1].members.items() if name not in abandoned}
     remaining = {name: address for name, address in before.items() if name not in dict(targets)}
     # The bundle that removes them cannot include an earlier change that restarts etcd, unless the member is stopped.
     missed = runbook.list_missed_changes(healthy)
@@ -466,8 +483,12 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
         "Build the removal of the members that cannot run. A bundle adds no member while another one is missing.",
         Request(by=healthy.target.name),
     )
-    options = ["--ignore", "history", "--ignore", "configuration"] if missed else []
-    bundle_runs.install(runbook, healthy, removal, "Remove these members from the cluster.", *options)
+    description, options = "Remove these members from the cluster.", []
+    if runbook.list_missed_changes(healthy) != [removal]:
+        options = ["--ignore", "history", "--ignore", "configuration"]
+        description += " The options --ignore are needed because the changes that this host has missed come later."
+    confirmations.confirm_control_planes(runbook, healthy, removal)
+    bundle_runs.install(runbook, healthy, removal, description, *options)
     if not machines:
         return
     completion.confirm_change(runbook, healthy, removal)

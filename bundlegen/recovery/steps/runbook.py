@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -108,9 +109,10 @@ class Runbook:
         return self.get_machine(target, None)
 
     def list_missed_changes(self, machine: Machine) -> list[Change]:
-        """Return the changes that have a bundle for the machine's host and that it has not completed."""
+        """Return the changes that have a bundle for the machine's host, and that it has yet to run."""
         name = machine.target.name
-        return [change for change in self.changes if name in change.hosts and change.number > machine.change_number]
+        missed = [change for change in self.changes if name in change.hosts and change.number > machine.change_number]
+        return [*(old for old, new in pairwise(missed) if not _is_superseded(old, new)), *missed[-1:]]
 
     def get_newest_change(self, machine: Machine) -> Change:
         """Return the newest change that has a bundle for a host of the cluster."""
@@ -214,3 +216,10 @@ class Runbook:
             host_steps.append(self.steps.pop())
         self.add_workstation_step(description, command, expected, purpose=purpose)
         self.steps += reversed(host_steps)
+
+
+def _is_superseded(change: Change, successor: Change) -> bool:
+    """Return whether a host gains nothing from ``change``, which may not even run, if the next change follows."""
+    if change.operation == "add":
+        return successor.operation == "remove" and not change.joining.issubset(successor.members)
+    return change.operation == successor.operation == "renew"

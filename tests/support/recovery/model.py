@@ -152,6 +152,7 @@ class Model:
         absent: The machines that are switched off, and that the operator cannot reach.
         bad_settings: The settings with which etcd does not start, if a change has introduced any.
         carried_codes: The unlock codes that a step has told the operator to take along.
+        learners: The addresses that etcd lists without a vote.
         moved_aside: The addresses of the machines whose data a step has moved aside.
         has_reverted_disk: Whether the assumption of every claim that nothing is lost has been broken.
     """
@@ -179,6 +180,7 @@ class Model:
         self.files: dict[Path, object] = {}
         self.has_downloads, self.has_passphrase, self.has_authentication = True, True, False
         self.lost: set[str] = set()
+        self.learners: set[str] = set()
         self.accepts_loss = False
         self.acknowledged: set[int] = set()
         self.moved_aside: set[str] = set()
@@ -211,7 +213,7 @@ class Model:
 
     @property
     def quorum(self) -> int:
-        return len(self.listed) // 2 + 1
+        return len(self.listed.keys() - self.learners) // 2 + 1
 
     def new_id(self) -> str:
         return f"{next(self._ids):x}"

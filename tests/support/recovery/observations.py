@@ -153,7 +153,10 @@ def _describe_etcd(model: Model, machine: Machine, checks: list[dict[str, str]])
     elif is_serving and machine.data.is_full:
         checks.append(describe_check("member", "symptom", text="etcd reports: ALARM NOSPACE"))
     if model.has_member_data(machine) and not model.has_expired(machine):
-        facts["members"] = [{"id": key, "address": address} for address, key in model.listed.items()]
+        facts["members"] = [
+            {"id": key, "address": address, "is_learner": address in model.learners}
+            for address, key in model.listed.items()
+        ]
     if is_serving and model.has_authentication:
         checks.append(describe_check("requests", "note", verdict="warning", hint="To disable it: etcdctl auth disable"))
     if is_serving and machine.data.is_full:

@@ -172,9 +172,8 @@ def _on_host(model: Model, step: RecoveryStep) -> None:
     machine.files |= {path.name: model.files[path] for path in step.copy}
     if step.command is None:
         _do_by_hand(model, machine, step.description)
-    elif repetition := re.fullmatch(r"test ! -e \S+/rejoin \|\| \{ (.*); \}", step.command):
-        if machine.is_rejoining:
-            _on_host(model, replace(step, command=repetition[1]))
+    elif step.skip_test and not machine.is_rejoining:
+        assert step.skip_test.endswith("/rejoin")
     elif run := re.fullmatch(r"\$\(command -v \S+ \|\| echo sh (\S+)\) report\.run -- (.*)", step.command):
         assert {run[1], "SHA256SUMS", "SHA256SUMS.sig"} <= machine.files.keys()
         _run_file(model, machine, "report", run[2].split())
@@ -302,8 +301,8 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
     require(machine.installed, "nothing is installed")
     endpoints = frozenset(machine.installed.change.members.values())
     if "bundlegen-join" in command:
-        machine.files[command.rsplit(" ", 1)[1].rstrip(")")] = "join"
-    elif re.search(r"kubeadm init --config|^sh join-", command):
+        machine.files[command.rsplit("/", 1)[1].rstrip(")")] = "join"
+    elif re.search(r"kubeadm init --config|^sh /root/join-", command):
         machine.api_endpoints, machine.api_ca = endpoints, machine.installed.ca
     else:
         wait = re.search(r"bundlegen-health --wait (\d+)", command)
@@ -491,7 +490,11 @@ def _install(model: Model, machine: Machine, name: str, built: Built, words: lis
 
 def _update_serving_member(model: Model, machine: Machine, built: Built, words: list[str]) -> bool:
     """Check the preconditions on a member that serves, and return whether the bundle installs all of its files."""
-    if built.change.ca_round:
+    if built.change.ca_round == "2":
+        require("--control-planes-ready" in words, "the confirmation is missing")
+    elif built.change.ca_round == "renewal":
+        require(len(model.list_serving()) == len(model.listed) or "--accept-downtime" in words, "a member is missing")
+    elif built.change.ca_round:
         require("--accept-downtime" in words, "the confirmation is missing")
     elif built.change.operation in ("configure", "restore", "create"):
         require(len(model.list_serving()) == len(model.listed), "etcd cannot restart while a member is missing")
