@@ -34,7 +34,7 @@ analysis = Analysis(
     excludes=[
         *("asyncio", "curses", "distutils", "ftplib", "http", "pydoc", "sqlite3", "ssl"),
         *("tkinter", "unittest", "urllib.request", "xml", "xmlrpc"),
-        *("attr", "hypothesis", "markdown_it", "mypy", "pip", "pygments", "pytest", "setuptools"),
+        *("attr", "hypothesis", "mypy", "pip", "pygments", "pytest", "setuptools"),
     ],
 )
 analysis.datas = [each for each in analysis.datas if "__pycache__" not in each[0] and ".dist-info" not in each[0]]

@@ -1,18 +1,20 @@
-"""The subset of Markdown in which the manual is written."""
+"""The manual's Markdown, as the sections and blocks that ``bundlegen help`` selects."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple, TypeAlias
+
+from markdown_it import MarkdownIt
+from markdown_it.tree import SyntaxTreeNode
 
 LINK: Final = re.compile(r"!?\[([^]]+)\]\(([^)\s]+)\)")
 """A link or an image. The groups are its text and its target."""
 
-_HEADING: Final = re.compile(r"(#+) (.+)")
-_LIST_MARKER: Final = re.compile(r"(?:\*|\d+\.) ")
-_CELL_SEPARATOR: Final = re.compile(r"(?<!\\)\|")
-_FENCE: Final = "```"
+# Inline markup is parsed only for the few sections that are shown, because that takes most of the time.
+_BLOCK_PARSER: Final = MarkdownIt().enable("table").disable("inline")
+_INLINE_PARSER: Final = MarkdownIt()
 
 
 class PageParagraph(NamedTuple):
@@ -66,56 +68,56 @@ def make_anchor(heading: str) -> str:
 
 
 def parse_page(name: str, text: str) -> list[Section]:
-    """Split a page into its sections. Anything above the title, such as a comment, is dropped."""
-    headings: list[tuple[re.Match[str], list[str]]] = []
-    is_in_fence = False
-    for line in text.splitlines():
-        if line.lstrip().startswith(_FENCE):
-            is_in_fence = not is_in_fence
-        if not is_in_fence and (heading := _HEADING.fullmatch(line)):
-            headings.append((heading, []))
-        elif headings:
-            headings[-1][1].append(line)
-    return [Section(name, len(heading[1]), heading[2], tuple(_parse_blocks(body))) for heading, body in headings]
+    """Split a page into its sections. Anything above the title, and any HTML such as a comment, is dropped."""
+    sections: list[Section] = []
+    for node in SyntaxTreeNode(_BLOCK_PARSER.parse(text)).children:
+        if node.type == "heading":
+            sections.append(Section(name, int(node.tag[1]), _get_source(node), ()))
+        elif sections:
+            sections[-1] = sections[-1]._replace(blocks=(*sections[-1].blocks, *_list_blocks(node, 0)))
+    return sections
 
 
-def _parse_blocks(lines: Sequence[str]) -> Iterator[Block]:
-    remaining = list(lines)
-    while remaining:
-        line = remaining.pop(0)
-        text = line.lstrip()
-        indent = len(line) - len(text)
-        if text.startswith(_FENCE):
-            end = [other.strip() for other in remaining].index(_FENCE)
-            yield CodeBlock(indent, tuple(other[indent:] for other in remaining[:end]))
-            del remaining[: end + 1]
-        elif text.startswith("|"):
-            rows = []
-            while remaining and remaining[0].lstrip().startswith("|"):
-                rows.append(_split_cells(remaining.pop(0)))
-            # The first of these rows only underlines the header.
-            yield PageTable(indent, _split_cells(text), tuple(rows[1:]))
-        elif text:
-            marker = match[0] if (match := _LIST_MARKER.match(text)) else ""
-            parts = [text.removeprefix(marker)]
-            while remaining and _is_continuation(remaining[0].lstrip()):
-                parts.append(remaining.pop(0).lstrip())
-            yield PageParagraph(indent, marker, " ".join(part.removeprefix("> ") for part in parts))
+def _list_blocks(node: SyntaxTreeNode, indent: int) -> Iterator[Block]:
+    if node.type == "paragraph":
+        yield PageParagraph(indent, "", _get_source(node))
+    elif node.type in ("fence", "code_block"):
+        yield CodeBlock(indent, tuple(node.content.splitlines()))
+    elif node.type == "table":
+        header, *rows = (tuple(map(_get_source, row.children)) for part in node.children for row in part.children)
+        yield PageTable(indent, header, tuple(rows))
+    elif node.type == "list_item":
+        marker = f"{node.info}{node.markup} "
+        for index, child in enumerate(node.children):
+            if index == 0 and child.type == "paragraph":
+                yield PageParagraph(indent, marker, _get_source(child))
+            else:
+                yield from _list_blocks(child, indent + len(marker))
+    else:
+        for child in node.children:
+            yield from _list_blocks(child, indent)
 
 
-def _is_continuation(text: str) -> bool:
-    return bool(text) and not text.startswith((_FENCE, "|")) and not _LIST_MARKER.match(text)
+def _get_source(node: SyntaxTreeNode) -> str:
+    """Return the Markdown of a heading, a paragraph or a cell, on one line."""
+    return re.sub(r"\n *", " ", node.children[0].content)
 
 
-def _split_cells(line: str) -> tuple[str, ...]:
-    return tuple(cell.strip() for cell in _CELL_SEPARATOR.split(line)[1:-1])
+def remove_markup(text: str, render_link: Callable[[str, str], str] = lambda text, _target: text) -> str:
+    """Return Markdown as plain text. Code spans keep their backticks.
 
+    Args:
+        text: A heading, a paragraph or a cell.
+        render_link: Takes the text and the target of a link or an image, and returns what replaces it.
+    """
 
-def remove_markup(text: str) -> str:
-    """Remove the emphasis, the escapes and the targets of links. Code spans keep their backticks."""
-    pieces = LINK.sub(r"\1", text).replace("\\|", "|").split("`")
-    pieces[::2] = (re.sub(r"\\([*~<])|\*+", lambda match: match[1] or "", piece) for piece in pieces[::2])
-    return "`".join(pieces)
+    def render(node: SyntaxTreeNode) -> str:
+        content = "".join(map(render, node.children)) if node.children or node.is_nested else node.content
+        if node.type in ("link", "image"):
+            return render_link(content, str(node.attrs.get("href") or node.attrs.get("src")))
+        return f"`{content}`" if node.type == "code_inline" else content
+
+    return render(SyntaxTreeNode(_INLINE_PARSER.parseInline(text)))
 
 
 def escape_text(text: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Final, NamedTuple
 
-from bundlegen.manual.markdown import LINK, Block, CodeBlock, PageParagraph, PageTable, Section, remove_markup
+from bundlegen.manual.markdown import LINK, Block, CodeBlock, PageParagraph, PageTable, Section
 from bundlegen.manual.topics import list_task_sections
 
 _STOP_WORDS: Final = frozenset(
@@ -138,4 +138,5 @@ def _has(text: str, phrase: str) -> bool:
 @cache
 def _normalize(text: str) -> str:
     """Return the words of ``text`` in lowercase, with a space before and after each."""
-    return f" {' '.join(_WORD.findall(remove_markup(text).lower()))} "
+    words = _WORD.findall(LINK.sub(r"\1", text).lower())
+    return f" {' '.join(words)} "

@@ -6,9 +6,10 @@ import posixpath
 import re
 import textwrap
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final
 
-from bundlegen.manual.markdown import LINK, Block, CodeBlock, PageParagraph, PageTable, Section, remove_markup
+from bundlegen.manual.markdown import Block, CodeBlock, PageParagraph, PageTable, Section, remove_markup
 from bundlegen.system.text import format_table
 
 _INDENT: Final = 4
@@ -64,7 +65,7 @@ def _render_record(table: PageTable, row: tuple[str, ...], width: int) -> Iterat
 
 
 def _render_inline(text: str, page: str) -> str:
-    return remove_markup(LINK.sub(lambda link: _render_link(link[1], link[2], page), text))
+    return remove_markup(text, partial(_render_link, page=page))
 
 
 def _render_link(text: str, target: str, page: str) -> str:
