@@ -1,20 +1,21 @@
-"""Parallel execution in forked processes, so that a crash affects only the item that caused it."""
+"""Parallel execution in forked processes."""
 
 from __future__ import annotations
 
 import json
 import multiprocessing
 import os
-from collections import deque
+import signal
+import threading
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from multiprocessing.connection import Connection, wait
-from multiprocessing.process import BaseProcess
-from typing import Any, TypeVar
+from concurrent import futures
+from typing import Any, Final, TypeVar
 
-from bundlegen.system.signals import SignalInterrupt
+from bundlegen.system.signals import TERMINATION_SIGNALS, SignalGuard, SignalInterrupt, raise_if_interrupted
 
 _Item = TypeVar("_Item")
+_inherited_work: Final[list[Callable[[Any], Any]]] = []
+"""In a worker, the function to call. It arrives with the fork, so it need not be picklable."""
 
 
 def available_cpu_count() -> int:
@@ -38,45 +39,50 @@ def run_in_processes(
     Args:
         work: The function to call. Its result must be serializable as JSON.
         items: The arguments, one for each call.
-        processes: The maximum number of workers that run at the same time.
+        processes: The maximum number of workers.
         progress: A callback that receives the number of finished items and the total.
 
     Returns:
-        One result per item. The result is None if the worker raised an exception or was killed.
+        One result per item. It is None if the call raised an exception, or if a worker was killed before it finished.
     """
     results = [work(item) for item in items[:1]]
-    results += [None] * (len(items) - 1)
-    pending = deque(range(1, len(items)))
+    if len(items) <= 1:
+        return results
     context = multiprocessing.get_context("fork")
-    running: dict[Connection, tuple[int, BaseProcess]] = {}
+    with futures.ProcessPoolExecutor(min(processes, len(items) - 1), context, _prepare_worker, (work,)) as pool:
+        try:
+            calls = [pool.submit(_call, item) for item in items[1:]]
+            progress(1, len(items))
+            for done, _ in enumerate(futures.as_completed(calls), start=2):
+                progress(done, len(items))
+        except BaseException:
+            for worker in multiprocessing.active_children():
+                worker.terminate()
+            raise
+    return results + [None if call.exception() else json.loads(call.result()) for call in calls]
+
+
+def _prepare_worker(work: Callable[[Any], Any]) -> None:
+    """Let a signal end an idle worker, and send one if the parent is killed. The pool would wait for it forever."""
+
+    def follow_parent() -> None:
+        if parent := multiprocessing.parent_process():
+            parent.join()
+            os.kill(os.getpid(), signal.SIGTERM)
+
+    _inherited_work.append(work)
+    for number in TERMINATION_SIGNALS:
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            signal.signal(number, signal.SIG_DFL)
+    threading.Thread(target=follow_parent, daemon=True).start()
+
+
+def _call(item: Any) -> str:
+    """Do the work. After a signal, let it clean up, and exit before the pool can hand over another item."""
     try:
-        while pending or running:
-            progress(len(items) - len(pending) - len(running), len(items))
-            while pending and len(running) < processes:
-                index = pending.popleft()
-                reader, writer = context.Pipe(duplex=False)
-                worker = context.Process(target=_send_result, args=(work, items[index], reader, writer))
-                worker.start()
-                running[reader] = (index, worker)
-                writer.close()
-            ready = wait(running)
-            for reader in [reader for reader in running if reader in ready]:
-                index, finished = running.pop(reader)
-                # The pipe ends without a complete result if the worker failed.
-                with reader, suppress(EOFError, OSError):
-                    results[index] = json.loads(reader.recv_bytes())
-                finished.join()
-    finally:
-        for unfinished in multiprocessing.active_children():
-            unfinished.terminate()
-        for unfinished in multiprocessing.active_children():
-            unfinished.join()
-    return results
-
-
-def _send_result(work: Callable[[_Item], Any], item: _Item, reader: Connection, writer: Connection) -> None:
-    """Write the result for ``item`` as JSON. A failure is silent, because the parent reports the missing result."""
-    # Without this read end, the write fails instead of blocking if the parent was killed.
-    reader.close()
-    with suppress(Exception, SignalInterrupt):
-        writer.send_bytes(json.dumps(work(item)).encode())
+        with SignalGuard():
+            result = _inherited_work[-1](item)
+            raise_if_interrupted()
+    except SignalInterrupt as interrupt:
+        os._exit(interrupt.code)
+    return json.dumps(result)
