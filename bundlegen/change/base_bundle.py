@@ -16,6 +16,7 @@ from bundlegen.bundle.payload import build_carrier_entries
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.render import Renderer
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
+from bundlegen.change.contents import ProgressCallback
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
 from bundlegen.payload.downloads import Downloads, require_member_images
@@ -24,7 +25,6 @@ from bundlegen.plan.payload import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
-from bundlegen.system.console import ProgressBars
 from bundlegen.system.files import translate_write_errors
 from bundlegen.verify.signature import unlock_key
 
@@ -33,7 +33,7 @@ def write_base_bundle(
     downloads: Downloads,
     directory: Path,
     stub: MakeselfStub,
-    progress: ProgressBars,
+    progress: ProgressCallback,
     *,
     trust: Trust | None,
     sign_key: Path | None,
@@ -44,7 +44,7 @@ def write_base_bundle(
         downloads: The specification and its payload.
         directory: The destination.
         stub: The self-extracting header.
-        progress: The progress bars for the compression.
+        progress: The callback for the compression.
         trust: The signer that clones require.
         sign_key: The key that signs the checksum.
 
@@ -74,7 +74,6 @@ def write_base_bundle(
         checksums = render_checksums(staging.checksums)
         staging.write(layout.CHECKSUMS_FILE, [checksums])
         if sign is not None:
-            progress.close()  # ssh-keygen may ask for a touch or a PIN.
             staging.write(layout.SIGNATURE_FILE, [sign(checksums)])
         written = staging.publish_files(replace=True)
     if written and sign_key is None:

@@ -101,7 +101,6 @@ class _Build:
     stub: MakeselfStub
     now: datetime
     progress: ProgressCallback
-    before_prompt: Callable[[], None]
     on_issued: Callable[[tuple[str, ...]], None]
 
     @property
@@ -115,7 +114,6 @@ def build_change(
     request: Request,
     settings: BuildSettings,
     progress: ProgressCallback = lambda _label, _done, _total: None,
-    before_prompt: Callable[[], None] = lambda: None,
     on_issued: Callable[[tuple[str, ...]], None] = lambda _messages: None,
 ) -> BuildResult:
     """Plan a change, issue its certificates, record it in the history and publish its directory.
@@ -127,7 +125,6 @@ def build_change(
         request: What the user asked for.
         settings: Where and how to build.
         progress: Called to report progress.
-        before_prompt: Called before another program, such as ssh-keygen, may prompt on the terminal.
         on_issued: Called with the issuance messages as soon as the store has saved the certificates, even if the
             build fails later.
 
@@ -169,7 +166,6 @@ def build_change(
             stub=stub,
             now=now,
             progress=progress,
-            before_prompt=before_prompt,
             on_issued=on_issued,
         )
         if plan.outcome.name == "keep":
@@ -226,7 +222,6 @@ def _open_signer(build: _Build) -> AbstractContextManager[Callable[[bytes], byte
     if not build.plan.outcome.may_issue and (build.directory / layout.SIGNATURE_FILE).exists():
         # The existing signature is probably still valid, and then nobody should have to type a passphrase.
         return nullcontext(partial(signature.sign_content, key=key))
-    build.before_prompt()
     return signature.unlock_key(key)
 
 
@@ -252,7 +247,6 @@ def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> Bu
             staging, plan, issued, store, build.payload, build.stub, settings.previous, earlier_builds, build.progress
         )
         if sign is not None:
-            build.before_prompt()
             staging.write(layout.SIGNATURE_FILE, [_read_reusable_signature(checksums, build) or sign(checksums)])
             require_accepted_signature(plan, build.history, staging.path)
         entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)

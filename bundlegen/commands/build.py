@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import closing
 from dataclasses import fields
 from typing import Literal, TypeAlias
 
@@ -74,22 +73,18 @@ def run(arguments: Arguments, console: Console) -> int:
     signature_warnings = list_signature_warnings(arguments.spec, arguments.pki, request)
 
     def prepare_passphrase_prompt() -> None:
-        progress.close()
         # The iterator is lazy, so it costs nothing without a prompt, and warns only before the first one.
         for warning in signature_warnings:
             console.warn(warning)
 
     try:
-        with (
-            closing(console.progress_bars()) as progress,
-            use_passphrases(
-                arguments.ca_passphrase_file,
-                encrypts_new_key=arguments.encrypt_ca_key,
-                before_prompt=prepare_passphrase_prompt,
-            ),
+        with use_passphrases(
+            arguments.ca_passphrase_file,
+            encrypts_new_key=arguments.encrypt_ca_key,
+            before_prompt=prepare_passphrase_prompt,
         ):
             result = change_build.build_change(
-                arguments.spec, request, build_settings(arguments), progress, progress.close, report_issuance
+                arguments.spec, request, build_settings(arguments), console.show_progress, report_issuance
             )
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, operation, console)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, closing, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypeVar
@@ -19,8 +19,9 @@ from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.spec.load import read_cluster_name
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import workers
-from bundlegen.system.console import Console, ProgressBars, print_stderr
+from bundlegen.system.console import Console, print_stderr
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.signals import raise_if_interrupted
 from bundlegen.system.text import format_table, pluralize
 
 _Output = TypeVar("_Output")
@@ -66,9 +67,9 @@ class _RecordingConsole(Console):
         """Show nothing, because the parent process shows the progress."""
         return nullcontext()
 
-    def progress_bars(self, *, threads: bool = True) -> ProgressBars:
-        """Return hidden progress bars, because the parent process shows one bar for all specifications."""
-        return ProgressBars(shown=False, threads=threads)
+    def show_progress(self, _label: str, _done: int, _total: int, /) -> None:
+        """Only notice a signal, because the parent process shows one bar for all specifications."""
+        raise_if_interrupted()
 
 
 def run(arguments: Arguments, console: Console) -> int:
@@ -95,9 +96,9 @@ def run(arguments: Arguments, console: Console) -> int:
         may_prompt=False,
         encrypts_new_key=arguments.encrypt_ca_key,
     )
-    with passphrases, closing(console.progress_bars(threads=False)) as progress:
+    with passphrases:
         outcomes = workers.run_in_processes(
-            run_for_spec, arguments.specs, process_count, partial(progress, "specifications")
+            run_for_spec, arguments.specs, process_count, partial(console.show_progress, "specifications")
         )
     results: list[SpecResult[Any]] = []
     for spec, outcome in zip(arguments.specs, outcomes, strict=True):
@@ -144,9 +145,11 @@ def _run_for_spec(arguments: Arguments, spec: Path) -> tuple[SpecResult[Any], _M
 
 
 def _report_killed_worker(spec: Path) -> tuple[SpecResult[Any], _Messages]:
-    """Return the result and the error message for a specification whose worker process was killed."""
+    """Return the result and the error message for a specification that a killed worker has left unfinished."""
     console = _RecordingConsole(quiet=False)
-    error = ToolError("the worker process for this specification was killed", hint="run the same command again")
+    error = ToolError(
+        "a worker process was killed before this specification was done", hint="run the same command again"
+    )
     console.print_errors(error.exit_code, error.problems)
     return {"specification": str(spec), "exitCode": error.exit_code, "answer": console.output}, console.messages
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from functools import partial
 from pathlib import Path
 from typing import Final, Literal
@@ -104,8 +103,9 @@ def _write_base_bundle(
             f"{previous.name}; to use other keys, set trust in the specification"
         )
     stub = obtain_stub(arguments.pki / cluster.name)
-    with closing(console.progress_bars()) as progress:
-        written = write_base_bundle(downloads, directory, stub, progress, trust=trust, sign_key=arguments.sign_key)
+    written = write_base_bundle(
+        downloads, directory, stub, console.show_progress, trust=trust, sign_key=arguments.sign_key
+    )
     for warning in list_refusal_warnings(directory, arguments.sign_key, trust):
         console.warn(warning)
     return written

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from typing import Literal
 
 from typing_extensions import TypedDict
@@ -28,8 +27,9 @@ JsonOutput = PayloadOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Write the file with the binaries and images of a change, without building a change."""
-    with closing(console.progress_bars()) as progress:
-        path, file = export_payload_file(arguments.spec, arguments.pki, arguments.output, arguments.change, progress)
+    path, file = export_payload_file(
+        arguments.spec, arguments.pki, arguments.output, arguments.change, console.show_progress
+    )
     if arguments.json:
         output: PayloadOutput = {"format": 1, "file": str(path), "size": file.size, "sha256": file.sha256}
         console.print_json(output)

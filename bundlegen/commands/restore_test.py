@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -37,10 +36,8 @@ def run(arguments: Arguments, console: Console) -> int:
             "--test-on needs the file of a snapshot", hint="fetch one from your backup storage, and add --snapshot FILE"
         )
     request = build_request(arguments._replace(sign_key=None, replace=False, new=False), "restore")
-    with closing(console.progress_bars()) as progress:
-        result = build_restore_test(
-            arguments.spec, arguments.test_on, Path(arguments.snapshot), request, build_settings(arguments), progress
-        )
+    snapshot, settings = Path(arguments.snapshot), build_settings(arguments)
+    result = build_restore_test(arguments.spec, arguments.test_on, snapshot, request, settings, console.show_progress)
     if arguments.json:
         console.print_json(build_json_output(result, list(result.warnings)))
     else:

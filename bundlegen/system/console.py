@@ -6,17 +6,14 @@ import json
 import os
 import sys
 from collections.abc import Iterable, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
-from typing import TYPE_CHECKING, Any, Final, TextIO
+from contextlib import AbstractContextManager, suppress
+from typing import Any, Final, TextIO
 
 from bundlegen.errors import OutputError, Problem
 from bundlegen.system import prose
-from bundlegen.system.activity import pause_activity, show_activity
+from bundlegen.system.activity import pause_activity, show_activity, show_progress
 from bundlegen.system.signals import raise_if_interrupted
 from bundlegen.system.text import pluralize, sanitize_line, sanitize_text
-
-if TYPE_CHECKING:
-    from rich.progress import Progress, TaskID
 
 _INDENT: Final = "    "
 _JSON_MARK: Final = json.dumps(prose.COMMAND_MARK).strip('"')
@@ -181,55 +178,12 @@ class Console:
 
     def show_activity(self) -> AbstractContextManager[None]:
         """Return a context in which a terminal shows that the command is working, whenever it is silent for long."""
-        return nullcontext() if self.quiet else show_activity()
+        return show_activity(0 if self.quiet else get_terminal_width(sys.stderr))
 
-    def progress_bars(self, *, threads: bool = True) -> ProgressBars:
-        """Create a progress display, which is visible only on a terminal and not in quiet mode.
-
-        Args:
-            threads: Redraw from a background thread. Pass False in a process that forks; the bars are then redrawn
-                only when they are updated.
-        """
-        return ProgressBars(shown=not self.quiet and bool(get_terminal_width(sys.stderr)), threads=threads)
-
-
-class ProgressBars:
-    """Progress callback that draws one bar per label on standard error, while any of them is unfinished."""
-
-    def __init__(self, *, shown: bool, threads: bool) -> None:
-        self._shown = shown
-        self._threads = threads
-        self._bars: dict[str, TaskID] = {}
-        self._progress: Progress | None = None
-        self._display = ExitStack()
-
-    def close(self) -> None:
-        """Remove the bars, for example before a prompt. The next update draws them again."""
-        self._display.close()
-        self._progress, self._bars = None, {}
-
-    def __call__(self, label: str, done: int, total: int) -> None:
-        """Set the bar ``label`` to ``done`` out of ``total``. Raise SignalInterrupt if a signal has arrived."""
+    def show_progress(self, label: str, done: int, total: int, /) -> None:
+        """Show a bar on a terminal, except in quiet mode. Raise SignalInterrupt if a signal has arrived."""
         raise_if_interrupted()
-        if not self._shown:
-            return
-        self._progress = self._progress or self._start_display()
-        if label not in self._bars:
-            self._bars[label] = self._progress.add_task(label, total=total, completed=done)
-        self._progress.update(self._bars[label], completed=done, total=total, refresh=not self._threads)
-        if self._progress.finished:
-            self.close()
-
-    def _start_display(self) -> Progress:
-        """Start rich's progress display. rich is imported here because it is slow to load and often not needed."""
-        from rich.console import Console as RichConsole
-        from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
-
-        columns = (TextColumn("  {task.description:<20}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
-        terminal = RichConsole(stderr=True, no_color=None if _has_color(sys.stderr) else True)
-        self._display.enter_context(pause_activity())
-        progress = Progress(*columns, console=terminal, transient=True, auto_refresh=self._threads)
-        return self._display.enter_context(progress)
+        show_progress(label, done, total)
 
 
 def get_terminal_width(stream: TextIO | None) -> int:

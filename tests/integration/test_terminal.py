@@ -115,6 +115,20 @@ def test_long_wait_shows_that_the_command_is_working_and_leaves_nothing_behind(t
     assert "working" not in quiet.raw
 
 
+@pytest.mark.parametrize("columns", [30, 80])
+def test_bar_fits_on_its_line_and_gives_way_to_messages(tmp_path, columns):
+    def work(_arguments, console):
+        console.show_progress("packing", 1, 4)
+        console.print_result("first")
+        console.show_progress("packing", 2, 4)
+        return 0
+
+    with patch.object(status, "run", work):
+        screen = run_on_terminal(tmp_path, "status", columns=columns)
+        assert "packing" not in run_on_terminal(tmp_path, "status", "--quiet").raw
+    assert ("[#####" in screen.raw, "2/4" in screen.raw, screen.lines) == (True, columns == 80, ["first"])
+
+
 def test_hosts_that_have_enrolled_need_no_preparation(tmp_path):
     site = Site(tmp_path, SiteChoices(keys="host"))
     assert "TCP port 2379" in site.type(*site.complete("enroll")).stdout

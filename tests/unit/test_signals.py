@@ -54,7 +54,7 @@ def test_signal_caught_by_a_library_still_ends_the_run(
 
     def run_command(*_arguments: object) -> int:
         raise_signal_in_library(number, handler)
-        Console().progress_bars()("making keys", 1, 2)
+        Console().show_progress("making keys", 1, 2)
         continued.append(True)
         return 0
 
@@ -77,7 +77,7 @@ def test_signal_caught_by_a_library_still_ends_the_run(
 def test_exception_that_cannot_propagate_is_reported_unless_it_is_a_signal(finalizer, code, reported, monkeypatch):
     def run_command(*_arguments):
         weakref.finalize(set(), finalizer)  # Nothing refers to the set, so the finalizer runs at once.
-        Console().progress_bars()("making keys", 1, 2)
+        Console().show_progress("making keys", 1, 2)
         return 0
 
     reports = []
