@@ -7,6 +7,7 @@ Options:
   --release VERSION  Measure an earlier release, such as 0.8.0, with today's benchmarks.
 
 Without a PART, all parts run. Arguments of a part follow a colon, as in kubernetes:power-cut,reboot or move-in:200,1.
+The part commands always compares with the latest release, as in commands:small,payload.
 
 Most comparisons are the median of several alternating runs, so that a busy machine slows both sides. Ratios are given
 for wall-clock time and for CPU time, which is more reliable on a busy machine. Nothing is asserted.
@@ -14,6 +15,7 @@ for wall-clock time and for CPU time, which is more reliable on a busy machine. 
 
 from __future__ import annotations
 
+import compileall
 import os
 import platform
 import shutil
@@ -34,6 +36,7 @@ from tests import older
 from tests.bench import (
     bare_host,
     binaries,
+    commands,
     enrolled_sites,
     growth,
     hosts,
@@ -50,7 +53,7 @@ from tests.bench import (
     snapshots,
     stores,
 )
-from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
+from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed, write_release_program
 from tests.support.builds import BUNDLEGEN_ARGV, ROOT, make_spec_data, write_spec
 
 BY_HAND = Path(__file__).parent / "byhand.sh"
@@ -65,6 +68,7 @@ def main() -> int:
     requested = [part.partition(":") for part in arguments["PART"] or parts]
     if unknown := [name for name, _, _ in requested if name not in parts]:
         sys.exit(f"unknown part {', '.join(unknown)}; choose from {', '.join(parts)}")
+    compileall.compile_dir(ROOT / "bundlegen", quiet=1)
     version = run([*BUNDLEGEN_ARGV, "--version"], ROOT).strip()
     python = f"{platform.python_implementation()} {platform.python_version()}"
     print(f"{version}, {python}, {os.cpu_count()} CPUs, load {os.getloadavg()[0]:.1f}", flush=True)
@@ -85,9 +89,10 @@ def list_parts() -> dict[str, Callable[..., None]]:
     return {
         "kubernetes": kubernetes.main,
         "restarts": restarts.main,
-        "build-3": partial(compare, hosts=3, algorithm="RSA-2048", runs=3, goal=0.30),
+        "build-3": partial(compare, hosts=3, algorithm="RSA-2048", runs=3, goal=0.25),
         "build-40": partial(compare, hosts=40, algorithm="ECDSA-P256", runs=3, goal=0.20),
         "startup": measure_startup,
+        "commands": commands.main,
         "stores": stores.main,
         "growth": growth.main,
         "sites": sites.main,
@@ -112,11 +117,7 @@ def measure_release(version: str, parts: Sequence[str]) -> int:
     if version not in older.RELEASE_COMMITS:
         sys.exit(f"unknown release {version}; choose from {', '.join(older.RELEASE_COMMITS)}")
     with tempfile.TemporaryDirectory(prefix="bundlegen-release.") as directory:
-        older.extract_release(version, Path(directory), *older.PARTS)
-        program = Path(directory, "program")
-        # Python puts the directory of a script first on its path.
-        program.write_text(f"#!{sys.executable}\nfrom bundlegen.cli import main\nraise SystemExit(main())\n")
-        program.chmod(0o755)
+        program = write_release_program(version, Path(directory))
         environment = os.environ | {"BUNDLEGEN_PROGRAM": str(program)}
         return subprocess.run([sys.executable, "-m", __package__, *parts], env=environment, check=False).returncode
 

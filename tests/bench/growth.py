@@ -1,95 +1,57 @@
-"""Benchmarks of how the cost grows with ten times the hosts and ten times the changes."""
+"""How the time and memory of the commands grow with ten times the hosts, the changes or the receipts.
+
+Name some of the three to limit the run, as in ``growth:changes``. With ``tiny`` among them, the first site is shrunk.
+"""
 
 from __future__ import annotations
 
-import os
-import statistics
-from collections.abc import Sequence
+import shutil
 from pathlib import Path
+from typing import Final
 
-from bundlegen import layout
-from bundlegen.store import history_file
-from bundlegen.store.entries import NamedAddress, ReceiptEntry
-from bundlegen.store.lineage import compute_change_id
-from tests.bench.timing import run
-from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
+from bundlegen.store.history_file import HISTORY_FILE
+from tests.bench.commands import AUDIT_ALL, FIRST_BUILD, LATER_BUILD, print_header, print_row, time_commands
+from tests.bench.timing import Usage
+from tests.bench.workstation_site import Shape, write_inputs
+from tests.support.builds import BUNDLEGEN_ARGV
 
-SIZES = (100, 1000)
-HISTORY_HOSTS = (30, 300)
-RUNS = 3
-GOAL = 12
-
-
-def main(work: Path) -> None:
-    """Print one row for each measurement, with the ratio between the large and the small case."""
-    sizes = []
-    for count in HISTORY_HOSTS:
-        directory = prepare_spec(work / f"growth-history-{count}", count)
-        run([*BUNDLEGEN_ARGV, "build", "cluster.yaml", "--quiet"], directory)
-        sizes.append((directory / "pki/prod" / history_file.HISTORY_FILE).stat().st_size / 1000)
-    print_row("changes.jsonl", "hosts", HISTORY_HOSTS, sizes, "kB")
-
-    directories = [prepare_spec(work / f"growth-hosts-{count}", count) for count in (1, *SIZES)]
-    compare_cpu_time(["plan", "cluster.yaml"], "hosts", directories)
-    directories = [prepare_history(work / f"growth-changes-{count}", count) for count in (1, *SIZES)]
-    compare_cpu_time(["status"], "changes", directories)
-    compare_cpu_time(["plan", "cluster.yaml"], "changes", directories)
+BASE: Final = Shape(9, 5, "ECDSA-P256", changes=60, archived=2)
+FACTORS: Final = {"hosts": ("members", "control_planes"), "changes": ("changes", "archived"), "receipts": ("receipts",)}
+COMMANDS: Final = (
+    FIRST_BUILD,
+    "verify",
+    AUDIT_ALL,
+    "plan",
+    LATER_BUILD,
+    "diff",
+    "reconcile",
+    "status",
+    "diagnose",
+    "renew",
+)
 
 
-def prepare_spec(directory: Path, count: int) -> Path:
-    """Create a directory with a specification of ``count`` hosts, and return it."""
-    directory.mkdir()
-    hosts = [{"name": f"h{index:03}", "address": f"10.1.{index // 200}.{index % 200 + 1}"} for index in range(count)]
-    write_spec(directory, make_spec_data() | {"hosts": hosts, "pki": {"encryptionAlgorithm": "ECDSA-P256"}})
-    return directory
+def main(work: Path, *words: str) -> None:
+    """Print a Markdown table with the factors by which the elapsed time and the peak memory grow."""
+    base = BASE.shrink() if "tiny" in words else BASE
+    names = [word for word in words if word != "tiny"] or list(FACTORS)
+    shapes = [base._replace(**{field: 10 * getattr(base, field) for field in FACTORS[name]}) for name in names]
+    (first, first_size), *larger = (measure_site(work / "site", shape) for shape in (base, *shapes))
+    title = f"{base.members} + {base.control_planes} hosts, {base.changes} changes"
+    print_header("Command", title, *(f"10 times the {name}: time, memory (aim 10)" for name in names))
+    for command, usage in first.items():
+        factors = (
+            f"{other[command].wall / usage.wall:.1f}, {other[command].mebibytes / usage.mebibytes:.1f}"
+            for other, _ in larger
+        )
+        print_row(command, f"{usage.wall:.2f} s, {usage.mebibytes:.0f} MiB", *factors)
+    print_row(f"size of {HISTORY_FILE}", f"{first_size >> 10} KiB", *(f"{size / first_size:.1f}" for _, size in larger))
 
 
-def prepare_history(directory: Path, count: int) -> Path:
-    """Create a store of three hosts with ``count`` changes. All but the first are copies, with a receipt per host."""
-    run([*BUNDLEGEN_ARGV, "build", "cluster.yaml", "--quiet"], prepare_spec(directory, 3))
-    store = directory / "pki/prod"
-    (first,) = history_file.load_history(store).changes
-    members = tuple(NamedAddress(name=member.name, address=member.address) for member in first.members)
-    entries, parent = [], first.id
-    for number in range(2, count + 1):
-        name = layout.change_name(number, "configure")
-        update = {"number": number, "name": name, "operation": "configure", "members_before": members}
-        change_id = compute_change_id(parent, name, None)
-        entries.append(first.model_copy(update=update | {"id": change_id, "parent": parent}))
-        parent = change_id
-        entries += [
-            ReceiptEntry(
-                number=number,
-                host=host,
-                payload_digest=bundle.payload_digest,
-                verb="install",
-                outcome="installed",
-                exit_code=0,
-                ended_at=first.time,
-                receipt_digest=f"{number:032x}{index:032x}",
-            )
-            for index, (host, bundle) in enumerate(first.hosts.items())
-        ]
-    history_file.append_history(store, entries)
-    return directory
-
-
-def compare_cpu_time(arguments: Sequence[str], noun: str, directories: Sequence[Path]) -> None:
-    """Print the CPU time of a command in the last two directories. The first one shows the cost of starting up."""
-    rounds = [[measure_cpu_time(arguments, directory) for directory in directories] for _ in range(RUNS)]
-    startup, *seconds = map(statistics.median, zip(*rounds, strict=True))
-    print_row(f"CPU time of {arguments[0]} (startup {startup:.2f} s)", noun, SIZES, seconds, "s")
-
-
-def measure_cpu_time(arguments: Sequence[str], directory: Path) -> float:
-    """Return the CPU time of one bundlegen command in seconds."""
-    before = os.times()
-    run([*BUNDLEGEN_ARGV, *arguments], directory)
-    after = os.times()
-    return after.children_user + after.children_system - before.children_user - before.children_system
-
-
-def print_row(label: str, noun: str, counts: Sequence[int], values: Sequence[float], unit: str) -> None:
-    """Print the values for the small and the large case, and their ratio."""
-    cases = ", ".join(f"{value:.2f} {unit} for {count} {noun}" for count, value in zip(counts, values, strict=True))
-    print(f"{label}: {cases}; ratio {values[1] / values[0]:.1f} (goal {GOAL})", flush=True)
+def measure_site(site: Path, shape: Shape) -> tuple[dict[str, Usage], int]:
+    """Return what each command uses on a new site, and the size of its history."""
+    write_inputs(site, shape)
+    usages = dict(time_commands(BUNDLEGEN_ARGV, site, shape, COMMANDS))
+    size = (site / "pki/prod" / HISTORY_FILE).stat().st_size
+    shutil.rmtree(site)
+    return usages, size

@@ -2,22 +2,36 @@
 
 from __future__ import annotations
 
+import compileall
 import os
+import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests import older
 from tests.support.builds import make_environment
 
 # A process inherits the peak memory of the one that starts it, so the benchmark must not start the command itself.
-_PRINT_PEAK_MEMORY = """
-import resource, subprocess, sys
-subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True)
-print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
+_PRINT_USAGE = """
+import resource, subprocess, sys, time
+start = time.perf_counter()
+status = subprocess.run(sys.argv[1:], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL).returncode
+usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+print(time.perf_counter() - start, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+sys.exit(status)
 """
+
+
+class Usage(NamedTuple):
+    """The wall-clock and CPU seconds of a command and its children, and the peak memory of the largest of them."""
+
+    wall: float
+    cpu: float
+    mebibytes: float
 
 
 class Cost(NamedTuple):
@@ -57,4 +71,24 @@ def spread(times: list[float]) -> str:
 
 def peak_memory(argv: Sequence[str], directory: Path) -> float:
     """Run a command and return the peak resident memory of its largest process, in MiB."""
-    return int(run([sys.executable, "-S", "-c", _PRINT_PEAK_MEMORY, *argv], directory)) / 1024
+    return measure(argv, directory).mebibytes
+
+
+def measure(argv: Sequence[str], directory: Path, statuses: Collection[int] = (0,)) -> Usage:
+    """Run a command and return what it has used. Raise RuntimeError unless it exits with one of ``statuses``."""
+    wrapped = [sys.executable, "-S", "-c", _PRINT_USAGE, *argv]
+    result = subprocess.run(wrapped, cwd=directory, env=make_environment(), check=False, capture_output=True, text=True)
+    if result.returncode not in statuses:
+        raise RuntimeError(f"{shlex.join(argv)} exited with status {result.returncode}:\n{result.stderr}")
+    return Usage(*map(float, result.stdout.split()))
+
+
+def write_release_program(version: str, directory: Path) -> Path:
+    """Extract a release from the Git history into ``directory``, and return an executable that runs it."""
+    older.extract_release(version, directory, *older.PARTS)
+    compileall.compile_dir(directory / "bundlegen", quiet=1)
+    program = directory / "program"
+    # Python puts the directory of a script first on its path.
+    program.write_text(f"#!{sys.executable}\nfrom bundlegen.cli import main\nraise SystemExit(main())\n")
+    program.chmod(0o755)
+    return program
