@@ -12,9 +12,9 @@ from bundlegen.binaries.sources import read_release_file
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.pieces import PayloadPiece, write_image_piece
 from bundlegen.errors import ConflictError, OutputError
+from bundlegen.layout import Compressor
 from bundlegen.spec.sections import Binaries
 from bundlegen.spec.types import Executable
-from bundlegen.store.payload import Compressor
 
 
 def compress_binaries(

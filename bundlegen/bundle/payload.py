@@ -11,7 +11,8 @@ from bundlegen.bundle import pieces
 from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.store.payload import Compressor, StoredFile
+from bundlegen.layout import Compressor
+from bundlegen.store.payload import StoredFile
 
 PAYLOAD_FILE_INDEX: Final = "PIECES"
 """The file in the first piece of the shared payload file that lists the other pieces."""

@@ -23,7 +23,7 @@ import deflate
 
 from bundlegen import layout
 from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest
-from bundlegen.store.payload import DEFAULT_COMPRESSOR, Compressor
+from bundlegen.layout import DEFAULT_COMPRESSOR, Compressor
 from bundlegen.system.threads import map_ahead, open_thread_pool
 
 MTIME: Final = 315532800

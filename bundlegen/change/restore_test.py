@@ -71,7 +71,9 @@ def build_restore_test(
     directory = settings.output / test_cluster.name / layout.change_name(FIRST_CHANGE_NUMBER, request.operation)
     require_output_outside_store(directory, settings.pki)
     _require_replaceable(directory, settings.pki / test_cluster.name)
-    downloads = read_downloads(replace(loaded, cluster=test_cluster), None, directory.parent, are_optional=False)
+    downloads = read_downloads(
+        replace(loaded, cluster=test_cluster), real_history.latest, settings.output / cluster.name, are_optional=False
+    )
     stub = saved_stub.obtain_stub(real_store)
     now = clock.issuing_time(allow_skew=settings.source_date)
 

@@ -10,7 +10,7 @@ from bundlegen.bundle.payload import build_item_entry
 from bundlegen.bundle.pieces import PayloadPiece, write_image_piece
 from bundlegen.errors import OutputError
 from bundlegen.images import archive
-from bundlegen.store.payload import Compressor
+from bundlegen.layout import Compressor
 
 
 def compress_archives(

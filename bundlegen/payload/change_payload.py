@@ -14,13 +14,14 @@ from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import ConflictError, SpecError, UsageError
 from bundlegen.images import required
 from bundlegen.images.contents import find_common_architecture
+from bundlegen.layout import DEFAULT_COMPRESSOR
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload import payload_file
 from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.plan import payload as planning
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import load_recorded_cluster
-from bundlegen.store.payload import DEFAULT_COMPRESSOR, StoredArchive, StoredFile, StoredPayload
+from bundlegen.store.payload import StoredArchive, StoredFile, StoredPayload
 from bundlegen.system.invocation import SPEC, Command
 
 

@@ -13,6 +13,7 @@ from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.payload import read_payload_file_blocks
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import SpecError, UsageError
+from bundlegen.layout import DEFAULT_COMPRESSOR, Compressor
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
 from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.plan import payload as planning
@@ -21,7 +22,7 @@ from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import load_spec
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry
-from bundlegen.store.payload import DEFAULT_COMPRESSOR, Compressor, StoredFile
+from bundlegen.store.payload import StoredFile
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system.files import file_sha256, translate_write_errors
 

@@ -92,15 +92,6 @@ class RecordPart(RecordModel):
     sha256: Sha256Hex
 
 
-class SharedImages(RecordModel):
-    """The archive of container images that all bundles share. It is copied to each host with the bundle."""
-
-    file: str
-    size: int
-    sha256: Sha256Hex
-    parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
-
-
 class RecordPayloadFile(RecordModel):
     """The file with all binaries and images, which thin bundles take them from. SHA256SUMS does not list it."""
 
@@ -354,9 +345,6 @@ class ChangeRecord(RecordModel):
     base: RecordBundle | None = Field(
         default=None, description="the base bundle for golden images, which has no keys or host identity, or null"
     )
-    images: SharedImages | None = Field(
-        default=None, description="the shared image archive; null if the bundles contain their images or have none"
-    )
     payload: RecordPayloadFile | None = Field(
         default=None, description="the shared payload file if the change was built with --thin, or null"
     )
@@ -370,6 +358,7 @@ class ChangeRecord(RecordModel):
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
     procedure: Procedure = Field(default_factory=Procedure, description="the steps; versions before 0.6 recorded none")
+    _drop_retired_keys = drop_retired_keys("images")
 
     @model_validator(mode="after")
     def _recognize_earlier_move_in(self) -> Self:

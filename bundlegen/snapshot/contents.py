@@ -25,6 +25,8 @@ from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import sanitize_line, truncate_line
 
 # A snapshot consists of etcd's database pages, followed by their SHA-256 (etcd, etcdutl/snapshot/v3_snapshot.go).
+_MAX_UNRECOGNIZED_BYTES: Final = 256 << 20
+"""A larger file that does not start like a database is refused without being read."""
 _CHECKSUM_SIZE: Final = 32
 SECTOR_SIZE: Final = 512
 _BLOCK_SIZE: Final = 1 << 20
@@ -92,6 +94,8 @@ def hash_if_intact(stream: IO[bytes]) -> str | None:
     """Return the hexadecimal SHA-256 of a snapshot, or None if the checksum at its end is missing or incorrect."""
     size = stream.seek(0, os.SEEK_END)
     if size <= _CHECKSUM_SIZE or size % SECTOR_SIZE != _CHECKSUM_SIZE:
+        return None
+    if size > _MAX_UNRECOGNIZED_BYTES and not is_database(stream):
         return None
     stream.seek(0)
     digest, remaining = sha256(), size - _CHECKSUM_SIZE

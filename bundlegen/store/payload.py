@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final, Literal, TypeAlias
+from typing import Annotated, TypeAlias
 
 from pydantic import Field
 
+from bundlegen.layout import Compressor
 from bundlegen.system.json_model import JsonModel
-
-Compressor: TypeAlias = Literal["zlib", "libdeflate"]
-DEFAULT_COMPRESSOR: Final[Compressor] = "libdeflate"
 
 _Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 _FileName: TypeAlias = Annotated[str, Field(pattern=r"^[A-Za-z0-9._+@-]+$")]

@@ -143,7 +143,7 @@ def time_commands(
     for command in ("schema", "manual", "help", "completion bash", "init infra0=10.0.0.6 --file new.yaml"):
         yield from run(command.split()[0], command)
     if shape.is_protected:
-        yield from run("unlock-codes", "unlock-codes prod")
+        yield from run("unlock-codes", "unlock-codes prod --file codes.txt")
         yield from run("encrypt-ca-key", "encrypt-ca-key prod --ca-passphrase-file passphrases")
     if not wanted:
         files.write_other_specs(site)

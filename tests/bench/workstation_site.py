@@ -78,6 +78,8 @@ def write_inputs(directory: Path, shape: Shape) -> None:
     spec |= {"hosts": list_hosts("infra", 1, shape.members), "pki": {"encryptionAlgorithm": shape.algorithm}}
     if shape.control_planes:
         spec["controlPlane"] = {"hosts": list_hosts("cp", 2, shape.control_planes)}
+        if ":" in shape.network:
+            spec["controlPlane"]["clusterConfiguration"] = {"networking": {"serviceSubnet": "fd00:10:96::/112"}}
     if shape.profile:
         spec["profile"] = shape.profile
     if shape.megabytes:

@@ -22,6 +22,7 @@ from tests.support import image_archives
 from tests.support.binaries import write_release_files
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
 from tests.support.bundle_verification import rewrite_checksums
+from tests.support.etcd_database import make_snapshot
 
 CHANGE = "out/prod/create"
 HUGE = 100 << 30
@@ -92,11 +93,13 @@ def test_piece_that_was_only_hashed_is_parsed_when_a_check_needs_that(site: Path
 
 
 def test_later_commands_reuse_the_compressed_pieces(site: Path) -> None:
+    (site / "snap.db").write_bytes(make_snapshot("3.5.0"))
     with mock.patch.object(pieces.deflate, "gzip_compress", side_effect=AssertionError):
         run(site, "payload cluster.yaml")
         (site / "out/prod/payload.tar.gz").unlink()
         run(site, "replace cluster.yaml infra1")
-    run(site, "verify out/prod/2-replace")
+        run(site, "restore cluster.yaml --snapshot snap.db --test-on 10.0.0.99")
+    run(site, "verify out/prod/2-replace out/prod-restore-test/create")
 
 
 def test_damaged_piece_in_the_output_is_compressed_again(site: Path) -> None:
@@ -148,6 +151,8 @@ def make_header_of_huge_file() -> bytes:
         ("x.run", b"", "inspect x.run", 6),
         ("x.run", b"", "extract x.run x", 6),
         ("x.run", b"", "diff x.run x.run", 6),
+        ("snap.db", b"", "inspect snap.db", 6),
+        ("snap.db", b"", "restore cluster.yaml --snapshot snap.db", 2),
     ],
     ids=lambda value: str(value)[:24],
 )

@@ -89,10 +89,15 @@ IO_MODULES = (
 PURE_EXCEPTIONS = (
     "store.compact_members",
     "store.entries",
+    "store.field_types",
     "store.formats",
     "store.history",
+    "store.history_lines",
     "store.lineage",
+    "store.migration",
     "store.payload",
+    "store.receipt_order",
+    "store.snapshots",
     "store.ways_out",
 )
 
