@@ -30,7 +30,6 @@ _TIMER_PURPOSES: Final = {
     "bundlegen-maintain.timer": "defragmentation",
     "bundlegen-snapshot.timer": "snapshots",
 }
-_CONTROL_PLANE_ROWS_BY_WORD: Final = {"link": "link", "apply-config": "apply-config", "--upgrade": "upgrade"}
 _MAJOR_GROUPS: Final = {
     "files": "place certificates",
     "configuration": "reconfigure",
@@ -59,18 +58,21 @@ def list_units(cluster: Cluster, roles: Collection[layout.Role]) -> tuple[Record
             if path in _SERVICES or path.endswith(".timer"):
                 roles_by_name.setdefault(_SERVICES.get(path) or path.rpartition("/")[2], {})[role] = None
     renderer = Renderer(cluster, token="")
-    return tuple(_describe_unit(name, tuple(unit_roles), renderer) for name, unit_roles in roles_by_name.items())
+    return tuple(
+        _describe_unit(name, tuple(unit_roles), cluster, renderer) for name, unit_roles in roles_by_name.items()
+    )
 
 
-def _describe_unit(name: str, roles: tuple[layout.Role, ...], renderer: Renderer) -> RecordUnit:
+def _describe_unit(name: str, roles: tuple[layout.Role, ...], cluster: Cluster, renderer: Renderer) -> RecordUnit:
     if not name.endswith(".timer"):
         return RecordUnit(name=name, roles=roles, state="enabled", schedule="")
-    # The installer decides by the first line of the file too.
-    text = renderer.render_template(f"{name}.j2")
-    state: UnitState = "enabled"
-    if text.startswith("# Disabled"):
-        state = "manual" if text.startswith("# Disabled by default") else "disabled"
-    [schedule] = re.findall(r"^OnCalendar=(.*)$", text, re.MULTILINE)
+    switches = {
+        "bundlegen-health.timer": cluster.health_timer,
+        "bundlegen-maintain.timer": cluster.maintenance and cluster.maintenance.timer,
+    }
+    is_enabled = switches.get(name, True)
+    state: UnitState = "manual" if is_enabled is None else "enabled" if is_enabled else "disabled"
+    [schedule] = re.findall(r"^OnCalendar=(.*)$", renderer.render_template(f"{name}.j2"), re.MULTILINE)
     return RecordUnit(name=name, roles=roles, state=state, schedule=schedule)
 
 
@@ -167,9 +169,11 @@ def _select_task(change: ChangeRecord, host: str) -> str:
 
 def _list_control_plane_verbs(change: ChangeRecord) -> set[str]:
     """Return the rows for the further verbs that the steps run on the control planes."""
-    commands = (action.command or "" for step in change.procedure.steps for action in step.actions)
-    words = {word for command in commands for word in command.split()}
-    return {row for word, row in _CONTROL_PLANE_ROWS_BY_WORD.items() if word in words}
+    kinds = {step.kind for step in change.procedure.steps if step.place == "host"}
+    rows = {"link"} if kinds & {"link", "set-endpoints", "restart-api-server"} else set()
+    if "apply-config" in kinds:
+        rows |= {"apply-config", "upgrade"} if change.edits_any("kubernetesVersion") else {"apply-config"}
+    return rows
 
 
 def _list_major_groups(
