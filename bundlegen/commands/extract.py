@@ -5,9 +5,9 @@ from __future__ import annotations
 from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
+from bundlegen.output.extract import extract_bundle
 from bundlegen.system.console import Console
 from bundlegen.verify.attachments import open_attachments
-from bundlegen.verify.extract import extract_bundle
 
 
 def run(arguments: Arguments, console: Console) -> int:

@@ -17,6 +17,7 @@ from bundlegen.host_files.receipt_files import WRITE_BACK_HINT, FoundReceipts, r
 from bundlegen.host_files.reconciliation import Evidence, Reconciliation, reconcile_with_records, reconcile_with_store
 from bundlegen.host_files.restore_test_import import ImportedTest, import_restore_test
 from bundlegen.output.directory import list_changes_since
+from bundlegen.output.public_files import replace_public_file, write_metrics
 from bundlegen.record import files, metrics
 from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.receipts import (
@@ -90,7 +91,7 @@ def run(arguments: Arguments, console: Console) -> int:
     for contradiction in result.contradictions:
         console.warn(contradiction)
     if arguments.metrics is not None:
-        files.write_metrics(
+        write_metrics(
             arguments.metrics, metrics.render_reconcile_metrics(cluster, state.change, state.expiries, result)
         )
     page = _write_closing_page(evidence, state, directory, console)
@@ -138,7 +139,7 @@ def _write_closing_page(evidence: Evidence, state: Reconciliation, path: Path, c
     name = f"{evidence.cluster}-{state.change}{layout.CLOSING_PAGE_SUFFIX}"
     page = directory.parents[1] / name if is_in_output else directory.resolve().parent / name
     try:
-        with files.replace_public_file(page) as stream:
+        with replace_public_file(page) as stream:
             stream.write(render_closing_page(evidence.cluster, state).encode(errors="backslashreplace"))
     except OSError as error:
         console.warn(f"cannot write {page}: {error.strerror}")

@@ -14,8 +14,9 @@ from typing_extensions import TypedDict
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.cluster_spec import format_run_hint, use_cluster_spec
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
+from bundlegen.output.public_files import write_metrics
 from bundlegen.plan.hints import format_import_hint
-from bundlegen.record import files, metrics
+from bundlegen.record import metrics
 from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.status import cluster_status
@@ -90,7 +91,7 @@ def run(arguments: Arguments, console: Console) -> int:
         for warning in cluster.warnings:
             console.warn(f"{cluster.name}: {warning}")
     if arguments.metrics is not None:
-        files.write_metrics(arguments.metrics, metrics.render_status_metrics(clusters))
+        write_metrics(arguments.metrics, metrics.render_status_metrics(clusters))
     if arguments.json:
         output: StatusOutput = {
             "format": 1,

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from bundlegen import layout
-from bundlegen.record.files import replace_public_file
+from bundlegen.output.public_files import replace_public_file
 from bundlegen.store.entries import Request
 from bundlegen.system.files import translate_write_errors
 from bundlegen.verify.change_files import is_split_part, load_change_files

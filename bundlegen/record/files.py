@@ -1,19 +1,17 @@
-"""File I/O for the record package: reading change records, and writing metrics and reports."""
+"""Reading of change records."""
 
 from __future__ import annotations
 
 import json
 import os
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import Final
 
 from pydantic import ValidationError
 
 from bundlegen import layout
-from bundlegen.errors import OutputError, UsageError, VerificationError
+from bundlegen.errors import UsageError, VerificationError
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
@@ -75,38 +73,3 @@ def load_change_records(path: Path) -> list[ChangeRecord]:
             f"{path} contains changes of several clusters: {', '.join(clusters)}", hint="specify one change directory"
         )
     return records
-
-
-@contextmanager
-def replace_public_file(path: Path) -> Iterator[IO[bytes]]:
-    """Provide a stream whose content then replaces ``path`` atomically, and which every user can read.
-
-    Raises:
-        OSError: The file cannot be written.
-    """
-    descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as stream:
-            yield stream
-            # FAT has no file modes and rejects some of them.
-            with suppress(PermissionError):
-                os.fchmod(descriptor, layout.MODE_PLAIN)
-        Path(name).replace(path)
-    finally:
-        with suppress(OSError):
-            Path(name).unlink()
-
-
-def write_metrics(path: Path, text: str) -> None:
-    """Write a metrics file atomically and make it readable by node-exporter.
-
-    Raises:
-        OutputError: The file cannot be written.
-    """
-    try:
-        with replace_public_file(path) as stream:
-            stream.write(text.encode())
-    except OSError as error:
-        raise OutputError(
-            f"cannot write {path}: {error.strerror}", hint="specify a writable path with --metrics"
-        ) from error

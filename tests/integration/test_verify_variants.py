@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from bundlegen import layout
-from bundlegen.verify.extract import extract_bundle
+from bundlegen.output.extract import extract_bundle
 from bundlegen.verify.reader import read_bundle
 from tests.support import image_archives
 from tests.support.bundle_tampering import replace_in_file
