@@ -14,7 +14,9 @@ from bundlegen import layout, packer
 from bundlegen.plan.hints import list_output_options, make_withdraw_command
 from bundlegen.plan.model import Plan
 from bundlegen.plan.protections import keep_protections
+from bundlegen.procedure.preparation import describe_member_ports
 from bundlegen.procedure.rolling import format_stop_command
+from bundlegen.record.formatting import join_with_and
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
@@ -112,7 +114,8 @@ def _list_first_boot_steps(
     if first is None:
         withdrawn = history.last_withdrawn
         command = "restore" if withdrawn and withdrawn.request.operation == "restore" else "build"
-        build = [f"Build the bundles. {_SKIP_DRIVE}", f"  {Command(command, SPEC, *_list_thin_words(cluster), *key)}"]
+        heading = f"Build the bundles. {_SKIP_DRIVE}" if command == "restore" else "Build the bundles."
+        build = [heading, f"  {Command(command, SPEC, *_list_thin_words(cluster), *key)}"]
     else:
         build = [f"The bundles are in {cluster_output / first.name}.", _IMPORT_FIRST]
         if rebuild := _list_thin_rebuild_lines(first.name, first.request, cluster):
@@ -122,7 +125,7 @@ def _list_first_boot_steps(
         build,
         *([_format_code_step(cluster, "each clone")] if is_sealed else []),
         _format_delivery_step("each clone", is_signed=is_signed),
-        _format_receipt_step(cluster),
+        [*_format_receipt_step(cluster), "Then back up the store."],
     ]
 
 
@@ -145,11 +148,11 @@ def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: boo
     return [
         stop,
         ["Boot a clone with the member's address."],
-        [f"Build its bundle. {_SKIP_DRIVE}", *_list_member_builds(cluster, key, thin=_list_thin_words(cluster))],
+        ["Build its bundle.", *_list_member_builds(cluster, key, thin=_list_thin_words(cluster))],
         *([_format_code_step(cluster, "the clone")] if _is_sealed(cluster) else []),
         _format_delivery_step("the clone", is_signed=is_signed),
         wait,
-        _format_receipt_step(cluster),
+        [*_format_receipt_step(cluster), "Then back up the store."],
     ]
 
 
@@ -186,16 +189,11 @@ def _format_delivery_step(clones: str, *, is_signed: bool) -> list[str]:
     ]
 
 
-def _format_receipt_step(cluster: Cluster) -> list[str]:
+def _format_receipt_step(cluster: Cluster, *drives: str) -> list[str]:
     return [
-        f"Copy the files in {_get_receipts_dir(cluster)} from each clone to receipts/, and import them.",
-        "Then back up the store.",
-        f"  {Command('reconcile', SPEC, 'receipts')}",
+        f"Copy the files in {layout.state_dir(cluster.name)}/receipts from each clone to receipts/, and import them.",
+        f"  {Command('reconcile', SPEC, 'receipts', *drives)}",
     ]
-
-
-def _get_receipts_dir(cluster: Cluster) -> str:
-    return f"{layout.state_dir(cluster.name)}/receipts"
 
 
 def _list_thin_rebuild_lines(change: str, request: Request, cluster: Cluster) -> list[str]:
@@ -217,6 +215,39 @@ def _list_key_words(*, is_signed: bool) -> tuple[str, ...]:
     return ("--sign-key", "KEY") if is_signed and "--sign-key" not in get_invocation().options else ()
 
 
+def list_clones(plan: Plan, change_directory: Path) -> list[str]:
+    """Return the new members of a change that install their bundles at their first boot.
+
+    They do if the cluster has a golden image, which its Packer templates or a base bundle show. A first boot can
+    neither enroll a host, join the parts of a bundle, nor fetch a snapshot.
+    """
+    has_image = plan.request.base or (change_directory.parent / layout.PACKER_DIR).is_dir()
+    if not has_image or plan.cluster.pki.has_host_keys or plan.request.split:
+        return []
+    if plan.operation.name not in ("create", "add", "replace") or (plan.operation.replaces_member and plan.differences):
+        return []
+    previous = plan.prior_history.latest
+    kept = set() if previous is None else previous.members_by_name.keys() - plan.new_members
+    return [host.name for host in plan.cluster.hosts if host.name not in kept]
+
+
+def format_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequence[str]) -> list[str]:
+    """Return what takes the place of a kind of step for ``clones``, or nothing if they do not need it.
+
+    ``drives`` has the directory with the receipts of the other hosts, if there are any.
+    """
+    cluster, names = plan.cluster, join_with_and(clones)
+    subject = names if len(clones) == 1 else f"each of {names}"
+    if kind == "prepare-hosts":
+        ports = describe_member_ports(cluster.ports.client, cluster.ports.peer)
+        return [f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}."]
+    if kind == "unlock-codes" and plan.request.seal:
+        return _format_code_step(cluster, subject)
+    if kind == "bundle":
+        return _format_delivery_step(subject, is_signed=plan.request.signed)
+    return _format_receipt_step(cluster, *drives) if kind == "import-receipts" else []
+
+
 def list_image_notes(plan: Plan) -> list[str]:
     """Return the lines that precede the steps of a change if it has a base bundle."""
     if not plan.request.base:
@@ -233,10 +264,4 @@ def list_image_notes(plan: Plan) -> list[str]:
             "Clones have the binaries and images. If no host has run a bundle yet, leave them out of the bundles:",
             *rebuild,
         ]
-    return [
-        *lines,
-        f"A clone runs its bundle by itself, so skip that step below. Put the bundle {_DESTINATIONS}.",
-        *([f"Put its unlock code in {_UNLOCK_FILE}, and never on that drive."] if plan.request.seal else []),
-        f"If that takes over five minutes after the boot, run on the clone: {_START_FIRSTBOOT}",
-        f"Afterward, fetch its receipts from {_get_receipts_dir(plan.cluster)}.",
-    ]
+    return lines

@@ -14,6 +14,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
 from bundlegen.commands.drive import list_copy_lines
+from bundlegen.commands.image_steps import format_clone_step, list_clones
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.procedure.preparation import describe_code_step
@@ -40,23 +41,38 @@ def format_next_steps(result: BuildResult, snapshot: str | None, finished_hosts:
         snapshot: The value of ``--snapshot``, if it was given.
         finished_hosts: The hosts whose receipts show that they have run the change.
     """
-    procedure = result.record.procedure
+    procedure, record = result.record.procedure, result.directory / layout.RECORD_MARKDOWN
     drive = name_drive_directory(result.record.cluster, result.record.change)
-    lines = [""]
+    clones = [host for host in list_clones(result.plan, result.directory) if host not in finished_hosts]
+    uses_drive = any(host.name not in (*clones, *finished_hosts) for host in result.record.hosts)
     asking_hosts = [
-        host.name for host in result.record.hosts if host.unlock_code == "needed" and host.name not in finished_hosts
+        host.name
+        for host in result.record.hosts
+        if host.unlock_code == "needed" and host.name not in (*clones, *finished_hosts)
     ]
+    steps: list[tuple[int, list[str]]] = []
     for number, step in enumerate(procedure.required_steps, start=1):
+        hosts = [host for host in clones if step.place == "workstation" or host in step.hosts]
+        if hosts and (clone_step := format_clone_step(step.kind, result.plan, hosts, [drive] * uses_drive)):
+            steps.append((number, clone_step))
         if step.kind == "unlock-codes":
             if asking_hosts:
-                lines += [f"{number}. {describe_code_step(asking_hosts)}", f"  {make_codes_command(result)}"]
+                steps.append((number, [describe_code_step(asking_hosts), f"  {make_codes_command(result)}"]))
             continue
-        done = finished_hosts if step.kind in _KINDS_OF_AN_INSTALL else ()
+        if clones and (step.kind == "import-receipts" or (step.kind == "copy-files" and not uses_drive)):
+            continue
+        done = (*clones, *finished_hosts) if step.kind in _KINDS_OF_AN_INSTALL else ()
         if actions := tuple(action for action in step.actions if action.host not in done):
-            lines.append(f"{number}. {step.description} {step.note}".rstrip())
-            lines += _format_actions(step.model_copy(update={"actions": actions}), result, drive, snapshot)
+            commands = _format_actions(step.model_copy(update={"actions": actions}), result, drive, snapshot)
+            steps.append((number, [f"{step.description} {step.note}".rstrip(), *commands]))
+    lines = [""]
+    if clones:
+        lines += [f"These steps are for clones of the golden image. For other machines, follow {record}.", ""]
+    # Without clones, the steps have the numbers that they have in the record.
+    for position, (number, (heading, *details)) in enumerate(steps, start=1):
+        lines += [f"{position if clones else number}. {heading}", *details]
     contents = "A rehearsal, optional checks" if procedure.rehearsal else "Optional checks"
-    return [*lines, "", f"{contents} and the rollback plan: {result.directory / layout.RECORD_MARKDOWN}"]
+    return [*lines, "", f"{contents} and the rollback plan: {record}"]
 
 
 def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str | None) -> Iterator[str]:

@@ -98,7 +98,6 @@ def test_steps_start_the_first_boot_however_late_the_bundle_arrives(tmp_path: Pa
         import_fake_receipts(tmp_path, "create", 0)
     output = run_bundlegen(tmp_path, "packer").stdout
     assert "HOST.run" in output
-    assert "USB drive do not apply" in output
     commands = re.findall(r"^ +sudo (.*)", output, re.MULTILINE)
     assert "systemctl start bundlegen-firstboot" in commands
     assert ("stop --local" in commands[0]) == is_running

@@ -1,0 +1,31 @@
+"""The steps that a build prints for a cluster that has a golden image."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.support import builds
+
+FIRST_BOOT = "sudo systemctl start bundlegen-firstboot"
+
+
+def run(directory: Path, command: str, *words: str) -> str:
+    result = builds.run_cli_in_process(directory, command, "cluster.yaml", *words)
+    assert result.returncode == 0, result.stderr
+    return result.stdout
+
+
+def test_build_after_packer_prints_the_first_boot_only_for_new_machines(tmp_path: Path) -> None:
+    builds.write_spec(tmp_path, builds.make_spec_data(3))
+    assert FIRST_BOOT not in run(tmp_path, "build")
+    run(tmp_path, "packer")
+    for output in (run(tmp_path, "build"), run(tmp_path, "replace", "infra1")):
+        assert FIRST_BOOT in output
+        assert "of=/var/lib/bundlegen-firstboot/unlock-code" in output
+        assert "bundlegen reconcile cluster.yaml receipts" in output
+        assert "/mnt/usb" not in output
+    assert FIRST_BOOT not in run(tmp_path, "renew")
+    builds.write_spec(tmp_path, builds.make_spec_data(4))
+    output = run(tmp_path, "build")
+    assert "Give infra3 its bundle" in output
+    assert ("/infra0.run" in output, "/infra3.run" in output) == (True, False)
