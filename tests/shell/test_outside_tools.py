@@ -13,10 +13,10 @@ from tests.support.shell.preflight_results import preflight_verdict
 
 def test_database_is_read_without_seeking_in_the_od_of_uutils(tmp_path):
     (tmp_path / "db").write_bytes(make_snapshot("3.5.0"))
-    script = 'is_uutils_command() { :; }; od() { [[ $* != *-j* ]] && command od "$@"; }; print_database_version "$1"'
+    script = 'od() { [[ $* != *-j* ]] && command od "$@"; }; print_database_version "$1"'
     assert run_with_functions(build_install_script(), script, tmp_path / "db") == ["3.5.0"]
     offsets = re.findall(r"\bod -An.* -j (\S+)", build_install_script().decode())
-    assert sorted(offsets) == ['"${MAX_WAL_HEADER_BYTES}"', '"${offset}"']
+    assert offsets == ['"${MAX_WAL_HEADER_BYTES}"']
 
 
 def test_missing_find_causes_a_warning(host):

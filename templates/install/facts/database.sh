@@ -6,22 +6,10 @@
 
 readonly DATABASE_MAGIC=3977042669 # 0xED0CDAED
 
-# Prints a part of a file. `od -j` is no substitute, because uutils before 0.10 reads all the bytes that it skips.
-# Arguments: file, offset, size in bytes.
-print_file_bytes() {
-  local file=$1 offset=$2 size=$3
-  dd if="${file}" iflag=skip_bytes,count_bytes skip="${offset}" count="${size}" status=none 2> /dev/null
-}
-
-# Prints a part of a file as numbers. May replace the shell, so call it in a subshell.
+# Prints a part of a file as numbers. `od -j` is no substitute, because uutils before 0.10 reads all that it skips.
 # Arguments: file, offset, size in bytes, od's options for the format.
 dump_file_bytes() {
-  local file=$1 offset=$2 size=$3
-  shift 3
-  if ! is_uutils_command od; then
-    exec od -An -v -j "${offset}" -N "${size}" "$@" -- "${file}" 2> /dev/null
-  fi
-  print_file_bytes "${file}" "${offset}" "${size}" | od -An -v "$@"
+  read_bytes "$1" "$2" "$3" | od -An -v "${@:4}"
 }
 
 # Reads consecutive unsigned integers from a file.
@@ -46,7 +34,7 @@ read_file_integers() {
 print_file_part() {
   local file=$1 offset=$2 size
   parse_number size "$3" || return 1
-  print_file_bytes "${file}" "${offset}" "$((size > 4096 ? 4096 : size))" | tr -d '\0'
+  read_bytes "${file}" "${offset}" "$((size > 4096 ? 4096 : size))" | tr -d '\0'
 }
 
 # Tests whether a file starts like an etcd database.
