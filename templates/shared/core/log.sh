@@ -19,18 +19,20 @@ sanitize_line() {
   SANITIZED_LINE=${SANITIZED_LINE//$'\xe2\x81'[$'\xa6'-$'\xa9']/?}
 }
 
-# Prints text as one sanitized line, ignoring write errors. On a terminal, the label of a problem has color.
+# Prints text as one sanitized line, ignoring write errors. On a terminal, it is wrapped, and the label of a problem
+# has color.
 # Arguments: text.
 write_line() {
   local text=$1 color='1;31' label_pattern='^( *)(error:|failed|warning:?)( .*)$'
   sanitize_line "${text}"
-  if [[ -t 1 && -z ${NO_COLOR-} && ${TERM:-dumb} != dumb && ${SANITIZED_LINE} =~ ${label_pattern} ]]; then
+  wrap_for_terminal "${SANITIZED_LINE}"
+  if [[ -t 1 && -z ${NO_COLOR-} && ${TERM:-dumb} != dumb && ${WRAPPED_TEXT} =~ ${label_pattern} ]]; then
     if [[ ${BASH_REMATCH[2]} == warning* ]]; then
       color=33
     fi
-    printf -v SANITIZED_LINE '%s\e[%sm%s\e[0m%s' "${BASH_REMATCH[1]}" "${color}" "${BASH_REMATCH[@]:2}"
+    printf -v WRAPPED_TEXT '%s\e[%sm%s\e[0m%s' "${BASH_REMATCH[1]}" "${color}" "${BASH_REMATCH[@]:2}"
   fi
-  printf '%s\n' "${SANITIZED_LINE}" 2> /dev/null || true
+  printf '%s\n' "${WRAPPED_TEXT}" 2> /dev/null || true
 }
 
 # Prints a progress message on standard output, or on standard error with --json.
