@@ -24,6 +24,7 @@ from tests.support.shell.payload import (
 
 UNIT = "/etc/systemd/system/bundlegen-firstboot.service"
 SSH_UNIT = "/etc/systemd/system/bundlegen-ssh-host-keys.service"
+PRESETS = "/etc/systemd/system-preset/00-bundlegen.preset"
 DROP_DIR = "/var/lib/bundlegen-firstboot"
 SETTINGS = "/etc/bundlegen/firstboot.conf"
 TIMERS = {f"/etc/systemd/system/bundlegen-health.{kind}" for kind in ("service", "timer")}
@@ -54,7 +55,7 @@ def test_base_bundle_installs_only_shared_files(root, tmp_path):
     new = {path for path in after.keys() - before.keys() if not (root / path[1:]).is_dir()}
     copies = {f"{GOLDEN_STATE_DIR}/bundle/{name}" for name in BUNDLE_COPY_FILES}
     links = {f"{MULTI_USER_WANTS}/bundlegen-firstboot.service", f"{MULTI_USER_WANTS}/kubelet.service"}
-    assert new == {KUBELET_CONFIG, DROP_IN, HEALTH, GUARD, UNIT, SSH_UNIT, SETTINGS, *TIMERS, *copies, *links}
+    assert new == {KUBELET_CONFIG, DROP_IN, HEALTH, GUARD, UNIT, SSH_UNIT, PRESETS, SETTINGS, *TIMERS, *copies, *links}
     assert {path: attributes for path, attributes in after.items() if path in before} == before
     for path, (mode, data) in payload.files.items():
         if path.startswith("/"):
@@ -231,3 +232,13 @@ def test_identify_describes_bundle_and_exits_by_host_match(host):
 def test_installer_contains_no_private_key_marker():
     """`hygiene` would report the installer's copy in the image as a private key."""
     assert "PRIVATE KEY" not in fast_install_script()
+
+
+def test_units_keep_their_state_when_systemd_applies_its_presets(root, tmp_path):
+    result = run_bake(root, BasePayload(), work=tmp_path / "work")
+    assert result.stdout.endswith(f"install.sh hygiene --root {root}\n"), result.stdout
+    links = set(root.glob("etc/systemd/system/*.wants/*"))
+    for policy in ("enable", "disable"):
+        (root / "etc/systemd/system-preset/99-default.preset").write_text(f"{policy} *\n")
+        subprocess.run(["systemctl", f"--root={root}", "preset-all"], capture_output=True, check=True)
+        assert set(root.glob("etc/systemd/system/*.wants/*")) == links

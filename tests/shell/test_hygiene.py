@@ -29,6 +29,7 @@ CHECKS = [
     "private-keys", "ssh-host-keys", "certificates", "etcd-data", "machine-id", "receipts", "unlock-codes", "bundles",
     "identity", "authorized-keys", "identities", "network", "cloud-init", "signature",
 ]  # fmt: skip
+CLEAN_VERDICTS = dict.fromkeys(CHECKS, "ok") | {"signature": "warning"}  # This image accepts unsigned bundles.
 UNLOCK_CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
 BUNDLE_HEADER = f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "infra0")}"\n'
 OPENSSH_KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n-----END OPENSSH PRIVATE KEY-----\n"
@@ -124,11 +125,12 @@ def test_freshly_baked_image_passes_and_is_not_modified(baked, tmp_path):
         result = run_hygiene(baked, tmp_path / "work", *args)
         assert result.returncode == 0, result.stdout
         *rows, summary, _ = result.stdout.splitlines()
-        assert [row.split()[1] for row in rows] == CHECKS
+        assert [row.split()[1] for row in rows if row[2] != " "] == CHECKS
         assert summary.startswith("Not checked: network. ")
     results = run_checks(baked, tmp_path / "work")
-    states = dict.fromkeys(CHECKS, "checked") | {"network": "not-checked", "signature": "not-applicable"}
-    assert {name: check["state"] for name, check in results.items() if check["verdict"] == "ok"} == states
+    states = dict.fromkeys(CHECKS, "checked") | {"network": "not-checked"}
+    assert {name: check["state"] for name, check in results.items()} == states
+    assert {name: check["verdict"] for name, check in results.items()} == CLEAN_VERDICTS
     assert snapshot_tree(baked) == before
 
 
@@ -170,7 +172,7 @@ def test_planted_file_fails_matching_check(baked, tmp_path, shard):
         location.write_text(content)
     results = run_checks(baked, tmp_path / "work")
     failed = dict.fromkeys((name for name, _, _ in planted), "failed")
-    assert {name: check["verdict"] for name, check in results.items()} == dict.fromkeys(CHECKS, "ok") | failed
+    assert {name: check["verdict"] for name, check in results.items()} == CLEAN_VERDICTS | failed
     for name, path, _ in planted:
         # The finding names either the file or one of its parent directories.
         assert any(f" {location} " in f"{results[name]['text']} " for location in (path, *Path(path).parents[:-1])), (
@@ -227,7 +229,7 @@ def test_host_specific_image_fails(tmp_path):
     root = make_root_tree(tmp_path / "image")
     assert run_bake(root, Payload(), work=tmp_path / "work").returncode == 0
     results = get_verdicts(root, tmp_path / "work")
-    assert {check for check, verdict in results.items() if verdict != "ok"} == {
+    assert {check for check, verdict in results.items() if verdict != CLEAN_VERDICTS[check]} == {
         "private-keys",
         "certificates",
         "identity",

@@ -12,6 +12,7 @@ from tests.support.shell.change_payloads import (
     replace_payload,
     upgrade_payload,
 )
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.members import (
     LOCAL_MEMBER,
     PEER_NAMES,
@@ -164,3 +165,9 @@ def test_history_check_ignores_a_restore_that_was_rolled_back(three):
     run_restore(three, "rollback")
     three.ensure_installed(CREATE_PAYLOAD, "uninstall")
     assert preflight_verdict(three, CREATE_PAYLOAD, "history") == "ok"
+
+
+def test_uninstall_ends_by_naming_the_data_that_remains():
+    setup = """given take_lock require_matching_installation find_pending_rollback require_safe_uninstall run_rollback
+    stub log_info 'show "${1##*: }"'"""
+    assert_decisions("do_uninstall", setup, {"": "ok", "files data.bundlegen-1/": "data.bundlegen-1"})

@@ -27,6 +27,7 @@ do_bake() {
   place_files
   install_firstboot_files
   install_ssh_host_key_unit
+  install_presets
   bake_container_images
   enable_unit_offline "${FIRSTBOOT_UNIT##*/}"
   enable_unit_offline kubelet.service
@@ -36,8 +37,22 @@ do_bake() {
   fi
   finish_bake_transaction
   warn_about_baked_unlock_file
-  log_info "The image is complete. On first boot, bundlegen-firstboot.service $(describe_firstboot_action)."
+  log_info "On first boot, bundlegen-firstboot.service $(describe_firstboot_action)."
   log_info "Baked. Nothing was started."
+  print_step_after_bake
+}
+
+# Prints what is left to do before the image is used.
+print_step_after_bake() {
+  local command="${SUDO}bash ${ROOT%/.}${CONF[STATE_DIR]}/bundle/install.sh hygiene"
+  if [[ ${CONF[KIND]} == host ]]; then
+    log_info "The image now has the private keys of ${CONF[HOST]}. Keep it secret, and start only one machine from it."
+    return 0
+  elif [[ ${ROOT} != /. ]]; then
+    command+=" --root ${ROOT}"
+  fi
+  log_info "Next, remove what clones must not share, such as the machine ID and the SSH host keys."
+  log_info "Then, as the last step, check the image: ${command}"
 }
 
 # Warns if the unlock code was read from a file in the image. A bake itself never saves the code.

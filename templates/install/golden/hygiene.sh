@@ -164,8 +164,9 @@ hygiene_identity() {
 # Reports whether the first boot requires bundles to be signed. This check never fails.
 hygiene_signature() {
   if ! demands_signature; then
-    record_not_applicable signature \
-      "signatures are not required: at first boot, any bundle found for this machine runs as root"
+    record_verdict signature warning \
+      "signatures are not required: at first boot, any bundle found for this machine runs as root" \
+      "To require them, set trust in the specification, and bake again."
   elif has_any_path "${ALLOWED_SIGNERS}" && has_any_path "${APPLY_COMMAND_PATH}"; then
     record_verdict signature ok "the first-boot service runs only bundles signed by a key in ${ALLOWED_SIGNERS}"
   else

@@ -50,6 +50,7 @@ readonly ALLOWED_DESTINATIONS=(
   '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)'
   '/etc/systemd/system/(cri-containerd|crio)-\.scope\.d/10-bundlegen\.conf'
   '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|containerd|bundlegen-firstboot)\.service'
+  '/etc/systemd/system-preset/00-bundlegen\.preset'
   # The allowed signers and the first-boot settings.
   '/etc/bundlegen/[^/]+'
   # The commands that bundlegen installs.

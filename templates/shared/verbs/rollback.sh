@@ -41,7 +41,22 @@ do_uninstall() {
   run_rollback uninstalled \
     "Nothing to uninstall: bundlegen has made no changes for the cluster ${CONF[CLUSTER]} on this host." \
     "${ALL_JOURNALS[@]}"
+  report_remaining_data
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
+}
+
+# Names the etcd data that was moved aside, which an uninstall never deletes.
+report_remaining_data() {
+  local path paths=''
+  [[ -n ${CONF[DATA_DIR]-} ]] || return 0
+  for path in "${ROOT}"{"${CONF[DATA_DIR]}"{,/member},"${CONF[WAL_DIR]:-/none}"}.bundlegen-*; do
+    if [[ -d ${path} ]]; then
+      paths+=" ${path}"
+    fi
+  done
+  if [[ -n ${paths} ]]; then
+    log_info "etcd's data, with all Secrets, remains here until you delete it or erase the disk:${paths}"
+  fi
 }
 
 # Selects the journals of the newest change, if this bundle made it. The installer's copy on the host accepts any.
