@@ -94,7 +94,7 @@ lint: ## run ruff, mypy, shellcheck, shfmt and the project's own lint tests
 	@.ci/setup dev
 	$(DECLARED_ONLY) $(PYTEST) tests/lint
 
-docs: ## regenerate the reference pages in docs/ from the code
+docs: ## regenerate docs/fields.md from the code
 	@.ci/setup dev
 	.venv/bin/python -m tests.support.generated_pages
 

@@ -48,7 +48,7 @@ remedy and exits with status 11. To turn a failure into a warning, add `--ignore
 To run the checks without installing anything:
 
 ```sh host
-sudo /usr/local/sbin/bundlegen-apply /mnt/usb/prod-etcd-create preflight
+sudo sh /mnt/usb/prod-etcd-create/infra0.run -- preflight
 ```
 
 {preflight}

@@ -13,9 +13,9 @@ PAGE_GROUPS: Final = {
         "recovery": "end an outage, read a diagnosis, or look up an error",
         "troubleshooting": "find out why etcd is slow or unstable",
     },
-    "Set up the workstation": {"install": "install bundlegen", "upgrading": "move from an earlier version"},
+    "Set up the workstation": {"install": "install bundlegen", "changelog": "upgrade from an earlier version"},
     "Create a cluster": {
-        "production": "go from new hosts to a production cluster",
+        "production": "go from new hosts to a running cluster",
         "air-gap": "put the binaries and images into the bundles",
         "golden-images": "create members from a machine image",
         "control-plane": "connect Kubernetes",
@@ -23,15 +23,15 @@ PAGE_GROUPS: Final = {
     },
     "Run it": {
         "operations": "renew, upgrade, resize, replace a member, or roll back",
-        "change-record": "approve a change, and confirm which hosts ran it",
+        "change-record": "attach, approve and close a change ticket",
         "routine-care": "the yearly routine, monitoring, reboots and disks",
         "backups": "take snapshots, and know what else to back up",
         "pipeline": "roll out changes with Ansible, and check them in CI",
     },
     "Secure it": {
         "security": "know the threats, harden the hosts, or respond to a theft",
-        "certificates": "manage pki/, encrypt the CA key, or use your own CA",
-        "protect-bundles": "sign or seal bundles, or keep all keys out of them",
+        "certificates": "manage pki/, or use your own CA",
+        "protect-bundles": "add signatures, host keys or an encrypted CA key",
     },
     "Reference": {
         "fields": "the fields of cluster.yaml, and the rules for their values",
@@ -40,22 +40,24 @@ PAGE_GROUPS: Final = {
         "checks": "the preflight and health checks",
         "requirements": "hardware, packages and supported systems",
         "performance": "measured times and sizes",
-        "changelog": "what to do or check after each release",
         "installer": "what a bundle does, and what keeps running, as root",
         "cis-stig-assessment": "the result of each CIS and STIG rule, for an auditor",
     },
 }
-"""The summary of each page, by group and by the name of its file in ``docs/``. The last group is not for tasks."""
+"""The summary of each page, by group and by name. The last group is not for tasks.
+
+A page is a file in ``docs/``, unless it is generated from the code.
+"""
 
 # `make demo` can leave a store and bundles below examples/, so only these files count. setup.cfg has the same list.
-EXAMPLE_PATTERNS: Final = ("*.yaml", "*.yml", "ansible/*.yaml")
+EXAMPLE_PATTERNS: Final = ("*.yaml", "*.yml", "*.sh", "*.hcl", "ansible/*.yaml")
 
 
 def load_sections(generated_pages: Mapping[str, str]) -> list[Section]:
     """Return the sections of all pages in order.
 
     Args:
-        generated_pages: The current text of the generated pages, by name. Their copies in ``docs/`` can be older.
+        generated_pages: The current text of the generated pages, by name. A copy in ``docs/`` can be older.
     """
     directory = find_resource_dir("docs")
     return [

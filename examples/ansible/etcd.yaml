@@ -98,7 +98,7 @@
         host_names: >-
           {{ (steps if is_restore else steps | selectattr('bundleVerb', 'eq', 'install'))
              | selectattr('place', 'eq', 'host') | map(attribute='actions') | flatten | map(attribute='host')
-             | unique | list or record.hosts | map(attribute='name') | list }}
+             | unique | list }}
 
     - name: Refuse a change that needs other steps
       ansible.builtin.fail:

@@ -1,4 +1,4 @@
-"""The manual's cluster for a lab, from the downloads to a healthy cluster on bare hosts.
+"""The manual's cluster with the defaults, from the downloads to a healthy cluster on bare hosts.
 
 The connected machine is this one. The test's network namespace has a registry that skopeo uses as a mirror, and a web
 server with the release files. A wrapper around this checkout replaces the standalone binary, which the packaging tests
@@ -126,7 +126,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     session: Session, workdir: Path, kubernetes_version: str, request: pytest.FixtureRequest
 ) -> None:
     init_command, download_commands, build_command, install_commands = (
-        manual.stay_in_directory(text) for _, text in manual.list_lab_steps()
+        manual.stay_in_directory(text) for _, text in manual.list_default_steps()
     )
     assert run_script(session, workdir, init_command) == ""
     set_kubernetes_version(workdir / "cluster.yaml", kubernetes_version)
@@ -137,7 +137,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     assert run_script(session, workdir, setup_commands) == f"{BINARY_NAME}: OK\nbundlegen {__version__}\n"
 
     run_script(session, workdir, build_command)
-    assert run_script(session, workdir, "bundlegen verify out/lab-etcd/create").endswith(": good\n")
+    assert run_script(session, workdir, "bundlegen verify out/prod-etcd/create").endswith(": good\n")
 
     spec = yaml.safe_load((workdir / "cluster.yaml").read_text())
     members = tuple(ClusterHost(host["name"], host["address"]) for host in spec["hosts"])
@@ -154,7 +154,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
         for kind, text in manual.read_code_blocks(page):
             if kind == "sh host":
                 host = hosts["infra1" in text]
-                commands = adapt_for_unsigned_cluster(text, cluster, host)
+                commands = manual.adapt_host_block(text, ".")
                 host.exec(["bash", "-euc", f"cd {shlex.quote(str(Path(bundle_path).parent))}\n{commands}"], timeout=400)
     leader_host, follower_id = find_leader_and_follower(hosts)
     # The manual says that a downgrade needs etcd 3.6, which the tests have only if you give them its image.
@@ -163,15 +163,6 @@ def test_air_gap_guide_produces_a_healthy_cluster(
         if minor >= 6 or " downgrade " not in command:
             adapted = command.replace(" ID", f" {follower_id:x}").replace("enable 3.6", f"enable 3.{minor - 1}")
             leader_host.exec(["bash", "-euc", adapted])
-
-
-def adapt_for_unsigned_cluster(text: str, cluster: BuiltCluster, host: Host) -> str:
-    """Return a block in the forms that docs/installer.md gives for hosts without bundlegen-apply."""
-    commands = manual.adapt_host_block(text, ".").replace("prod-etcd", cluster.name)
-    commands = commands.replace("/usr/local/sbin/bundlegen-apply .", f"sh {host.name}.run --")
-    return commands.replace(
-        "/usr/local/sbin/bundlegen-apply", f"bash /var/lib/bundlegen/{cluster.name}/bundle/install.sh"
-    )
 
 
 def find_leader_and_follower(hosts: list[Host]) -> tuple[Host, int]:

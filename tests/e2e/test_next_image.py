@@ -43,7 +43,7 @@ from tests.support.packer_templates import require_current_packer
 pytestmark = pytest.mark.long("takes minutes; test_replace.py and tests/shell/test_firstboot.py cover its parts")
 
 PAGE = "golden-images.md"
-_, BAKING_COMMANDS = (block.text for block in read_code_blocks(PAGE, "Bake the image"))
+_, _, BAKING_COMMANDS, _ = (block.text for block in read_code_blocks(PAGE, "Bake the image"))
 FIRST_BUILD, CODE_COMMANDS, DELIVERY_COMMANDS, RECEIPT_COMMANDS = (
     block.text for block in read_code_blocks(PAGE, "The first boot")
 )
@@ -208,8 +208,8 @@ class Site:
     def move_members(self, image_name: str, *, keeps_disk: bool) -> None:
         image, old_ids = self.bake_image(image_name), self.list_member_ids()
         stop, *others = MOVE_COMMANDS
-        # Hosts without trust have no bundlegen-apply, so they get another form of that command.
-        stop = self.find_step(stop if self.has_host_keys else "stop --local")
+        # The printed form of this command depends on the cluster's name, and on whether it requires signatures.
+        stop = self.find_step(stop.partition("install.sh ")[2])
         check_health, renew, replace = map(self.find_step, others)
         for name, old_host in list(self.hosts.items()):
             self.run_on_host(name, stop)

@@ -19,11 +19,10 @@ from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
 from tests.support.e2e.image_baking import FIRSTBOOT_DIR, assert_is_member, read_firstboot_journal
 from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key, run_packer_build
 from tests.support.e2e.running_cluster import wait_until
-from tests.support.manual import read_code_blocks
+from tests.support.manual import read_example
 
 pytestmark = pytest.mark.long("tests/shell/test_bake.py, test_hygiene.py and test_firstboot.py cover the same verbs")
 
-PAGE = "golden-images.md"
 SERVER = ("10.0.0.1", "8080")
 EC2_USER_DATA_LIMIT = 16_000
 # The order is that of cloud-init's config/cloud.cfg.tmpl.
@@ -100,7 +99,7 @@ class Builds:
 
 @pytest.fixture(scope="module")
 def builds(cluster: BuiltCluster, session: Session, layers: tuple[Path, ...]) -> Builds:
-    [provisioners] = [block.text for block in read_code_blocks(PAGE) if block.kind == "hcl"]
+    provisioners = read_example("provisioners.pkr.hcl")
     builder = boot_ssh_builder(session, layers, generate_ssh_key(cluster.directory / "key"), ADMIN)
 
     def build(cleanup: str) -> subprocess.CompletedProcess[str]:
@@ -160,7 +159,7 @@ def serve_directory(session: Session, directory: Path, certificate: Path) -> Ite
 @pytest.fixture(scope="module")
 def seed(cluster: BuiltCluster, session: Session, certificate: Path) -> Path:
     """Return a layer with the manual's user data, and with the server's CA as if the image had it."""
-    [text] = [block.text for block in read_code_blocks(PAGE) if block.text.startswith("#cloud-config")]
+    text = read_example("cloud-init.yml")
     run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.directory)
     code = (cluster.directory / "codes").read_text().split()[-1]
     user_data = text.replace("https://files.example.net", f"https://{':'.join(SERVER)}").replace("CODE\n", f"{code}\n")

@@ -29,7 +29,7 @@ from tests.support.e2e.bare_hosts import bare_layers, containerd_archive
 from tests.support.e2e.host_keys import only_write_spec
 from tests.support.e2e.package_layers import make_package_layer
 from tests.support.e2e.site_preparation import prepare_site
-from tests.support.manual import list_production_steps, read_first_command
+from tests.support.manual import list_protected_steps, read_first_command
 from tests.support.reader_shell import ReaderShell, open_reader_shell
 
 pytestmark = pytest.mark.long("integration/test_first_year.py and shell/test_host_keys_page.py cover each side")
@@ -130,7 +130,7 @@ def prepare_machine(host):
     """Switch to sudo-rs, and provide the backup storage and the page's program that copies snapshots to it."""
     host.exec(["sh", "-ec", f"chmod 4755 {SUDO_RS}; ln -sf {SUDO_RS} /usr/bin/sudo; sudo -V 2>&1 | grep sudo-rs"])
     host.exec(["sh", "-ec", f"mkdir -p {STORAGE}; mount -t tmpfs storage {STORAGE}"])
-    [program] = (text for kind, text in list_production_steps() if kind == "sh script")
+    [program] = (text for kind, text in list_protected_steps() if kind == "sh script")
     host.write("/usr/local/sbin/copy-snapshot", program, 0o755)
 
 
@@ -162,14 +162,14 @@ def operator(session, binaries, archives, tmp_path):
 
 def follow_production_page(operator, rig_spec):
     output = ""
-    for kind, text in list_production_steps():
+    for kind, text in list_protected_steps():
         if kind == "sh":
             output += operator.type(text.replace(KUBERNETES_VERSION[1:], rig_spec["kubernetesVersion"]))
         elif kind == "sh host":
             for name in MEMBERS[-1:] if "bundlegen-snapshot" in text else MEMBERS:
                 for command in text.splitlines():
                     operator.visit(name, command.replace("CHECKSUM", find_checksum(output)))
-        if text.startswith("bundlegen init"):
+        if "bundlegen init" in text:
             # The test hosts may need kubelet settings.
             file = operator.shell.directory / "cluster.yaml"
             spec = yaml.safe_load(file.read_text().replace("#  afterSnapshot:", "  afterSnapshot:"))
@@ -193,7 +193,7 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, 
     )
     shell.follow_readme()
     follow_production_page(operator, rig_spec)
-    assert (operator.visits, len(operator.commands)) == (dict.fromkeys(MEMBERS, 2), 20)
+    assert (operator.visits, len(operator.commands)) == (dict.fromkeys(MEMBERS, 2), 19)
     [snapshot] = members[-1].path(STORAGE).iterdir()
     [ca_key] = shell.directory.glob("pki/**/*.key")
     assert re.findall("BEGIN ([A-Z ]+)", ca_key.read_text()) == ["ENCRYPTED PRIVATE KEY"]

@@ -10,7 +10,7 @@ import yaml
 
 from bundlegen.bundle import install_script
 from tests.support.builds import ROOT
-from tests.support.manual import read_code_blocks
+from tests.support.manual import read_example
 
 RULES = (ROOT / "examples/alert-rules.yml").read_text(encoding="utf-8")
 HEALTHY_VALUES = {
@@ -76,8 +76,7 @@ def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(promtool: Pat
         for alert, fault in faults.items()
     ]
     (tmp_path / "alert-rules.yml").write_text(RULES)
-    (configuration,) = (block.text for block in read_code_blocks("routine-care.md") if "scrape_configs" in block.text)
-    (tmp_path / "prometheus.yml").write_text(configuration)
+    (tmp_path / "prometheus.yml").write_text(read_example("prometheus.yml"))
     (tmp_path / "tests.yml").write_text(yaml.safe_dump({"rule_files": ["alert-rules.yml"], "tests": tests}))
     for arguments in (("check", "config", "prometheus.yml"), ("test", "rules", "tests.yml")):
         result = subprocess.run([promtool, *arguments], cwd=tmp_path, capture_output=True, text=True, check=False)

@@ -161,8 +161,8 @@ def test_approval_steps_work_on_the_attachment_and_check_the_signer(tmp_path):
     write_spec(tmp_path, make_spec_data(1))
     output = succeed(tmp_path, "build", "--ticket", "CHG1", "--sign-key", "key")
     (attachments := tmp_path / "approver/out").mkdir(parents=True)
-    shutil.copy(tmp_path / re.search(r"^Attach (.*)$", output, re.MULTILINE)[1], attachments / "prod-etcd-2-renew.zip")
-    steps = [block.text for block in read_code_blocks("change-record.md", "Approve a change")]
+    shutil.copy(tmp_path / re.search(r"^Attach (.*)$", output, re.MULTILINE)[1], attachments / "prod-etcd-create.zip")
+    steps = [block.text for block in read_code_blocks("protect-bundles.md", "Approve a signed change")]
     assert any("bundlegen verify" in step for step in steps)
 
     def list_failures(key):

@@ -16,7 +16,7 @@ from tests.support.builds import read_host_bundle, read_tree
 from tests.support.download_server import serve_downloads
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.etcd_database import read_real_snapshot
-from tests.support.manual import list_production_steps, read_first_command
+from tests.support.manual import list_protected_steps, read_first_command
 from tests.support.reader_shell import open_reader_shell
 from tests.support.terminal import run_on_terminal
 
@@ -55,7 +55,7 @@ def require_short_output(shell, site):
 def create_cluster(shell):
     """Follow the production page, and require that its commands for hosts are those that bundlegen prints."""
     site, printed = EnrolledCluster(shell.home / "prod-etcd"), ""
-    for kind, text in list_production_steps():
+    for kind, text in list_protected_steps():
         if kind == "sh":
             if "reconcile" in text:
                 install_on_hosts(shell, site, "create", *MEMBERS)

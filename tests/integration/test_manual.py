@@ -23,8 +23,6 @@ import yaml
 from bundlegen.commands import definitions
 from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.host_files.documents import REPORT_TITLE
-from bundlegen.record.bundle_commands import compute_verifier_checksum
-from bundlegen.spec.load import load_spec
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from bundlegen.system import clock
 from tests.support import records
@@ -39,35 +37,34 @@ from tests.support.builds import (
 )
 from tests.support.download_server import serve_downloads
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
-from tests.support.enrollment import generate_keys, make_enrollment
 from tests.support.etcd_database import read_real_snapshot
 from tests.support.manual import (
-    HOST_KEY_PAGES,
     INSTALL_PAGE,
     PAGES,
+    PROTECTED_SECTION,
+    PROTECTIONS_PAGE,
     inline_commands_for,
-    list_lab_steps,
-    list_production_steps,
+    list_default_steps,
     read_code_blocks,
+    read_example,
     stay_in_directory,
 )
 
-# These pages start without a specification, with one that is not built yet, or with a cluster that has the defaults.
-# All others continue with the cluster of production.md.
+# These pages start without a specification, or with one that is not built yet. All others continue with a cluster that
+# has the defaults, like that of production.md.
 PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "pipeline.md"}
-PAGES_WITH_UNBUILT_SPEC = {"protect-bundles.md", "golden-images.md"}
-PAGES_WITH_DEFAULT_CLUSTER = {"certificates.md", "move-in.md"}
+PAGES_WITH_UNBUILT_SPEC = {PROTECTIONS_PAGE, "golden-images.md"}
 QUOTED_TABLE_HEADERS = ("HOST ", "CLUSTER ")  # A text block that starts so is the output of the preceding commands.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
-PRODUCTION_VARIABLES = {"BUNDLEGEN_CA_PASSPHRASE_FILE": "ca-passphrase"}
 
 # Receipts must be dated after the certificates were issued.
 RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z"}
 
 
 def has_commands(name: str) -> bool:
-    return name not in (*HOST_KEY_PAGES, INSTALL_PAGE) and (
+    # The test of air-gap.md begins with the commands of production.md.
+    return name not in ("production.md", INSTALL_PAGE) and (
         any(block.kind == "sh" for block in read_code_blocks(name)) or bool(list_inline_commands(name))
     )
 
@@ -139,82 +136,25 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
     return directory
 
 
-@pytest.fixture(scope="module")
-def production_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Add the cluster of production.md, for hosts with packages, and its receipts."""
-    directory = shutil.copytree(workstation, tmp_path_factory.mktemp("production") / "here")
-    follow_production_page(directory)
-    write_receipts(directory / "out/prod-etcd/create", directory / "receipts")
-    return directory
-
-
-def follow_production_page(directory: Path) -> None:
-    """Run the page's workstation commands with simulated hosts."""
-    (directory / "allowed_signers").unlink()
-    (directory / "ca-passphrase").touch(0o600)
-    (directory / "ca-passphrase").write_text("correct horse battery staple\n")
-    for kind, text in list_production_steps():
-        if kind == "sh host" and "enroll.run" in text:
-            # RSA keys would take far longer to generate.
-            merge_into_spec(directory / "cluster.yaml", "pki: {encryptionAlgorithm: ECDSA-P256}")
-            for host in MEMBERS:
-                write_enrollment(directory, host)
-        elif kind == "sh" and not text.startswith(("mkdir", "bundlegen downloads", "bundlegen reconcile")):
-            run_commands(directory, text)
-
-
-def write_enrollment(directory: Path, host: str) -> Path:
-    """Leave the file on the drive that enroll.run writes on a new host, where it also installs bundlegen-apply."""
-    verifier = compute_verifier_checksum(load_spec(directory / "cluster.yaml").cluster.trust)
-    evidence = {"verifier": verifier, "hasShortCommand": True}
-    file = directory / f"drive/prod-etcd-enroll/{host}.enroll.json"
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(json.dumps(make_enrollment(host, generate_keys(host), "prod-etcd") | evidence))
-    return file
-
-
-def enroll_host(directory: Path, host: str) -> None:
-    run_commands(directory, f"bundlegen enroll cluster.yaml {write_enrollment(directory, host)}")
-
-
-def list_host_names(directory: Path) -> set[str]:
-    spec = yaml.safe_load((directory / "cluster.yaml").read_text()) if (directory / "cluster.yaml").exists() else {}
-    return {host["name"] for section in (spec, spec.get("controlPlane", {})) for host in section.get("hosts", ())}
-
-
-def edit_spec(directory: Path, fragment: str) -> None:
-    """Merge a fragment into cluster.yaml and, as the pages say for a production cluster, enroll any new hosts."""
-    previous_names = list_host_names(directory)
-    merge_into_spec(directory / "cluster.yaml", fragment)
-    if is_production(directory):
-        for host in list_host_names(directory) - previous_names:
-            enroll_host(directory, host)
-
-
-def is_production(directory: Path) -> bool:
-    return (directory / "ca-passphrase").exists()
-
-
 @pytest.mark.parametrize("name", [name for name in PAGES if has_commands(name)])
 def test_workstation_commands_of_page_succeed(name: str, request: pytest.FixtureRequest, tmp_path: Path) -> None:
-    start = "running_cluster" if name in PAGES_WITH_DEFAULT_CLUSTER else "production_cluster"
-    if name in PAGES_WITHOUT_SPEC | PAGES_WITH_UNBUILT_SPEC:
-        start = "workstation"
+    start = "workstation" if name in PAGES_WITHOUT_SPEC | PAGES_WITH_UNBUILT_SPEC else "running_cluster"
     directory = shutil.copytree(request.getfixturevalue(start), tmp_path / "here")
     if name in PAGES_WITH_UNBUILT_SPEC:
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
     if name == "air-gap.md":
-        page[:0] = [step._replace(text=step.text.replace("lab-etcd", "prod-etcd")) for step in list_lab_steps()]
+        page[:0] = list_default_steps()
+    elif name == PROTECTIONS_PAGE:
+        # test_first_year.py follows this section.
+        del page[: len(list(read_code_blocks(name, PROTECTED_SECTION)))]
     output = ""
     for kind, text in page:
         if kind == "yaml":
-            edit_spec(directory, text)
+            merge_into_spec(directory / "cluster.yaml", text)
         elif kind == "sh" and text.startswith("bundlegen diagnose"):
             output = diagnose_lost_host(directory, text)
         elif kind == "sh":
-            if text.startswith("bundlegen replace"):
-                enroll_host(directory, text.split()[-1])
             output = run_commands(directory, text)
             if name == "change-record.md" and text.startswith("bundlegen renew"):
                 write_receipts(directory / "out/prod-etcd/2-renew", directory / "drive/renewal/receipts")
@@ -223,8 +163,8 @@ def test_workstation_commands_of_page_succeed(name: str, request: pytest.Fixture
             assert textwrap.indent(text, "  ") in output
         elif kind == "text" and text.startswith(QUOTED_TABLE_HEADERS):
             assert [part for part in text.split("…") if mask_numbers(part) not in mask_numbers(output)] == []
-        elif kind == "yaml other":
-            run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(text))))
+    if name == "pipeline.md":
+        run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(read_example("gitlab-ci.yml")))))
     for command in list_inline_commands(name):
         run_commands(build_cluster_with_host_keys(tmp_path) if "--stolen" in command else directory, command)
 
@@ -249,12 +189,12 @@ def build_cluster_with_host_keys(parent: Path) -> Path:
     return site.directory
 
 
-def test_control_plane_page_matches_change_record(production_cluster: Path, tmp_path: Path) -> None:
+def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_path: Path) -> None:
     """tests/e2e/test_control_plane.py runs the record's commands on real hosts."""
-    directory = shutil.copytree(production_cluster, tmp_path / "here")
+    directory = shutil.copytree(running_cluster, tmp_path / "here")
     page = list(read_code_blocks("control-plane.md"))
-    edit_spec(directory, next(text for kind, text in page if kind == "yaml"))
-    change = build_cluster_in_process(directory, env=make_environment(**PRODUCTION_VARIABLES))
+    merge_into_spec(directory / "cluster.yaml", next(text for kind, text in page if kind == "yaml"))
+    change = build_cluster_in_process(directory)
     blocks = read_code_blocks("control-plane.md", "3. Run the bundles")
     commands = [text.strip() for _, text in blocks if not text.startswith("sudo kubectl")]
     assert len(commands) == 3
@@ -264,7 +204,7 @@ def test_control_plane_page_matches_change_record(production_cluster: Path, tmp_
 @pytest.mark.long("the commands themselves run in the test above")
 def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: Path) -> None:
     directory = shutil.copytree(workstation, tmp_path / "here")
-    init, download, *_ = (text for _, text in list_lab_steps())
+    init, download, *_ = (text for _, text in list_default_steps())
     run_commands(directory, init)
     quoted = {text for name in PAGES for kind, text in read_code_blocks(name) if kind == "text"}
     run_commands(directory, download)
@@ -288,13 +228,13 @@ def diagnose_lost_host(directory: Path, command: str) -> str:
             "hasPayload": True,
             "data": {"memberId": name[-1], "clusterId": "c"},
             "etcd": {"isRunning": True, "hasLeader": True},
+            "verifier": "",
         }
         text = f"{REPORT_TITLE}\nHost {name}\n\n===== Facts =====\n{json.dumps(facts)}\n===== End of report =====\n"
         (reports / f"{name}.report.txt").write_text(text)
-    env = make_environment(**PRODUCTION_VARIABLES)
-    result = run_cli_in_process(directory, *shlex.split(command)[1:], env=env)
+    result = run_cli_in_process(directory, *shlex.split(command)[1:])
     assert (result.returncode, "--lost" in result.stdout) == (6, True), result.stdout + result.stderr
-    result = run_cli_in_process(directory, *shlex.split(command)[1:], "--lost", "infra1", env=env)
+    result = run_cli_in_process(directory, *shlex.split(command)[1:], "--lost", "infra1")
     assert (result.returncode, "bundlegen replace" in result.stdout) == (6, True), result.stdout + result.stderr
     return result.stdout
 
@@ -310,8 +250,7 @@ def list_pipeline_commands(job: Any) -> Iterator[str]:
 
 def run_pipeline(directory: Path, commands: list[str]) -> None:
     """Run the commands of a pipeline, which has to fetch out/ from the artifact storage."""
-    if not commands:
-        return
+    assert commands
     shutil.copytree(directory / "out", directory / "artifacts/out", dirs_exist_ok=True)
     shutil.rmtree(directory / "out")
     for command in commands:
@@ -322,14 +261,11 @@ def run_commands(directory: Path, text: str) -> str:
     """Require the commands to succeed, and return the final output. Plain bundlegen calls run in-process for speed."""
     (directory / "drive").mkdir(exist_ok=True)
     text = stay_in_directory(text).replace(MOUNT_POINT, "drive")
-    variables = PRODUCTION_VARIABLES if is_production(directory) else {}
     if reconciled := re.match(r"bundlegen reconcile .*(drive\S*)", text):
         write_receipts(next(directory.glob("out/*/create")), directory / reconciled[1] / "receipts")
     if all(re.fullmatch(r"bundlegen [^~|&;<>$*]*", line) for line in text.splitlines()):
         for line in text.splitlines():
-            result = run_cli_in_process(
-                directory, *shlex.split(line, comments=True)[1:], env=make_environment(**variables)
-            )
+            result = run_cli_in_process(directory, *shlex.split(line, comments=True)[1:])
             if result.returncode:
                 break
     else:
@@ -339,7 +275,7 @@ def run_commands(directory: Path, text: str) -> str:
             "GITHUB_STEP_SUMMARY": "summary",
         }
         mirrors = json.loads((directory / ENVIRONMENT_FILE).read_text())
-        env = make_environment(**(mirrors | overrides | variables), ARTIFACTS="artifacts")
+        env = make_environment(**(mirrors | overrides), ARTIFACTS="artifacts")
         result = subprocess.run(
             ["bash", "-euc", text], cwd=directory, env=env, capture_output=True, text=True, check=False
         )

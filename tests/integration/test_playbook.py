@@ -17,8 +17,6 @@ from tests.support import records
 from tests.support.ansible import make_playbook_argv, write_inventory
 
 RECORD = records.make_record_data(records.make_record_cluster())
-RECORD_WITHOUT_PROCEDURE = {key: value for key, value in RECORD.items() if key != "procedure"}
-"""A record as version 0.5 wrote it."""
 CONTROL_PLANE = {**RECORD["hosts"][0], "name": "cp0", "role": "control-plane", "after": "create"}
 NEW_KUBERNETES = [{"field": "kubernetesVersion", "old": "v1.33.1", "new": "v1.34.3"}]
 OWN_KINDS = ("back-up-store", "unlock-codes")
@@ -42,7 +40,7 @@ INSTALL = make_step("Install.", "infra2", "infra0", kind="bundle", bundle_verb="
 
 def check_change(directory: Path, fields: dict[str, Any], *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run the playbook on a record with these fields. No host can be contacted, so an accepted change fails later."""
-    (directory / "change.json").write_text(json.dumps(RECORD_WITHOUT_PROCEDURE | fields))
+    (directory / "change.json").write_text(json.dumps(RECORD | fields))
     ssh = directory / "unreachable-ssh"
     ssh.write_text("#!/bin/sh\nexit 255\n")
     ssh.chmod(0o755)
@@ -58,7 +56,6 @@ def check_change(directory: Path, fields: dict[str, Any], *arguments: str) -> su
     ("fields", "reason"),
     [
         (with_steps(make_step("Call.", "infra0"), INSTALL), "cannot do these steps: 1. Call."),
-        pytest.param({"operation": "restore"}, "The operation restore needs steps", marks=RARE),
         pytest.param({"operation": "rotate-ca"}, "The operation rotate-ca needs steps", marks=RARE),
         pytest.param({"operation": "remove"}, "The operation remove needs steps", marks=RARE),
         pytest.param(
@@ -82,16 +79,13 @@ def test_limit_cannot_skip_a_host_of_the_change(tmp_path: Path) -> None:
     assert "Roll out the change" not in output
 
 
-@pytest.mark.parametrize(("fields", "first"), [({}, "infra1"), pytest.param(with_steps(INSTALL), "infra2", marks=RARE)])
-def test_rollout_starts_in_the_order_of_the_record_and_stops_at_an_unreachable_host(
-    tmp_path: Path, fields: dict[str, Any], first: str
-) -> None:
+def test_rollout_starts_in_the_order_of_the_steps_and_stops_at_an_unreachable_host(tmp_path: Path) -> None:
     """The reason would fail the first play if Ansible treated text from the record as a template."""
     hosts = [RECORD["hosts"][1], RECORD["hosts"][0], RECORD["hosts"][2], CONTROL_PLANE]
-    fields = {"operation": "renew", "hosts": hosts, "ticket": {"reason": "{{ 1 / 0 }}"}, **fields}
+    fields = {"operation": "renew", "hosts": hosts, "ticket": {"reason": "{{ 1 / 0 }}"}, **with_steps(INSTALL)}
     output = check_change(tmp_path, fields).stdout
     rollout = output.partition("Roll out the change")[2].partition("PLAY RECAP")[0]
-    assert f"[{first}]: UNREACHABLE" in rollout
+    assert "[infra2]: UNREACHABLE" in rollout
     assert rollout.count("TASK [Create a private directory]") == 1
 
 

@@ -2,17 +2,19 @@
 
 import fcntl
 import os
+import shlex
 import subprocess
 
 import pytest
 
 from bundlegen.errors import StoreError
 from bundlegen.store.private_files import hold_lock
-from tests.support.manual import read_code_blocks
+from tests.support.manual import read_code_blocks, read_example
 from tests.support.prerequisites import require_command
 from tests.support.team import Host, Workstation
 
-SET_UP, PULL, PUSH, KEEP_BOTH_SIDES = (block.text for block in read_code_blocks("certificates.md", "Share a store"))
+SET_UP, PULL, PUSH = (block.text for block in read_code_blocks("certificates.md", "Share a store"))
+KEEP_BOTH_SIDES = f"bash -c {shlex.quote(read_example('merge-store.sh'))}\n"
 ENVIRONMENT = {
     "GIT_CONFIG_GLOBAL": "/dev/null",
     "GIT_EDITOR": "true",

@@ -25,7 +25,8 @@ PAGES = [file for file in project_files() if file.parent == Path("docs") and fil
 def test_readme_and_help_list_every_page() -> None:
     listed = re.findall(r"\]\((docs/[a-z-]+\.md)\)", text_of(README).partition("\n## Documentation\n")[2])
     assert sorted(listed) == [page.as_posix() for page in PAGES]
-    assert sorted(name for pages in PAGE_GROUPS.values() for name in pages) == sorted(page.stem for page in PAGES)
+    in_help = {name for pages in PAGE_GROUPS.values() for name in pages}
+    assert in_help == {page.stem for page in PAGES} | render_generated_pages().keys()
 
 
 def test_no_message_or_generated_file_points_to_a_path_in_the_repository() -> None:
@@ -56,17 +57,17 @@ def test_every_documented_command_is_run_by_a_test() -> None:
     kinds = {name: {block.kind for block in manual.read_code_blocks(name)} for name in manual.PAGES}
     assert set().union(*kinds.values()) <= manual.BLOCK_KINDS
     assert {name for name, page_kinds in kinds.items() if "sh host" in page_kinds} == (
-        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | {*manual.HOST_KEY_PAGES}
+        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | {manual.PROTECTIONS_PAGE}
     )
     known = set().union(*manual.COMMANDS_BY_CONTEXT.values())
     documented = {command for name in manual.PAGES for command in manual.read_inline_commands(name)}
-    assert len(documented) > 50
+    assert len(documented) > 30
     assert {command for command in documented if command.split()[0] not in known} == set()
 
 
 def test_readme_and_help_agree_on_which_pages_are_the_reference() -> None:
     listed = re.findall(r"\]\(docs/([a-z-]+)\.md\)", text_of(README).partition("\n| Reference |")[2])
-    assert sorted(listed) == sorted(PAGE_GROUPS["Reference"])
+    assert set(listed) == PAGE_GROUPS["Reference"].keys() & {page.stem for page in PAGES}
 
 
 def test_host_commands_have_sudo_and_their_full_paths() -> None:

@@ -1,4 +1,4 @@
-"""The ways to install bundlegen with pip, pipx or uv that docs/install.md describes, run as printed."""
+"""The ways to install bundlegen with pip or pipx that docs/install.md describes, run as printed."""
 
 from __future__ import annotations
 
@@ -36,18 +36,17 @@ def run_section(section: str, home: Path, **variables: str) -> str:
     return result.stdout.splitlines()[-1]
 
 
-@pytest.mark.parametrize("section", ["From a wheel", "From wheels, without internet access"])
-def test_installation_from_the_wheel_provides_the_command(section: str, wheel: Path, tmp_path: Path) -> None:
+def test_installation_from_the_wheel_provides_the_command(wheel: Path, tmp_path: Path) -> None:
     shutil.copy(wheel, tmp_path)
-    assert run_section(section, tmp_path) == f"bundlegen {bundlegen.__version__}"
+    assert run_section("From wheels, without internet access", tmp_path) == f"bundlegen {bundlegen.__version__}"
 
 
 def install_tool(tool: str, home: Path) -> dict[str, str]:
-    """Install pipx or uv into ``home/tools``, and return the variables that keep its files in ``home``."""
+    """Install a tool into ``home/tools``, and return the variables that keep its files in ``home``."""
     subprocess.run([sys.executable, "-m", "venv", home / "tools"], check=True)
     subprocess.run([home / "tools/bin/pip", "install", "--quiet", tool], check=True)
-    directories = {name: str(home / name) for name in ("PIPX_HOME", "PIPX_MAN_DIR", "XDG_DATA_HOME", "UV_CACHE_DIR")}
-    return directories | dict.fromkeys(("PIPX_BIN_DIR", "UV_TOOL_BIN_DIR"), f"{home}/.local/bin")
+    directories = {name: str(home / name) for name in ("PIPX_HOME", "PIPX_MAN_DIR", "XDG_DATA_HOME")}
+    return directories | {"PIPX_BIN_DIR": f"{home}/.local/bin"}
 
 
 def test_install_command_of_the_readme_works_in_a_clone(tmp_path: Path) -> None:
@@ -59,9 +58,8 @@ def test_install_command_of_the_readme_works_in_a_clone(tmp_path: Path) -> None:
     assert version == f"bundlegen {bundlegen.__version__}\n"
 
 
-@pytest.mark.parametrize("tool", ["pipx", "uv"])
-def test_installation_from_a_git_url_provides_the_command(tool: str, tmp_path: Path) -> None:
-    directories = install_tool(tool, tmp_path)
+def test_installation_from_a_git_url_provides_the_command(tmp_path: Path) -> None:
+    directories = install_tool("pipx", tmp_path)
     project = copy_project(tmp_path / "repository")
     identity = ("-c", "user.name=Test", "-c", "user.email=test@example.net")
     for arguments in (("init", "-q"), ("add", "--", ":!.venv"), (*identity, "commit", "-qm", "Import")):
@@ -71,4 +69,4 @@ def test_installation_from_a_git_url_provides_the_command(tool: str, tmp_path: P
         "GIT_CONFIG_KEY_0": f"url.{project.as_uri()}.insteadOf",
         "GIT_CONFIG_VALUE_0": DOCUMENTED_URL,
     }
-    assert run_section(f"With {tool}", tmp_path, **redirect, **directories) == f"bundlegen {bundlegen.__version__}"
+    assert run_section("With pipx", tmp_path, **redirect, **directories) == f"bundlegen {bundlegen.__version__}"

@@ -33,8 +33,7 @@ def test_replace_refuses_while_another_member_may_be_corrupt(beside_two, member_
     beside_two.set_stub("members", member_list_json(LOCAL_MEMBER))
     beside_two.set_stub("alarms", alarms)
     output = beside_two.expect_exit(11, replace_payload())
-    assert "https://10.0.0.7:2379" in output
-    assert "alarm disarm" in output
+    assert "on infra1: /usr/local/sbin/bundlegen-etcdctl alarm disarm" in output
     assert (read_membership_requests(beside_two), beside_two.read_stub("alarms")) == ([], alarms)
 
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from tests.support.manual import read_code_blocks
+from tests.support.manual import read_example
 from tests.support.parametrization import LONG
 from tests.support.prerequisites import require_command
 from tests.support.shell.change_payloads import configure_payload, renew_payload
@@ -247,7 +247,8 @@ def install_with_program(host, text, seconds=60):
 @pytest.mark.long("it checks an example; other tests cover the scheduled snapshot")
 def test_example_of_the_manual_copies_an_encrypted_snapshot_and_health_warns_while_it_fails(host):
     require_command("age")
-    copy, decrypt = (block.text for block in read_code_blocks("backups.md") if block.kind == "sh script")
+    copy = read_example("encrypt-snapshot.sh")
+    decrypt = "".join(line[1:] for line in copy.splitlines(keepends=True) if line.startswith("#   "))
     install_with_program(host, copy)
     setup = "age-keygen -o /srv/backup-key.txt && age-keygen -y /srv/backup-key.txt > /etc/etcd-backup-recipients"
     assert host.execute("/bin/sh", "-c", f"mkdir -p /mnt/offsite && {setup}").returncode == 0

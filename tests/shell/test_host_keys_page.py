@@ -9,7 +9,7 @@ import yaml
 
 from bundlegen.commands.drive import MOUNT_POINT
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, write_spec
-from tests.support.manual import list_production_steps, stay_in_directory
+from tests.support.manual import list_protected_steps, stay_in_directory
 from tests.support.shell.etcd_responses import snapshot_response
 
 USB_DIR = "/media/stick"
@@ -57,11 +57,11 @@ def follow_page(host, workstation):
     (workstation / "passphrase").touch(0o600)
     (workstation / "passphrase").write_text("correct horse battery staple\n")
     host_output = ""
-    for kind, text in list_production_steps():
+    for kind, text in list_protected_steps():
         # The sandbox has stubs of the binaries. tests/integration/test_manual.py runs the download.
         if kind == "sh" and "bundlegen downloads" not in text:
             run_on_workstation(workstation, drive, text)
-            if text.startswith("bundlegen init"):
+            if "bundlegen init" in text:
                 adapt_spec_to_sandbox(workstation)
         elif kind == "sh script":
             host.write("/usr/local/sbin/copy-snapshot", text).chmod(0o755)

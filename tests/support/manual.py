@@ -1,10 +1,10 @@
 """The pages of the manual and the commands on them, all of which are run by tests.
 
 The info string of a fenced block specifies its kind: ``sh`` runs on the workstation, ``sh host`` on a host,
-``sh online`` on a host with network access, and ``sh checkout`` in a clone of bundlegen. ``sh printed`` is a step on a
-host that the preceding workstation command prints; tests/integration/test_manual.py compares the two. ``yaml`` is a
-fragment of cluster.yaml that replaces the fields of the same names. ``sh script`` is an example for the reader to
-adapt, which the tests of its feature run, as they do with ``hcl``.
+and ``sh checkout`` in a clone of bundlegen. ``sh printed`` is a step that the preceding workstation command prints;
+tests/integration/test_manual.py compares the two. ``yaml`` is a fragment of cluster.yaml that replaces the fields of
+the same names. ``sh script`` is an example for the reader to adapt, which the tests of its feature run, as they do with
+the files in examples/.
 """
 
 from __future__ import annotations
@@ -17,39 +17,32 @@ from tests.lint.tree import project_files, text_of
 from tests.support.builds import ROOT
 
 PAGES = {
-    page.name: page
-    for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
-    # A symbolic link keeps the path of a merged page working.
-    if not page.is_symlink()
+    page.name: page for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md")))
 }
 BLOCK_KINDS = {
-    *("sh", "sh host", "sh printed", "sh online", "sh checkout", "sh script"),
-    *("yaml", "yaml other", "hcl", "text"),
+    *("sh", "sh host", "sh printed", "sh checkout", "sh script"),
+    *("yaml", "yaml other", "text"),
 }
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("backups.md",)  # In order, on one host of a lab.
-SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "protect-bundles.md"}
+NEW_MEMBER_PAGES = ("backups.md",)  # In order, on the only member of a cluster.
+SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "production.md"}
 # tests/e2e/test_air_gap_guide.py
-E2E_PAGES = {"backups.md", "checks.md", "recovery.md", "routine-care.md", "troubleshooting.md"}
+E2E_PAGES = {"recovery.md", "routine-care.md", "troubleshooting.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
-# tests/shell/test_host_keys_page.py also runs the workstation blocks of these pages.
-HOST_KEY_PAGES = ("production.md",)
+PROTECTIONS_PAGE = "protect-bundles.md"  # tests/shell/test_host_keys_page.py
+PROTECTED_SECTION = "Create a cluster with all three"
 INSTALL_PAGE = "install.md"  # tests/packaging/test_install_page.py, and the air gap test for the single file.
 
 # The contexts in which inline commands are tested, with the commands that belong to each.
 COMMANDS_BY_CONTEXT = {
     "workstation": {"bundlegen"},  # tests/integration/test_manual.py
     # tests/shell/test_printed.py
-    "host": {
-        *("bash", "bundlegen-apply", "bundlegen-health", "bundlegen-snapshot", "containerd"),
-        *("findmnt", "journalctl", "sh", "systemctl"),
-    },
+    "host": {"bash", "bundlegen-health", "journalctl", "systemctl"},
     "checkout": {".venv/bin/pytest", "PYTHON=python3.12", "make"},  # tests/packaging/test_checkout.py
     "known": {"etcdutl", "kubeadm", "kubectl", "kubelet"},  # tests/e2e/test_programs.py
     "etcdctl": {"bundlegen-etcdctl"},  # tests/e2e/test_air_gap_guide.py
-    "archive": {"tar"},  # tests/integration/test_shared_images.py
     "seal": {"openssl"},  # tests/integration/test_sealed_changes.py
 }
 _COMMAND = re.compile(r"([A-Z]+=\S+ )?[a-z.][\w./-]+ (?![-=<>]+ ).+")
@@ -71,14 +64,21 @@ def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
 
 
-def list_lab_steps() -> list[Block]:
-    """Return the commands that write a lab's specification, download its files, build it, and install a host."""
-    return list(read_code_blocks("production.md", "A cluster with the defaults"))
+def read_example(name: str) -> str:
+    """Return the text of a file in examples/."""
+    return (ROOT / "examples" / name).read_text(encoding="utf-8")
 
 
-def list_production_steps() -> list[Block]:
-    """Return the blocks that create a production cluster, in order."""
-    return list(read_code_blocks("production.md"))[: -len(list_lab_steps())]
+def list_default_steps() -> list[Block]:
+    """Return the commands that describe a cluster with the defaults, download its files, build and install it."""
+    return list(read_code_blocks("production.md"))
+
+
+def list_protected_steps() -> list[Block]:
+    """Return the blocks that create a cluster with every protection, whose snapshots are copied off the hosts."""
+    init, download, *steps, reconcile = read_code_blocks(PROTECTIONS_PAGE, PROTECTED_SECTION)
+    program, _, snapshot = read_code_blocks("backups.md", "Copy snapshots off the host")
+    return [init, download, program, *steps, snapshot, reconcile]
 
 
 def read_first_command(page: str, section: str) -> str:

@@ -142,7 +142,7 @@ def test_topic_shows_only_its_part_of_the_manual(
     ("question", "topic", "answer"),
     [
         ("lost passphrase", "certificates/a-lost-or-forgotten-passphrase", "--now --encrypt-ca-key"),
-        ("forgot passphrase", "certificates/a-lost-or-forgotten-passphrase", "The Kubernetes API is down until"),
+        ("forgot passphrase", "certificates/a-lost-or-forgotten-passphrase", "the Kubernetes API is down until"),
         ("--lost-passphrase", "command-reference/options", "`--lost-passphrase`"),
         ("--replace", "command-reference/options", "`--replace`"),
         ("alerts", "routine-care/set-up-prometheus-alerts", "bundlegen help alert-rules.yml"),
@@ -154,7 +154,7 @@ def test_topic_shows_only_its_part_of_the_manual(
         ("replace a dead host", "operations/replace", "[help control-plane/after-each-operation]"),
         ("upgrade etcd", "operations/upgrade", "etcd 3.7 etcd 3.6.11 or later"),
         ("upgrade etcd", "operations/upgrade", "run the bundles, one host at a time"),
-        ("downgrade", "operations/roll-back-an-upgrade", "bundlegen-apply rollback"),
+        ("downgrade", "operations/roll-back-an-upgrade", "A rollback keeps all writes."),
     ],
 )
 def test_search_starts_with_the_section_that_answers(
