@@ -15,7 +15,7 @@ from functools import partial
 import pytest
 
 from tests.e2e.rig.session import at_once
-from tests.support import company_pki, fault_injection
+from tests.support import company_pki, enrollment, fault_injection
 from tests.support.e2e.diagnosed_site import ETCDCTL, MEMBERS, STATE_DIR, STOP_ETCD, DiagnosedSite
 from tests.support.e2e.fault_recovery import kill_installer
 from tests.support.e2e.running_cluster import HEALTH, wait_until
@@ -89,6 +89,22 @@ def test_majority_lost_on_a_site_without_a_control_plane(intact_sites, session, 
     site = DiagnosedSite.create(tmp_path, session, binaries, has_control_plane=False)
     with site.recovering("restore"):
         at_once([partial(site.wipe, name) for name in ("db2", "db3")])
+
+
+@long
+def test_new_machine_lost_as_a_learner(intact_sites, session, binaries, tmp_path):
+    intact_sites.clear()
+    session.discard(session.hosts)
+    site = DiagnosedSite.create(tmp_path, session, binaries, has_control_plane=False)
+    members, address = site.spec["hosts"], "10.0.0.44"
+    with site.recovering("repair", "--lost db4"):
+        site.edit(hosts=[*members, {"name": "db4", "address": address}])
+        enrollment.write_enrollment(tmp_path, "db4", enrollment.generate_keys("db4"), cluster="shop")
+        site.type("bundlegen enroll cluster.yaml db4.enroll.json")
+        site.build("build cluster.yaml")
+        site.on("db1", f"{ETCDCTL} member add db4 --learner --peer-urls https://{address}:2380")
+        site.edit(hosts=members)
+    assert address not in site.on("db1", f"{ETCDCTL} member list")
 
 
 @long

@@ -26,7 +26,6 @@ from bundlegen.recovery.result import NoPlanError
 from bundlegen.spec import canonical, rules_hosts
 from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store.entries import (
-    HISTORY_FORMAT,
     BundleChecksums,
     HistoryEntry,
     HistoryLine,
@@ -147,7 +146,6 @@ class Forecast:
         digest = make_placeholder_digest(plan.name)
         cas = plan.operation.list_cas_after(plan) or (catalog.NEW_CA,)
         return HistoryEntry(
-            format=HISTORY_FORMAT,
             number=plan.number,
             name=plan.name,
             operation=plan.operation.name,
