@@ -2,9 +2,6 @@
 
 Each is one self-extracting archive for all hosts. It contains the installers and, for each host, the files of its
 first bundle except for certificates and images, so that the preflight checks can run.
-
-Those files list all members, so storing them as they are would take quadratic space. Instead, the archive has every
-distinct line once, and for each host the ranges of lines that make up its files. select_host.sh assembles them.
 """
 
 from __future__ import annotations
@@ -111,7 +108,6 @@ def _list_entries(
         for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
     }
     markers = [make_entry("unknown-items", b"\n", layout.MODE_PLAIN, "")] if archives is None else []
-    line_numbers: dict[bytes, int] = {}
     for host in cluster.all_hosts:
         bundle = plan_bundle(host, renderer, metadata[host.role], markers)
         entries = [entry for entry in bundle.entries if entry.destination not in _UNUSED_FILES]
@@ -122,9 +118,7 @@ def _list_entries(
             for entry in entries
             if entry.content is not None and entry.destination != layout.INSTALLER
         }
-        recipes = (f"{name} {_encode_line_ranges(content, line_numbers)}\n" for name, content in contents.items())
-        files[f"hosts/{host.name}"] = "".join(recipes).encode()
-    files["lines"] = b"".join(line + b"\0" for line in line_numbers)
+        files |= {f"hosts/{host.name}/{name}": content for name, content in contents.items()}
     files["addresses"] = "".join(f"{host.name} {host.address}\n" for host in cluster.all_hosts).encode()
     return (make_entry(name, content, layout.MODE_PLAIN, "") for name, content in files.items())
 
@@ -152,15 +146,3 @@ def _describe_payload(
     items, images = list_items(cluster, archives, role), index_images(archives)
     architecture = find_common_architecture({item.name: images[item.name] for item in items if not item.is_binary})
     return BundleMetadata(dates=dates, architecture=architecture, items=items)
-
-
-def _encode_line_ranges(content: bytes, line_numbers: dict[bytes, int]) -> str:
-    """Return ``content`` as ranges of numbered lines, such as ``0:12 40:1``, and add its new lines to the numbers."""
-    ranges: list[list[int]] = []
-    for line in content.splitlines(keepends=True):
-        number = line_numbers.setdefault(line, len(line_numbers))
-        if ranges and sum(ranges[-1]) == number:
-            ranges[-1][1] += 1
-        else:
-            ranges.append([number, 1])
-    return " ".join(f"{start}:{count}" for start, count in ranges)

@@ -5,8 +5,7 @@
 #   verb        The name of this script, which is also the installer's default verb: `enroll` or `report`.
 #   state-dir   The state directory of the cluster.
 #   addresses   One line for each host: its name and its address.
-#   lines       The distinct lines of all hosts' payload files, each followed by a NUL byte.
-#   hosts/NAME  One line for each file of that host's payload: its path, and its content as START:COUNT ranges of lines.
+#   hosts/NAME  The files of that host's payload, except for the installer.
 #   bundle.conf What bundlegen-apply requires of a signed file before it starts this script.
 #   member.sh, control-plane.sh   The installers.
 set -Eeuo pipefail
@@ -138,7 +137,7 @@ parse_arguments() {
         ;;
       --host)
         [[ -n ${2-} ]] || die_usage "$1 requires a value"
-        [[ $2 =~ ^[a-z0-9][a-z0-9.-]*$ && -f hosts/$2 ]] || die_usage "--host: the cluster has no host named \"$2\""
+        [[ $2 =~ ^[a-z0-9][a-z0-9.-]*$ && -d hosts/$2 ]] || die_usage "--host: the cluster has no host named \"$2\""
         HOST=$2
         shift
         ;;
@@ -192,7 +191,7 @@ choose_host_without_address() {
   local state_dir
   read -r state_dir < state-dir
   HOST=$(sed -n "s/^HOST='\([a-z0-9][a-z0-9.-]*\)'\$/\1/p" -- "${state_dir}/bundle/bundle.conf" 2> /dev/null) || true
-  if [[ ! -f hosts/${HOST} ]]; then
+  if [[ -z ${HOST} || ! -d hosts/${HOST} ]]; then
     read -r HOST _ < addresses
     export BUNDLEGEN_HOST_CHOICE=unknown
   fi
@@ -210,7 +209,7 @@ ask_for_future_host() {
   fi
   printf 'This machine has the address of none of these hosts: %s\n' "${hosts}" >&2
   read -r -p 'Which host will it be? ' HOST || true
-  if [[ ! ${HOST} =~ ^[a-z0-9][a-z0-9.-]*$ || ! -f hosts/${HOST} ]]; then
+  if [[ ! ${HOST} =~ ^[a-z0-9][a-z0-9.-]*$ || ! -d hosts/${HOST} ]]; then
     die "${EXIT_WRONG_HOST}" "the cluster has no host named \"${HOST}\"" "${hint}"
   fi
 }
@@ -238,20 +237,6 @@ choose_host() {
   else
     HOST=${HOST:-${LOCAL_HOSTS[0]}}
   fi
-}
-
-# Writes the payload files of HOST, except for the installer, to the directory `payload`.
-assemble_payload() {
-  local path ranges range
-  local -a lines
-  mapfile -t -d '' lines < lines
-  while read -r path ranges; do
-    path=payload/${path}
-    mkdir -p -- "${path%/*}"
-    for range in ${ranges}; do
-      printf '%s' "${lines[@]:${range%:*}:${range#*:}}"
-    done > "${path}"
-  done < "hosts/${HOST}"
 }
 
 # Tells the installer if bundlegen-apply has started this script, which it unpacks to a directory named `payload`.
@@ -292,7 +277,7 @@ main() {
   parse_arguments "${caller_dir}" "$@"
   umask 077
   choose_host
-  assemble_payload
+  mv -- "hosts/${HOST}" payload
   if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
     if [[ ${COMMAND[0]-link} != @(health|link) ]]; then
       die "${EXIT_WRONG_HOST}" "${COMMAND[0]} is for etcd members, but ${HOST} is a control plane" \

@@ -45,8 +45,8 @@ def test_script_is_written_without_a_store_and_has_every_host(tmp_path: Path) ->
     assert "not a bundle" in cluster.run("verify", output["script"], expect=6).stderr
     subprocess.run(["sh", output["script"], "--quiet", "--noexec", "--target", "x"], cwd=tmp_path, check=True)
     files = read_tree(tmp_path / "x")
-    assert {"install.sh", "member.sh", "control-plane.sh", "hosts/cp0", "hosts/infra2"} <= files.keys()
-    assert b"HOST_KEYS='ECDSA-P256'" in files["lines"]
+    assert {"install.sh", "member.sh", "control-plane.sh", "hosts/cp0/MANIFEST"} <= files.keys()
+    assert b"HOST_KEYS='ECDSA-P256'" in files["hosts/infra2/bundle.conf"]
     assert not [name for name in files if name.endswith((".key", ".crt"))]
 
     cluster.enroll(*MEMBERS, "cp0")
