@@ -99,7 +99,7 @@ def test_later_commands_reuse_the_compressed_pieces(site: Path) -> None:
         (site / "out/prod/payload.tar.gz").unlink()
         run(site, "replace cluster.yaml infra1")
         run(site, "restore cluster.yaml --snapshot snap.db --test-on 10.0.0.99")
-    run(site, "verify out/prod/2-replace out/prod-restore-test/create")
+    run(site, "verify out/prod/2-replace out/prod-restore-test/1-restore")
 
 
 def test_damaged_piece_in_the_output_is_compressed_again(site: Path) -> None:
