@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -18,15 +19,15 @@ from bundlegen.change import (
     contents,
     correction,
     identity,
-    lapses,
     legacy_store,
     preparation,
+    protections,
     regeneration,
     saved_stub,
     sealed_snapshot,
     sealing,
 )
-from bundlegen.change.amendment import Amendment, find_change
+from bundlegen.change.amendment import Amendment
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.key_notes import list_key_notes
@@ -48,7 +49,6 @@ from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status.contradictions import list_clock_warnings
 from bundlegen.status.store_evidence import list_ledger_warnings
-from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store
@@ -115,10 +115,12 @@ def build_change(
     settings: BuildSettings,
     progress: ProgressCallback = lambda _label, _done, _total: None,
     on_issued: Callable[[tuple[str, ...]], None] = lambda _messages: None,
+    on_validated: Callable[[Plan], None] = lambda _plan: None,
 ) -> BuildResult:
     """Plan a change, issue its certificates, record it in the history and publish its directory.
 
-    A failed build leaves no partial change directory.
+    The inputs are validated first. The questions follow, for the CA's passphrase and then for the signing key's, and
+    only then does the work begin. A failed build leaves no partial change directory.
 
     Args:
         spec: The path of the specification.
@@ -127,6 +129,7 @@ def build_change(
         progress: Called to report progress.
         on_issued: Called with the issuance messages as soon as the store has saved the certificates, even if the
             build fails later.
+        on_validated: Called with the plan once the inputs are accepted, and before any question.
 
     Raises:
         BundlegenError: An input is invalid, the store or output conflicts with the change, a tool or a write failed,
@@ -135,26 +138,42 @@ def build_change(
     """
     with correction.suggest_new_store():
         loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    if settings.amend is not None:
-        # Fail before a passphrase is requested and a store is created for a cluster that has none.
-        find_change(history_file.load_history(settings.pki / loaded.cluster.name), settings.amend, loaded.cluster)
-    confirm_new_ca(loaded.cluster, settings.pki, request)
     downloads = preparation.load_downloads(loaded, request, settings)
     loaded = downloads.spec
     stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name)
     now = clock.issuing_time(allow_skew=settings.source_date)
-    ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
-    with Store.open(settings.pki, loaded.cluster.name) as store:
-        remove_unfinished_changes(settings.output / loaded.cluster.name)
-        history, store_warnings = legacy_store.migrate_if_legacy(loaded, request, settings, store.load_history(), now)
-        store_warnings += tuple(list_ledger_warnings(store.path, history))
-        plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
+    store_path = settings.pki / loaded.cluster.name
+    with ExitStack() as stack:
+        # A new store is created only after the last question, so that a refusal leaves nothing on disk.
+        open_store = partial(Store.open, settings.pki, loaded.cluster.name)
+        store = stack.enter_context(open_store()) if os.path.lexists(store_path) else None
+        history = History() if store is None else store.load_history()
+        history, store_warnings = legacy_store.migrate_if_legacy(loaded, request, settings, history, now)
+        store_warnings += tuple(list_ledger_warnings(store_path, history))
+        plan, amendment = preparation.plan_build(downloads, request, settings, history, now)
         history = amendment.history
         require_snapshot(plan, amendment.request)
-        snapshot = review_snapshot(plan, history, settings, store.path)
+        snapshot = review_snapshot(plan, history, settings, store_path)
         plan = replace(plan, snapshot_summary=snapshot.recorded)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
-        ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
+        if not settings.allow_unsigned:
+            protections.require_signature(plan, history)
+        if plan.outcome.name != "keep":
+            sealing.require_original_codes(plan, history, store_path)
+            signature.require_signing_key(plan.signing_key)
+            store_warnings += tuple(protections.check_ca_key_encryption(plan, loaded.cluster.pki, history, store_path))
+        if settings.change is None:
+            store_warnings += tuple(protections.warn_about_unsealed_keys(plan, history))
+        on_validated(plan)
+
+        confirm_new_ca(loaded.cluster, settings.pki, request)
+        ca_keys.request_passphrases(plan, loaded.cluster, store_path, now)
+        sign = stack.enter_context(_open_signer(plan, settings.output / plan.cluster.name / plan.name))
+
+        if store is None:
+            store = stack.enter_context(open_store())
+            _require_unused_store(store)
+        remove_unfinished_changes(settings.output / loaded.cluster.name)
         legacy_store.save_migration(store, history)
         build = _Build(
             plan=plan,
@@ -168,11 +187,7 @@ def build_change(
             progress=progress,
             on_issued=on_issued,
         )
-        if plan.outcome.name == "keep":
-            result = _keep_directory(build)
-        else:
-            with _open_signer(build) as sign:
-                result = _write_directory(build, sign)
+        result = _keep_directory(build) if plan.outcome.name == "keep" else _write_directory(build, sign)
         removal_warnings = tuple(_remove_amended_directories(build))
         # A restore does not depend on any earlier change.
         cancellations = [] if plan.operation.restores_cluster else list_cancellation_warnings(store.load_history())
@@ -199,6 +214,13 @@ def build_change(
     )
 
 
+def _require_unused_store(store: Store) -> None:
+    """Raise StoreError if another command has used the store, which did not exist when the change was planned."""
+    history = store.load_history()
+    if history.entries or history.key_offers:
+        raise StoreError(f"another command has just created {store.path}", hint="run this command again")
+
+
 def _remove_amended_directories(build: _Build) -> Iterator[str]:
     """Remove the directories of the changes that ``--amend`` withdrew, and yield a warning for each modified one."""
     for change in build.amendment.changes:
@@ -208,34 +230,30 @@ def _remove_amended_directories(build: _Build) -> Iterator[str]:
 
 def _keep_directory(build: _Build) -> BuildResult:
     """Leave the directory that another version wrote as it is."""
-    if build.settings.sign_key is not None:
+    if build.plan.signing_key is not None:
         require_accepted_signature(build.plan, build.history, build.directory)
-    warnings = tuple(lapses.warn_about_lapses(build.plan, ()))
-    return BuildResult(build.directory, files.load_change_record(build.directory), (), warnings, False, build.plan)
+    return BuildResult(build.directory, files.load_change_record(build.directory), (), (), False, build.plan)
 
 
-def _open_signer(build: _Build) -> AbstractContextManager[Callable[[bytes], bytes] | None]:
-    """Return a context with the function that signs the checksums, or with None if the change is not signed."""
-    key = build.settings.sign_key
-    if key is None:
+def _open_signer(plan: Plan, directory: Path) -> AbstractContextManager[Callable[[bytes], bytes] | None]:
+    """Return a context with the function that signs the checksums, or with None if nothing is signed."""
+    if plan.signing_key is None or plan.outcome.name == "keep":
         return nullcontext()
-    if not build.plan.outcome.may_issue and (build.directory / layout.SIGNATURE_FILE).exists():
+    if not plan.outcome.may_issue and (directory / layout.SIGNATURE_FILE).exists():
         # The existing signature is probably still valid, and then nobody should have to type a passphrase.
-        return nullcontext(partial(signature.sign_content, key=key))
-    return signature.unlock_key(key)
+        return nullcontext(partial(signature.sign_content, key=plan.signing_key))
+    return signature.unlock_key(plan.signing_key)
 
 
 def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> BuildResult:
     """Obtain the certificates, stage and verify the change, and then record and publish it as its outcome says."""
     plan, store, settings, existing = build.plan, build.store, build.settings, build.plan.existing_entry
-    sealing.require_original_codes(plan, build.history, store.path)
     code_warnings = [*sealing.warn_about_new_codes(plan, store.path)]
     issued = _add_leaving_hosts(_obtain_certificates(build), plan, store)
     build.on_issued(issued.issuance_messages)
     ca_keys.record_cas(plan, issued, store.path, build.history)
     change_identity = identity.identify_change(plan, issued, build.history)
-    lapsed = lapses.list_lapsed_protections(plan, build.history, is_ca_key_plain=not issued.signer.is_encrypted)
-    plan = replace(identity.add_lineage(plan, change_identity.id, build.history), lapsed_protections=lapsed)
+    plan = identity.add_lineage(plan, change_identity.id, build.history)
     # A bundle with a reissued certificate is not equivalent to any earlier one.
     earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
     saved_stub.save_stub(store.path, build.stub)
@@ -268,13 +286,9 @@ def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> Bu
             "copy of that file, base.run, or an earlier bundle that embeds the binaries and images"
         )
     warnings += sealed_snapshot.warn_about_missing_file(plan, build.directory)
-    rejection = describe_rejection(plan, record, entry, None if settings.sign_key is None else build.directory)
-    if settings.sign_key is not None:
+    rejection = describe_rejection(plan, record, entry, None if plan.signing_key is None else build.directory)
+    if plan.signing_key is not None:
         warnings += warn_about_outdated_signers(plan, build.history, build.directory)
-    replaced_build = existing or next(iter(build.amendment.changes), None)
-    warnings += lapses.warn_about_lapses(plan, lapsed, replaced_build)
-    if not issued.signer.is_encrypted:
-        warnings += lapses.warn_about_plain_ca_key(plan)
     warnings += list_clock_warnings(build.history, build.now if plan.outcome.may_issue else clock.now())
     result = BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
     is_protected = issued.signer.is_encrypted or issued.signer.is_external
@@ -329,7 +343,7 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
 
 def _read_reusable_signature(checksums: bytes, build: _Build) -> bytes:
     """Return the signature in the change directory if it is valid, or empty bytes. ECDSA signatures vary per run."""
-    key = build.settings.sign_key
+    key = build.plan.signing_key
     if key is None or file_sha256(build.directory / layout.CHECKSUMS_FILE) != sha256(checksums):
         return b""
     return signature.read_valid_signature(checksums, build.directory / layout.SIGNATURE_FILE, key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 
 from bundlegen.errors import StoreError, UsageError
@@ -18,54 +19,66 @@ from bundlegen.store import (
     external_ca,
     generated_ca,
     history_file,
+    inventory,
     passphrase_file,
     store_json,
 )
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
+from bundlegen.store.issuer import find_missing_certificates
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store import IssuedCertificates
+from bundlegen.system import clock
 from bundlegen.system.invocation import SPEC, Command
 
 
-def request_first_passphrase(spec: Cluster, store: Path) -> None:
-    """Obtain the passphrase that a new store needs, so that a wrong one leaves nothing on disk.
+def request_passphrases(plan: Plan, spec: Cluster, store: Path, now: datetime) -> None:
+    """Obtain every passphrase for a CA key that the build will need, before anything is issued.
+
+    Args:
+        plan: The plan of the change.
+        spec: The user's specification.
+        store: The store's directory, which need not exist.
+        now: The time of issuance.
 
     Raises:
-        StoreError: The passphrase of an external CA is wrong or missing.
-        UsageError: The options do not fit the specification, or the new passphrase is unusable.
+        StoreError: A passphrase is wrong or missing, or the certificates cannot be issued.
+        UsageError: The options do not fit the CA, or a new passphrase is unusable.
     """
-    if os.path.lexists(store / STORE_JSON) or generated_ca.find_encrypted_ca_dir(store) is not None:
+    if not _involves_encrypted_key(spec, store):
+        _check_first_passphrase(spec, store)
         return
-    if _lacks_enrollments(spec, store):
-        return  # The build is about to fail for that reason, so nobody should type a passphrase for it.
-    passphrases, files = get_passphrases(), spec.pki.ca_files
-    if files is not None:
-        _reject_encrypting_external_ca(spec)
-        if external_ca.has_encrypted_file(files):
-            external_ca.load_external_ca(files, store)
-    elif passphrases.encrypts_new_key or (spec.pki.encrypt_ca_key and not generated_ca.list_ca_dirs(store)):
-        passphrases.choose_new()
-    elif spec.pki.encrypt_ca_key:
-        return  # The store starts with a recovered key. The build warns that it is not encrypted.
-    elif passphrases.file is not None and passphrase_file.is_from_environment(passphrases.file):
+    require_encryptable_ca(plan, spec, store)
+    if not plan.outcome.may_issue:
+        _decrypt_bundled_keys(plan, spec, store)
+        return
+    contents = inventory.load_inventory(store, plan.required_certificates, now)
+    missing = find_missing_certificates(contents, now, clock.now())
+    _decrypt_bundled_keys(plan, spec, store)
+    if contents.signer is None:
+        generated_ca.select_new_ca_passphrase(store, plan.cluster.pki)
+    elif missing.leaves or missing.cross:
+        contents.signer.load_key()
+    if missing.cross and contents.trusted is not None:
+        contents.trusted.load_key()
+
+
+def _check_first_passphrase(spec: Cluster, store: Path) -> None:
+    """Raise UsageError if a passphrase file was named for a new store whose CA key will not be encrypted."""
+    passphrases = get_passphrases()
+    if passphrases.file is None or spec.pki.ca_files is not None or os.path.lexists(store / STORE_JSON):
+        return
+    if passphrase_file.is_from_environment(passphrases.file):
         passphrases.add_warning(
             f"{passphrase_file.VARIABLE} is set, but the new CA key is not encrypted without --encrypt-ca-key. To "
             f"encrypt it now, run: {Command('encrypt-ca-key', spec.name)}"
         )
-    elif passphrases.file is not None:
+    else:
         raise UsageError(
             f"--ca-passphrase-file was given, but the new CA key of {spec.name} would not be encrypted",
             hint="add --encrypt-ca-key, or remove --ca-passphrase-file",
         )
-
-
-def _lacks_enrollments(spec: Cluster, store: Path) -> bool:
-    if not spec.pki.has_host_keys:
-        return False
-    enrolled = history_file.load_history(store).key_offers_by_host
-    return any(host.name not in enrolled for host in spec.all_hosts)
 
 
 def require_encryptable_ca(plan: Plan, spec: Cluster, store: Path) -> None:
@@ -82,7 +95,7 @@ def require_encryptable_ca(plan: Plan, spec: Cluster, store: Path) -> None:
         )
 
 
-def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
+def _decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
     """Decrypt the CA keys that the bundles of ``plan`` need, before anything is issued.
 
     A passphrase file is checked even if nothing needs it, so that a wrong one is noticed before the next renewal.
@@ -94,13 +107,9 @@ def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
 
     Raises:
         StoreError: A passphrase is wrong or missing.
-        UsageError: An encrypted key would go into a bundle although ``spec`` names no host for it, or
-            ``--encrypt-ca-key`` cannot apply.
+        UsageError: An encrypted key would go into a bundle although ``spec`` names no host for it.
     """
-    if not _involves_encrypted_key(spec, store):
-        return
     passphrases = get_passphrases()
-    require_encryptable_ca(plan, spec, store)
     info = store_json.load_store_info(store / STORE_JSON, spec.name)
     trusted, signer, _ = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas)
     needed = [signer] if passphrases.file is not None else []

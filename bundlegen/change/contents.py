@@ -235,7 +235,6 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         restore_test_of=plan.restore_test_of,
         ticket=plan.request.ticket,
         signed=plan.request.signed,
-        lapsed_protections=plan.lapsed_protections,
         payload=_describe_payload_file(written.payload) if plan.request.thin else None,
         compared_with=None,
         versions={"bundlegen": __version__, "makeself": stub.version, **_list_tool_versions(plan, written.hosts)},

@@ -1,96 +1,75 @@
-"""The steps of a build or a preview that correct a change that no host has run, or that tell the user how to."""
+"""The advice for a user whose edits may be meant to correct a change that no host has run."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import replace
+from contextlib import contextmanager, suppress
 from datetime import datetime
 from pathlib import Path
+from typing import Final
 
-from bundlegen.change import exposed_ca, preparation, sealing
-from bundlegen.change.amendment import Amendment, find_correctable_changes, format_amend_hint, plan_amendment
-from bundlegen.change.settings import BuildSettings
-from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError, UsageError
-from bundlegen.payload.downloads import Downloads
-from bundlegen.plan.decision import has_edits
-from bundlegen.plan.hints import format_new_store_hint, format_withdraw_hint
-from bundlegen.plan.host_selection import NothingDueError
+from bundlegen.change import exposed_ca
+from bundlegen.change.amendment import Amendment, plan_amendment
+from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError
+from bundlegen.plan.decision import decide_from_request, decide_from_spec, has_edits
+from bundlegen.plan.hints import format_correction_hint, format_new_store_hint, format_withdraw_hint
 from bundlegen.plan.model import Plan
-from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.model import Cluster
-from bundlegen.status.contradictions import list_clock_warnings
 from bundlegen.store import generated_ca, history_file
 from bundlegen.store.authorities import CaChangedError
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
-from bundlegen.store.legacy import is_legacy_store
 
-
-def plan_with_amendment(
-    downloads: Downloads, request: Request, settings: BuildSettings, history: History, now: datetime
-) -> tuple[Plan, Amendment]:
-    """Plan a change after applying ``--amend`` in memory. If the plan is refused, say whether ``--amend`` would help.
-
-    Raises:
-        BundlegenError: The change cannot be built; see :func:`bundlegen.change.preparation.prepare_plan`.
-        NothingDueError: ``--within`` selects no host.
-    """
-    cluster = downloads.spec.cluster
-    amendment = Amendment(history, request)
-    if settings.amend is not None:
-        if settings.change is not None:
-            raise UsageError("--change rebuilds a change as it was, but --amend corrects it", hint="remove one of them")
-        amendment = plan_amendment(history, settings.amend, cluster, request, now)
-    # The history of a migrated store does not show how long its cluster has been running.
-    known_history = History() if is_legacy_store(settings.pki / cluster.name) else history
-    try:
-        with _suggest_amendment(known_history, cluster, request, settings, now):
-            plan = preparation.prepare_plan(downloads, amendment.request, settings, amendment.history, now)
-    except NothingDueError as reason:
-        reason.warnings = tuple(list_clock_warnings(history, now))
-        raise
-    exposed_ca.require_unexposed_ca(plan, history, settings.pki / cluster.name)
-    if amendment.changes and plan.outcome.name == "new":
-        plan = replace(plan, outcome=Outcome("new", f"it takes the place of {amendment.changes[0].name}"))
-    elif amendment.changes and plan.outcome.name == "replace":
-        plan = replace(plan, outcome=Outcome("replace", f"{plan.name} has already taken the place of {settings.amend}"))
-    return sealing.add_lost_codes(plan, settings.pki / cluster.name), amendment
+_MAX_SUGGESTED_CHANGES: Final = 3
+"""A longer series of changes without receipts suggests a running cluster whose operators do not import them."""
 
 
 @contextmanager
-def _suggest_amendment(
-    history: History, spec: Cluster, request: Request, settings: BuildSettings, now: datetime
-) -> Iterator[None]:
-    """Add the command that corrects the latest changes to an error about the edits, if the planner accepts it."""
+def suggest_withdrawal(history: History, spec: Cluster, request: Request, store: Path, now: datetime) -> Iterator[None]:
+    """Add to an error about the edits which changes to withdraw, if the planner would accept the edits then."""
     try:
         yield
     except (SpecError, ConflictError) as error:
-        if isinstance(error, StoreError) or history.latest is None:
+        if isinstance(error, StoreError) or history.latest is None or not has_edits(history.latest, spec):
             raise
-        changes = find_correctable_changes(history, spec, request, now)
-        if not changes or changes[0].name == settings.amend:
-            raise
-        hint = _format_correction_hint(changes, history, spec, request, settings.pki / spec.name)
-        withdraw_hint = format_withdraw_hint(history.latest.name)
-        if any(withdraw_hint in problem.hint for problem in error.problems):
-            error.problems = tuple(
-                item._replace(hint=item.hint.replace(withdraw_hint, hint)) for item in error.problems
-            )
-        elif has_edits(history.latest, spec):
-            _append_hint(error, hint)
+        if changes := _find_correctable_changes(history, spec, request, now, _MAX_SUGGESTED_CHANGES):
+            hint, general_hint = _format_hint(changes, history, spec, store), format_withdraw_hint(history.latest.name)
+            if any(general_hint in problem.hint for problem in error.problems):
+                error.problems = tuple(
+                    problem._replace(hint=problem.hint.replace(general_hint, hint)) for problem in error.problems
+                )
+            else:
+                _append_hint(error, hint)
         raise
 
 
-def _format_correction_hint(
-    changes: Sequence[HistoryEntry], history: History, spec: Cluster, request: Request, store: Path
-) -> str:
-    """Return the instructions for correcting ``changes``, which need another CA if the amendment would be refused."""
+def _find_correctable_changes(
+    history: History, spec: Cluster, request: Request, now: datetime, limit: int
+) -> tuple[HistoryEntry, ...]:
+    """Return the fewest changes after whose withdrawal the planner accepts ``spec``, oldest first, or none."""
+    for change in reversed(history.changes[-limit:]):
+        # Other commands act on a running cluster. An edited address leads to `replace` whether or not it runs.
+        if request.operation not in ("", "replace", change.request.operation):
+            break
+        repeated = request if request.operation == change.request.operation else change.request
+        try:
+            amendment = plan_amendment(history, change.name, spec, repeated, now)
+        except BundlegenError:
+            break
+        decide = decide_from_request if repeated.operation else decide_from_spec
+        with suppress(BundlegenError):
+            decide(amendment.history, spec, lambda _path: "", amendment.request)
+            return amendment.changes
+    return ()
+
+
+def _format_hint(changes: Sequence[HistoryEntry], history: History, spec: Cluster, store: Path, *built: str) -> str:
+    """Return the instructions for correcting ``changes``, and the one just ``built``. It may take another CA."""
     starts_cluster = changes[0] == history.changes[0] and changes[0].operation != "adopt"
     if starts_cluster and exposed_ca.describe_exposure(history, spec):
-        return exposed_ca.format_fresh_start_hint(history, spec, store)
-    return format_amend_hint(changes, request)
+        return exposed_ca.format_fresh_start_hint(history, spec, store, *built)
+    return format_correction_hint(*(change.name for change in changes), *built)
 
 
 @contextmanager
@@ -126,9 +105,9 @@ def list_correction_notes(plan: Plan, amendment: Amendment, spec: Cluster, store
             yield f"the edits do not apply to the CA, which already exists; {hint}"
         return
     if plan.outcome.name == "new" and plan.differences and not amendment.changes:
-        changes = find_correctable_changes(amendment.history, spec, plan.request, now, limit=1)
+        changes = _find_correctable_changes(amendment.history, spec, plan.request, now, limit=1)
         if changes:
-            hint = _format_correction_hint(changes, amendment.history, plan.cluster, plan.request, store)
+            hint = _format_hint(changes, amendment.history, plan.cluster, store, plan.name)
             yield f"if the edits correct a mistake, and {hint}"
 
 

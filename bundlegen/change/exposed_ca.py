@@ -9,7 +9,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.errors import StoreError
-from bundlegen.plan.hints import format_set_aside_command, make_withdraw_command
+from bundlegen.plan.hints import format_set_aside_command, format_withdraw_commands
 from bundlegen.plan.model import Plan
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
@@ -33,10 +33,13 @@ def describe_exposure(history: History, cluster: Cluster) -> str:
     return ""
 
 
-def format_fresh_start_hint(history: History, cluster: Cluster, store: Path) -> str:
-    """Return the instructions for creating ``cluster`` with another CA. No CA is ever deleted."""
-    commands = [format(make_withdraw_command(change.name)) for change in reversed(history.changes)]
-    commands.append(format_set_aside_command(store))
+def format_fresh_start_hint(history: History, cluster: Cluster, store: Path, *built: str) -> str:
+    """Return the instructions for creating ``cluster`` with another CA. No CA is ever deleted.
+
+    ``built`` is the change that the running command has added to ``history``, if any.
+    """
+    withdrawals = format_withdraw_commands(*(change.name for change in history.changes), *built)
+    commands = filter(None, (withdrawals, format_set_aside_command(store)))
     steps = ["name a new CA in pki.ca"] if cluster.pki.ca_files is not None else []
     steps += ["import any enrollments again"] if cluster.pki.has_host_keys else []
     return (

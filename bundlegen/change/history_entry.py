@@ -6,6 +6,7 @@ from datetime import datetime
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError
+from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import format_options, strip_change_selection
 from bundlegen.plan.unlock_codes import choose_code_numbers
@@ -41,7 +42,6 @@ def make_history_entry(
         public_keys={host: dict(keys) for host, keys in plan.required_certificates.public_keys.items()},
         restore_revision=plan.restore_revision,
         moves_in=plan.moves_in,
-        lapsed_protections=plan.lapsed_protections,
         tools={name: record.versions[name] for name in ("python", "zlib") if name in record.versions},
         further_steps=list_further_steps(record),
         snapshot_summary=plan.snapshot_summary,
@@ -93,9 +93,9 @@ def require_identical_rebuild(
     if not changed_hosts and replace:
         return
     if history.latest != original:
-        raise ConflictError(message, hint=f"{hint}; only the latest change can be replaced")
+        raise ConflictError(message, hint=f"{hint}; only the latest change can be corrected")
     if not replace:
-        raise ConflictError(message, hint=f"{hint}, or add --replace if no host has run the change")
+        raise ConflictError(message, hint=f"{hint}; or, {format_correction_hint(original.name)}")
 
 
 def _installs_same_files(first: HistoryEntry, second: HistoryEntry, host: str) -> bool:

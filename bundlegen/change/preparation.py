@@ -11,9 +11,11 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change import leftovers, regeneration
+from bundlegen.change import correction, exposed_ca, leftovers, protections, regeneration, sealing
+from bundlegen.change.amendment import Amendment, plan_amendment
 from bundlegen.change.sealed_snapshot import decide_snapshot_sealing
 from bundlegen.change.settings import BuildSettings
+from bundlegen.change.signing_key import find_accepted_key
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import list_new_store_warnings, require_expected_store
 from bundlegen.change.workstation_keys import load_workstation_keys
@@ -27,11 +29,13 @@ from bundlegen.plan.decision import decide_from_request
 from bundlegen.plan.defaults import apply_first_release_defaults
 from bundlegen.plan.facts import NO_FACTS
 from bundlegen.plan.host_keys import list_key_warnings
+from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.model import Plan
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.planner import plan_change
 from bundlegen.plan.preconditions import list_precondition_warnings, require_preconditions
+from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.record import files
 from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.spec.advisories import list_version_warnings
@@ -84,6 +88,36 @@ def load_downloads(loaded: LoadedSpec, request: Request, settings: BuildSettings
     return read_downloads(loaded, change, settings.output / cluster.name, are_optional=are_optional)
 
 
+def plan_build(
+    downloads: Downloads, request: Request, settings: BuildSettings, history: History, now: datetime
+) -> tuple[Plan, Amendment]:
+    """Plan a change after applying ``--amend`` in memory. If the edits are refused, say whether a withdrawal helps.
+
+    Raises:
+        BundlegenError: The change cannot be built; see :func:`prepare_plan`.
+        NothingDueError: ``--within`` selects no host.
+    """
+    cluster = downloads.spec.cluster
+    store = settings.pki / cluster.name
+    amendment = Amendment(history, request)
+    if settings.amend is not None:
+        if settings.change is not None:
+            raise UsageError("--change rebuilds a change as it was, but --amend corrects it", hint="remove one of them")
+        amendment = plan_amendment(history, settings.amend, cluster, request, now)
+    # The history of a migrated store does not show how long its cluster has been running.
+    known_history = History() if is_legacy_store(store) else amendment.history
+    try:
+        with correction.suggest_withdrawal(known_history, cluster, request, store, now):
+            plan = prepare_plan(downloads, amendment.request, settings, amendment.history, now)
+    except NothingDueError as reason:
+        reason.warnings = tuple(contradictions.list_clock_warnings(history, now))
+        raise
+    exposed_ca.require_unexposed_ca(plan, history, store)
+    if amendment.changes:
+        plan = replace(plan, outcome=plan.outcome._replace(reason=f"{plan.name} takes the place of {settings.amend}"))
+    return sealing.add_lost_codes(plan, store), amendment
+
+
 def prepare_plan(
     downloads: Downloads, request: Request, settings: BuildSettings, history: History, now: datetime
 ) -> Plan:
@@ -126,11 +160,17 @@ def prepare_plan(
         rebuild=None if recreates_first_change else settings.change,
     )
     require_preconditions(plan)
-    plan = decide_snapshot_sealing(plan, history, settings)
+    key = settings.sign_key
+    if settings.change is None:
+        key = key or find_accepted_key(loaded.path, get_signing_trust(plan))
+        plan = replace(plan, request=plan.request.model_copy(update={"signed": key is not None}))
+        if not settings.allow_unsigned:
+            plan = protections.keep_image_signer(plan, history)
+    plan = decide_snapshot_sealing(replace(plan, signing_key=key), history, settings)
     _check_output_options(plan.request, loaded)
     if plan.request.seal and plan.cluster.pki.has_host_keys:
         raise UsageError("--seal: the bundles contain no private keys, because pki.keys is host", hint="remove --seal")
-    _require_trusted_signing_key(plan, settings)
+    _require_trusted_signing_key(plan)
     if excused and settings.change is None and not plan.operation.adopts_cluster:
         reproducible = [plan.name] if _can_reproduce(plan, cluster_output / plan.name) else []
         _refuse(contradictions.find_output_contradiction(store, history, cluster_output, reproducible))
@@ -142,7 +182,7 @@ def prepare_plan(
         cluster_output / plan.name, plan, downloads.archives or (), settings
     ):
         reason = f"the directory that bundlegen {version} built is intact"
-        return replace(plan, outcome=Outcome("keep", reason, plan.outcome.is_replaceable))
+        return replace(plan, outcome=Outcome("keep", reason))
     return plan
 
 
@@ -169,15 +209,17 @@ def _require_no_host_named_base(loaded: LoadedSpec) -> None:
             raise SpecError([Problem(str(loaded.path), f"{field}.name", message, hint)])
 
 
-def _require_trusted_signing_key(plan: Plan, settings: BuildSettings) -> None:
-    """Raise UsageError if the hosts would reject the signing key under the ``trust`` section they already have."""
-    if plan.previous_cluster is None:
-        return
-    if problem := signature.check_signing_key(settings.sign_key, plan.previous_cluster.trust):
+def _require_trusted_signing_key(plan: Plan) -> None:
+    """Raise UsageError if the hosts would reject the signing key when they run the change."""
+    if plan.previous_cluster is None and not plan.outcome.may_issue:
+        return  # The hosts may have switched to other keys since.
+    if problem := signature.check_signing_key(plan.signing_key, get_signing_trust(plan)):
         hint = (
             "sign with a trusted key; to switch keys, edit trust and sign that change with the current key; if that "
             "key is lost, omit --sign-key and run the bundles with sh"
         )
+        if plan.previous_cluster is None or plan.previous_cluster.trust is None:
+            hint = signature.TRUSTED_KEY_HINT
         raise UsageError(f"{problem}, so they would refuse this change", hint=hint)
 
 

@@ -12,7 +12,7 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import ca_keys, correction, lapses, legacy_store, preparation, regeneration
+from bundlegen.change import ca_keys, correction, legacy_store, preparation, protections, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
@@ -71,7 +71,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         require_private_dir(store)
     history = history_file.load_history(store)
     history, store_warnings = legacy_store.migrate_for_preview(loaded, request, settings, history, now)
-    plan, amendment = correction.plan_with_amendment(downloads, request, settings, history, now)
+    plan, amendment = preparation.plan_build(downloads, request, settings, history, now)
     request, history = amendment.request, amendment.history
     ca_keys.require_encryptable_ca(plan, loaded.cluster, store)
     payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
@@ -97,7 +97,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *preparation.collect_spec_warnings(plan, loaded, payload),
             *preparation.collect_key_warnings(plan, history),
             *store_warnings,
-            *lapses.warn_about_unsealed_keys(plan),
+            *protections.warn_about_unsealed_keys(plan, history),
             *preparation.collect_precondition_warnings(plan, history),
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),

@@ -10,6 +10,7 @@ from bundlegen.change.amendment import Amendment
 from bundlegen.change.history_entry import is_same_except_time, require_identical_rebuild
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.output.ticket_archive import remove_ticket_archive, write_ticket_archive
+from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.plan.request import lacks_required_signature
@@ -26,7 +27,7 @@ def publish_change(
     """Append ``entry`` to the history unless it has it already, then publish the directory and its archive.
 
     If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
-    The withdrawals of ``amendment`` are recorded only now, so that a failed correction leaves everything as it was.
+    The withdrawals of ``amendment`` are recorded in the same write, so that a failed correction changes nothing.
 
     Returns:
         False if an identical directory already existed.
@@ -48,18 +49,11 @@ def publish_change(
         new_entry = _regenerate(existing, entry, history, replace=replace)
     else:
         new_entry = _reproduce(existing, entry, history, replace=replace)
-    # The error for a differing directory suggests --replace only if that would succeed.
-    replaceable = (
-        existing is None
-        or new_entry is not None
-        or is_same_except_time(existing, entry)
-        or can_be_replaced(existing, history)
-    )
-    needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
-    for withdrawal in amendment.withdrawals:
-        store.append_history(withdrawal)
+    is_correctable = existing is not None and existing.request != entry.request and can_be_replaced(existing, history)
+    alternative = f"to use other options, {format_correction_hint(plan.name)}" if is_correctable else ""
+    needs_publishing = staging.needs_publishing(replace=replace, alternative=alternative)
     if new_entry is not None:
-        store.append_history(new_entry)
+        store.append_history(*amendment.withdrawals, new_entry)
     if needs_publishing:
         remove_ticket_archive(staging.destination)
         staging.publish()

@@ -44,7 +44,7 @@ def find_version_to_keep(
         ):
             is_complete = (
                 _has_images(directory, plan, archives)
-                and _is_signed_by(directory, settings.sign_key)
+                and _is_signed_by(directory, plan.signing_key)
                 and (plan.previous_cluster is not None or _is_compared_with(directory, settings.previous))
             )
             return build.bundlegen if is_complete else ""

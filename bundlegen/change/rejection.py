@@ -7,39 +7,30 @@ because the signed record states that they accept it.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.errors import UsageError
-from bundlegen.plan.hints import list_output_options
+from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.plan.request import lacks_required_signature
 from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.spec.load import load_spec
 from bundlegen.spec.sections import Trust
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
-from bundlegen.store.history_file import load_history
-from bundlegen.store.store import load_recorded_specs
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import signature
 
 
-def list_signature_warnings(spec: Path, pki: Path, request: Request) -> Iterator[UrgentWarning]:
+def warn_about_missing_signature(plan: Plan) -> Iterator[UrgentWarning]:
     """Yield a warning if the change that is about to be built needs a signature, and will get none."""
-    if request.signed:
-        return
-    recorded = partial(load_recorded_specs, pki)
-    cluster = load_spec(spec, with_images=False, recorded=recorded, may_be_running=True, needs_ca=False).cluster
-    latest = load_history(pki / cluster.name).latest
-    if request.signer or cluster.trust is not None or (latest is not None and latest.spec.get("trust")):
+    if not plan.request.signed and (plan.request.signer or get_signing_trust(plan) is not None):
         yield UrgentWarning(
             "the hosts will refuse this change, because it is not signed; unless you sign it later, press Ctrl-C and "
             "add --sign-key KEY, or set BUNDLEGEN_SIGN_KEY"
@@ -83,13 +74,13 @@ def describe_rejection(plan: Plan, record: ChangeRecord, entry: HistoryEntry, si
     if problem := _describe_missing_signature(record):
         if lacks_required_signature(entry):
             return f"{problem}; to sign it, run: {Command('build', SPEC, '--change', plan.name, '--sign-key', 'KEY')}"
-        return f"{problem}; run the same command again with --sign-key KEY --replace"
+        return f"{problem}; to sign it with --sign-key KEY, {format_correction_hint(plan.name)}"
     if signed_directory is None or not plan.request.signer:
         return ""
     image_trust = Trust(signer=plan.request.signer, signers=plan.request.signers)
     if problem := signature.explain_refused_signature(signed_directory, image_trust):
-        command = Command("build", SPEC, *list_output_options(entry.request), "--replace", "--sign-key", "KEY")
-        return f"{problem}, so clones of the golden images would refuse this change; to use another key, run: {command}"
+        hint = format_correction_hint(plan.name)
+        return f"{problem}, so clones of the golden images would refuse this change; to use another key, {hint}"
     return ""
 
 

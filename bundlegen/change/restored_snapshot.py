@@ -9,6 +9,7 @@ from typing import NamedTuple
 from bundlegen.addresses import parse_ip
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import ConflictError, VerificationError
+from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import snapshot_section
@@ -139,9 +140,9 @@ def _is_known_member(member: SnapshotMember, known: Collection[tuple[str, str]])
 def _warn_about_doubts(summary: RestoredSnapshot, name: str, plan: Plan) -> Iterator[str]:
     has_control_planes = bool(plan.cluster.control_planes)
     cluster = plan.restore_test_of or plan.cluster.name
-    correction = "" if plan.restore_test_of else f"; once {plan.name} is built, add --amend {plan.name}"
+    correction = "use the right one" if plan.restore_test_of else f"and {format_correction_hint(plan.name)}"
     if doubts := list(snapshot_section.list_doubts(summary, cluster, has_control_planes=has_control_planes)):
         yield UrgentWarning(
             f"{name} {'; it '.join(doubts)}. Its members are: {snapshot_section.format_members(summary)}. If it is the "
-            f"wrong file, repeat the command with the right one{correction}"
+            f"wrong file, {correction}"
         )

@@ -16,6 +16,7 @@ class BuildSettings:
         jobs: The number of keys to generate in parallel, or None for one per CPU.
         replace: Whether an existing change directory may be replaced.
         sign_key: The SSH key to sign SHA256SUMS with.
+        allow_unsigned: Whether the change may lack a signature, or a signer for golden images, that earlier ones had.
         previous: A change directory that the record of a first change is compared with. Later changes are compared
             with their predecessor.
         source_date: Whether to use SOURCE_DATE_EPOCH even if it is far from the current time.
@@ -31,6 +32,7 @@ class BuildSettings:
     jobs: int | None = None
     replace: bool = False
     sign_key: Path | None = None
+    allow_unsigned: bool = False
     previous: Path | None = None
     source_date: bool = False
     change: str | None = None

@@ -55,31 +55,28 @@ def create_signing_key(spec: Path) -> Path:
     return key
 
 
-def find_signing_key(spec: Path, pki: Path, *, rebuilt: str | None, amended: str | None) -> Path | None:
-    """Return the key that ``init`` created for ``spec``, if the hosts require a signature and accept that key.
-
-    Args:
-        spec: The path of the specification.
-        pki: The directory of the PKI stores.
-        rebuilt: The name of the change that is rebuilt as it was, if any.
-        amended: The name of the change that is corrected, if any.
-    """
+def find_accepted_key(spec: Path, trust: Trust | None) -> Path | None:
+    """Return the key that ``init`` created for ``spec``, if ``trust`` requires a signature and accepts that key."""
     key = spec.parent / KEY_PATH
-    if not os.access(key, os.R_OK):
+    return key if trust and os.access(key, os.R_OK) and not signature.check_signing_key(key, trust) else None
+
+
+def find_signing_key(spec: Path, pki: Path, rebuilt: str | None) -> Path | None:
+    """Return the key that ``init`` created, if the hosts accept it for the change ``rebuilt``, or else from now on."""
+    if not os.access(spec.parent / KEY_PATH, os.R_OK):
         return None
     try:
-        trust = _load_host_trust(spec, pki, rebuilt, amended)
+        return find_accepted_key(spec, _load_host_trust(spec, pki, rebuilt))
     except (BundlegenError, OSError):
         return None  # The command reports the problem itself.
-    return None if trust is None or signature.check_signing_key(key, trust) else key
 
 
-def _load_host_trust(spec: Path, pki: Path, rebuilt: str | None, amended: str | None) -> Trust | None:
+def _load_host_trust(spec: Path, pki: Path, rebuilt: str | None) -> Trust | None:
     """Return the signers that the hosts have before a change or, if they have none, those that it gives them."""
     recorded = partial(load_recorded_specs, pki)
     cluster = load_spec(spec, with_images=False, recorded=recorded, may_be_running=True, needs_ca=False).cluster
     history = load_history(pki / cluster.name)
-    earlier = list(takewhile(lambda change: change.name != (rebuilt or amended), history.changes))
+    earlier = list(takewhile(lambda change: change.name != rebuilt, history.changes))
     if earlier and (trust := parse_recorded_spec(earlier[-1]).trust):
         return trust
     change = history.find_by_name(rebuilt or "")

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
+from datetime import datetime
 from functools import partial
+from itertools import dropwhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,7 +15,7 @@ from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.output.directory import has_original_bundles, remove_directory, remove_unfinished_changes
 from bundlegen.output.ticket_archive import remove_ticket_archive
-from bundlegen.plan.hints import format_first_change_hint, format_import_hint
+from bundlegen.plan.hints import format_correction_hint, format_first_change_hint, format_import_hint
 from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
 from bundlegen.record.visit import format_visit, name_drive_directory
 from bundlegen.spec.load import load_spec
@@ -63,20 +66,32 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
             raise contradiction.to_error()
         change, already_withdrawn = _select_change(history, name)
         if not already_withdrawn:
-            if hosts := history.hosts_touched_by(change):
-                command = format_bundle_command(layout.bundle_name(hosts[0]), "rollback")
-                if change.spec.get("trust"):
-                    drive = name_drive_directory(cluster.name, change.name)
-                    command = format_visit(format_directory_command("rollback"), drive)
-                raise ConflictError(
-                    f"cannot withdraw {change.name}: receipts show that {', '.join(hosts[:4])} ran it",
-                    hint=f"build a new change instead; or roll back each host ({command}), then "
-                    f"{format_import_hint(cluster.name, change.name)}",
-                )
-            store.append_history(WithdrawalEntry(number=change.number, time=clock.now()))
+            store.append_history(*plan_withdrawal(history, (change,), cluster.name, clock.now()))
         is_removed = remove_change_directory(output / cluster.name, change)
         directory = output / cluster.name / change.name
         return WithdrawalResult(change, store.load_history().latest, already_withdrawn, directory, not is_removed)
+
+
+def plan_withdrawal(
+    history: History, changes: Sequence[HistoryEntry], cluster: str, now: datetime
+) -> tuple[WithdrawalEntry, ...]:
+    """Return the entries that withdraw ``changes``, which are the latest ones, oldest first.
+
+    Raises:
+        ConflictError: A receipt shows that a host has run one of them.
+    """
+    for change in changes:
+        if hosts := history.hosts_touched_by(change):
+            command = format_bundle_command(layout.bundle_name(hosts[0]), "rollback")
+            if change.spec.get("trust"):
+                drive = name_drive_directory(cluster, change.name)
+                command = format_visit(format_directory_command("rollback"), drive)
+            raise ConflictError(
+                f"cannot withdraw {change.name}: receipts show that {', '.join(hosts[:4])} ran it",
+                hint=f"build a new change instead; or roll back each host ({command}), then "
+                f"{format_import_hint(cluster, change.name)}",
+            )
+    return tuple(WithdrawalEntry(number=change.number, time=now) for change in reversed(changes))
 
 
 def remove_change_directory(cluster_output: Path, change: HistoryEntry) -> bool:
@@ -105,7 +120,9 @@ def _select_change(history: History, name: str | None) -> tuple[HistoryEntry, bo
     if latest is None:
         raise UsageError("there is no change to withdraw", hint=f"to build one, {format_first_change_hint()}")
     if name not in (None, latest.name):
-        raise UsageError(
-            f"--change {name}: the latest change is {latest.name}", hint="only the latest change can be withdrawn"
-        )
+        hint = "only the latest change can be withdrawn"
+        later = [*dropwhile(lambda change: change.name != name, history.changes)]
+        if later and not any(map(history.hosts_touched_by, later)):
+            hint += f"; {format_correction_hint(*(change.name for change in later))}"
+        raise UsageError(f"--change {name}: the latest change is {latest.name}", hint=hint)
     return latest, False

@@ -82,6 +82,7 @@ class Arguments(NamedTuple):
     ca_passphrase_file: Path | None = None
     encrypt_ca_key: bool = False
     sign_key: Path | None = None
+    allow_unsigned: bool = False
     require_signer: str = ""
     allowed_signers: Path | None = None
     signer: str = ""

@@ -12,7 +12,7 @@ from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
 from bundlegen.change import parts
 from bundlegen.change.build import BuildResult
-from bundlegen.change.rejection import list_signature_warnings
+from bundlegen.change.rejection import warn_about_missing_signature
 from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build_summary import print_build_summary, print_warnings
@@ -70,21 +70,25 @@ def run(arguments: Arguments, console: Console) -> int:
             if not (isinstance(message, IssuanceMessage) and message.is_routine):
                 console.info(f"issued {message}")
 
-    signature_warnings = list_signature_warnings(arguments.spec, arguments.pki, request)
+    def print_pending_warnings() -> None:
+        while pending_warnings:
+            console.warn(pending_warnings.pop(0))
 
-    def prepare_passphrase_prompt() -> None:
-        # The iterator is lazy, so it costs nothing without a prompt, and warns only before the first one.
-        for warning in signature_warnings:
-            console.warn(warning)
-
+    # Nobody should type a passphrase for a change that the hosts will refuse. The result says so in any case.
+    pending_warnings: list[str] = []
     try:
         with use_passphrases(
             arguments.ca_passphrase_file,
             encrypts_new_key=arguments.encrypt_ca_key,
-            before_prompt=prepare_passphrase_prompt,
+            before_prompt=print_pending_warnings,
         ):
             result = change_build.build_change(
-                arguments.spec, request, build_settings(arguments), console.show_progress, report_issuance
+                arguments.spec,
+                request,
+                build_settings(arguments),
+                console.show_progress,
+                report_issuance,
+                lambda plan: pending_warnings.extend(warn_about_missing_signature(plan)),
             )
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, operation, console)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -14,16 +13,13 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.attachments import describe_attachments
 from bundlegen.commands.image_steps import list_image_notes
 from bundlegen.commands.next_steps import format_next_steps, make_codes_command
-from bundlegen.plan.decision import REPLACE_PERIOD
 from bundlegen.plan.hints import format_import_hint, make_rebuild_command, make_withdraw_command
-from bundlegen.plan.request import format_options, restrict_to_operation
 from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.private_keys import describe_earlier_secrets
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, HistoryEntry, ReceiptEntry
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ReceiptEntry
 from bundlegen.store.history_file import load_history
-from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.prose import Remark
@@ -98,12 +94,11 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     previous = result.unconfirmed_previous_change
     previous_change = plan.prior_history.latest
     is_new_second_round = plan.ca_round == "2" and plan.outcome.name == "new" and not arguments.new
-    # Round 1 can be rebuilt only while it is the latest change once round 2 is withdrawn.
     if previous and is_new_second_round and previous_change and previous_change.operation == plan.operation.name:
         yield (
             f"{plan.name} is round 2 of the CA rotation, because round 1 has already been built\n"
             f"If you meant to rebuild round 1, run: {make_withdraw_command(plan.name)} && "
-            f"{_make_replace_command(previous_change)}"
+            f"{make_rebuild_command(previous_change)}"
         )
     # A restore does not depend on any earlier change.
     if previous and not plan.operation.restores_cluster:
@@ -141,15 +136,6 @@ def _list_setup_notes(result: BuildResult) -> Iterator[str]:
 
 def _is_first_build(result: BuildResult) -> bool:
     return result.plan.number == FIRST_CHANGE_NUMBER and result.plan.outcome.name == "new"
-
-
-def _make_replace_command(change: HistoryEntry) -> Command:
-    """Return the command that builds ``change`` again with its own options, or that rewrites it if it is too old."""
-    if clock.now() - change.time > REPLACE_PERIOD:
-        return make_rebuild_command(change)
-    request = restrict_to_operation(change.request, change.operation)
-    options = format_options(request.model_copy(update={"signed": False}))
-    return Command(change.operation, SPEC, "--replace", *shlex.split(options))
 
 
 def _describe_change(result: BuildResult) -> list[str]:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_documented_options
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.options import OPTIONS, PATH_METAVARS, Option
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.system.console import Console
@@ -34,7 +34,7 @@ def run(arguments: Arguments, console: Console) -> int:
 
 
 def _get_options(command: str) -> list[Option]:
-    return [OPTIONS[name] for name in list_documented_options(COMMAND_DEFINITIONS[command])]
+    return [OPTIONS[name] for name in list_options(COMMAND_DEFINITIONS[command])]
 
 
 def _render_bash_script() -> Iterator[str]:
@@ -51,7 +51,7 @@ def _render_bash_script() -> Iterator[str]:
     yield "  elif [[ ${word} == -* ]]; then"
     yield "    case ${COMP_WORDS[1]} in"
     for command, definition in COMMAND_DEFINITIONS.items():
-        yield f"      {command}) words={shlex.quote(' '.join(list_documented_options(definition)))} ;;"
+        yield f"      {command}) words={shlex.quote(' '.join(list_options(definition)))} ;;"
     yield "    esac"
     yield "  fi"
     yield "  if [[ -n ${words} ]]; then"

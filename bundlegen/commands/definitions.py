@@ -5,8 +5,6 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from bundlegen.commands.options import DOCUMENTED_OPTIONS
-
 
 class CommandDefinition(NamedTuple):
     """The syntax and the help text of one command.
@@ -47,7 +45,7 @@ BUILD_OPTIONS: Final = (
     "--amend",
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
-    *("--jobs", "--replace", "--sign-key", "--seal", "--split", "--extension", "--source-date"),
+    *("--jobs", "--replace", "--sign-key", "--allow-unsigned", "--seal", "--split", "--extension", "--source-date"),
     *("--thin", "--embed-payload"),
     "--ca-passphrase-file",
     *_REPORTING_OPTIONS,
@@ -154,8 +152,8 @@ COMMAND_DEFINITIONS: Final = {
             "Run this command once per round. Round 1 creates a new CA and installs certificates that are valid "
             "under both the old and the new CA; nothing restarts. Round 2 makes the hosts trust only the new CA; "
             "etcd restarts on one host at a time. The change record explains how to update the control planes "
-            "between the rounds. To rebuild the latest round instead of building the next one, add --replace. "
-            "If pki.ca holds a renewed certificate for the same key, one round without downtime is enough.",
+            "between the rounds. If pki.ca holds a renewed certificate for the same key, one round "
+            "without downtime is enough.",
             ("--now", "--new", "--encrypt-ca-key", *BUILD_OPTIONS),
             module="build",
         ),
@@ -187,8 +185,8 @@ COMMAND_DEFINITIONS: Final = {
             "cancel the latest change, if no host has run it",
             "Marks the change as withdrawn in the history and deletes its change directory. Its number is not "
             "reused. Do not withdraw a change that a host has run: bundlegen can detect that only if you have "
-            "imported the host's receipt. To correct the change instead of canceling it, add --amend to the command "
-            "that built it.",
+            "imported the host's receipt. To correct the change, edit the specification or the options, and build "
+            "again with the command that withdraw prints.",
             ("--change", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
@@ -383,11 +381,6 @@ COMMAND_GROUPS: Final = {
 def list_options(definition: CommandDefinition) -> tuple[str, ...]:
     """Return the names of all options that a command accepts."""
     return tuple(dict.fromkeys((*definition.paired_options, *definition.options, *definition.summarized_options)))
-
-
-def list_documented_options(definition: CommandDefinition) -> tuple[str, ...]:
-    """Return the names of the options that the help, the manual and completion show for a command."""
-    return tuple(name for name in list_options(definition) if name in DOCUMENTED_OPTIONS)
 
 
 def list_operands(definition: CommandDefinition) -> tuple[str, ...]:

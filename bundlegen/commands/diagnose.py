@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.change.protections import find_signed_build
 from bundlegen.change.restored_snapshot import is_foreign_snapshot
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json, format_recovery, summarize_recovery
@@ -25,6 +26,7 @@ from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import get_invocation, use_invocation
 from bundlegen.verify.signature import check_signing_key
 
 JsonOutput = DiagnoseOutput
@@ -36,6 +38,15 @@ def run(arguments: Arguments, console: Console) -> int:
     passphrase_file = None if arguments.lost_passphrase else arguments.ca_passphrase_file
     with use_passphrases(passphrase_file, is_optional=True):
         site = _load_site(arguments)
+    invocation = get_invocation()
+    if arguments.sign_key is None and find_signed_build(site.history):
+        # No host requires this signature, so a missing key must not stop the steps.
+        invocation = replace(invocation, options={**invocation.options, "--allow-unsigned": None})
+    with use_invocation(invocation):
+        return _print_diagnosis(site, passphrase_file, arguments, console)
+
+
+def _print_diagnosis(site: Site, passphrase_file: Path | None, arguments: Arguments, console: Console) -> int:
     files = report_files.read_reports(site.report_paths, site.cluster.name)
     reports = [file.report.model_copy(update={"file": file.name}) for file in files.reports]
     recovery = plan_recovery(site, reports, frozenset(arguments.lost))

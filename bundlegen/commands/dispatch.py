@@ -80,8 +80,9 @@ def run_command(arguments: Arguments, console: Console) -> int:
         module_name = "bundlegen.commands.restore_test"
     default_key = _find_default_signing_key(arguments)
     invocation = capture_invocation(arguments, default_key)
-    # When enroll is given a PATH, it only imports files, so it needs no signing key.
-    if default_key is not None and not arguments.paths:
+    # Only the plan of a build shows which signers count. When enroll is given a PATH, it only imports files.
+    is_planned = "--amend" in list_options(COMMAND_DEFINITIONS[arguments.command]) and arguments.change is None
+    if default_key is not None and not is_planned and not arguments.paths:
         arguments = arguments._replace(sign_key=default_key)
     with use_invocation(invocation), console.show_activity(), _prepare_keys(arguments):
         module = import_module(module_name)
@@ -109,12 +110,13 @@ def _prepare_keys(arguments: Arguments) -> AbstractContextManager[None]:
 
 def _find_default_signing_key(arguments: Arguments) -> Path | None:
     """Return the key that ``init`` created, if the command takes a key and the user has named none."""
-    takes_key = "--sign-key" in list_options(COMMAND_DEFINITIONS[arguments.command])
+    # withdraw prints the command that builds the change again.
+    takes_key = "--sign-key" in list_options(COMMAND_DEFINITIONS[arguments.command]) or arguments.command == "withdraw"
     if not takes_key or arguments.sign_key is not None or len(arguments.specs) != 1:
         return None
     from bundlegen.change.signing_key import find_signing_key  # Imported here to keep the other commands fast.
 
-    return find_signing_key(arguments.spec, arguments.pki, rebuilt=arguments.change, amended=arguments.amend)
+    return find_signing_key(arguments.spec, arguments.pki, arguments.change)
 
 
 def _require_linux(command: str) -> None:

@@ -282,10 +282,8 @@ def _list_certification_steps(hosts: Sequence[str], latest: HistoryEntry, histor
     finished = history.hosts_that_completed(latest)
     lines = []
     if members and latest.operation == "restore" and not set(members) <= set(finished):
-        # A rebuild keeps the cluster token, which spares the hosts that ran the restore. A receipt rules it out.
-        option = "--new" if history.hosts_touched_by(latest) else "--replace"
         lines.append(f"If the cluster of {latest.name} has no quorum yet, build the restore again:")
-        lines.append(f"  {Command('restore', SPEC, '--snapshot', f'sha256:{latest.request.snapshot}', option)}")
+        lines.append(f"  {Command('restore', SPEC, '--snapshot', f'sha256:{latest.request.snapshot}', '--new')}")
     elif len(members) == 1 and len(latest.members_by_name) > 1:
         lines.append(f"If {members[0]} has a new machine or address, and all other members are healthy, run:")
         lines.append(f"  {Command('replace', SPEC, members[0])}")

@@ -10,8 +10,8 @@ from bundlegen.commands.definitions import (
     COMMAND_DEFINITIONS,
     COMMAND_GROUPS,
     CommandDefinition,
-    list_documented_options,
     list_operands,
+    list_options,
 )
 from bundlegen.commands.options import OPERANDS, OPTION_GROUPS, OPTIONS
 
@@ -43,7 +43,7 @@ def render_command_help(command: str) -> str:
         if definition.operands.startswith("[SPEC"):
             descriptions["SPEC"] = "the specification file (default: cluster.yaml)"
         lines += ["", *_format_rows((name, descriptions[name]) for name in operands)]
-    documented = list_documented_options(definition)
+    documented = list_options(definition)
     described = [name for name in documented if name in (*definition.paired_options, *definition.options)]
     for heading, names in _group_options(described).items():
         lines += ["", f"{heading}:", *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in names)]

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 
 from bundlegen import RELEASE_DATE, __version__
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_documented_options
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.help import EXIT_CODES, PROGRAM_SUMMARY, format_usage
-from bundlegen.commands.options import DOCUMENTED_OPTIONS, OPERANDS
+from bundlegen.commands.options import OPERANDS, OPTIONS
 from bundlegen.errors import EXIT_OK
 from bundlegen.system.console import Console
 
@@ -33,12 +33,8 @@ def _render_page() -> Iterator[str]:
         yield from _render_list([(format_usage(definition), f"{definition.summary}. {definition.description}")])
     yield from (".SH OPERANDS", *_render_list(OPERANDS.items()))
     yield ".SH OPTIONS"
-    for option in DOCUMENTED_OPTIONS.values():
-        commands = [
-            name
-            for name, definition in COMMAND_DEFINITIONS.items()
-            if option.name in list_documented_options(definition)
-        ]
+    for option in OPTIONS.values():
+        commands = [name for name, definition in COMMAND_DEFINITIONS.items() if option.name in list_options(definition)]
         is_common = len(commands) >= len(COMMAND_DEFINITIONS) / 2
         accepted_by = "" if is_common else f"Accepted by {', '.join(commands)}."
         yield from _render_list([(option.syntax, f"{option.help_text}. {accepted_by}")])

@@ -14,7 +14,6 @@ class Option(NamedTuple):
         description: The help text.
         default: The default value, as shown in the help. :class:`Arguments` supplies the actual default.
         variable: The environment variable that supplies the value if the option is not given.
-        successor: The option that replaces this one, which then still works but is no longer documented.
     """
 
     name: str
@@ -22,7 +21,6 @@ class Option(NamedTuple):
     description: str
     default: str = ""
     variable: str = ""
-    successor: str = ""
 
     @property
     def syntax(self) -> str:
@@ -95,8 +93,7 @@ OPTIONS: Final = {
         Option(
             "--amend",
             "NAME",
-            "correct a change that no host has run, such as create: withdraw it and all later ones, and build a new "
-            "one with its options",
+            "withdraw this change and all later ones, then build with its options",
         ),
         Option("--within", "DURATION", "treat certificates as due if they expire within this time, such as 60d"),
         Option("--existing", "", "require an existing PKI store; never create a CA"),
@@ -133,6 +130,7 @@ OPTIONS: Final = {
             "give its .pub",
             variable="BUNDLEGEN_SIGN_KEY",
         ),
+        Option("--allow-unsigned", "", "drop an earlier signature or --require-signer"),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
         Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),
         Option("--thin", "", "put binaries and images in payload.tar.gz only"),
@@ -141,7 +139,7 @@ OPTIONS: Final = {
         Option("--extension", "EXT", "file extension for ticket attachments, such as txt"),
         Option("--previous", "DIR", "change directory to compare the first change with"),
         Option("--source-date", "", "date new certificates by SOURCE_DATE_EPOCH, even if it is over a day from now"),
-        Option("--replace", "", "rebuild the latest change and overwrite its output, unless a host has run it"),
+        Option("--replace", "", "build again under the same name, and overwrite"),
         Option("--new", "", "build a new change, even if the command repeats one that is less than a day old"),
         Option("--at", "DATE", "check certificate validity at DATE", "now"),
         Option(
@@ -156,13 +154,14 @@ OPTIONS: Final = {
     )
 }
 
-DOCUMENTED_OPTIONS: Final = {name: option for name, option in OPTIONS.items() if not option.successor}
-
 OPTION_GROUPS: Final = {
     "Change record": ("--ticket", "--reason", "--requester", "--window"),
     "Delivery": ("--thin", "--embed-payload", "--split", "--extension"),
-    "Protection": ("--sign-key", "--seal", "--encrypt-ca-key", "--ca-passphrase-file"),
+    "Protection": ("--sign-key", "--allow-unsigned", "--seal", "--encrypt-ca-key", "--ca-passphrase-file"),
     "Golden images": ("--base", "--require-signer", "--allowed-signers"),
-    "Automation": ("--existing", "--previous", "--jobs", "--source-date", "--json", "--quiet", "--verbose"),
+    "Automation": (
+        *("--amend", "--replace", "--existing", "--previous", "--jobs", "--source-date"),
+        *("--json", "--quiet", "--verbose"),
+    ),
 }
 """The headings under which the help of a command with many options lists them. The other options come first."""

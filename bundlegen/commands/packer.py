@@ -10,6 +10,7 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
 from bundlegen.change.base_bundle import write_base_bundle
+from bundlegen.change.protections import find_image_signer_build
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands import image_steps
 from bundlegen.commands.arguments import Arguments
@@ -94,9 +95,8 @@ def _write_base_bundle(
     """Write the base bundle, and return whether any file has changed."""
     cluster = downloads.spec.cluster
     trust = cluster.trust
-    # A protection lasts until someone turns it off, and only the history records --require-signer.
-    previous = next((change for change in reversed(history.changes) if change.request.base), None)
-    if trust is None and previous is not None and previous.request.signer:
+    previous = find_image_signer_build(history)
+    if trust is None and previous is not None:
         trust = Trust(signer=previous.request.signer, signers=previous.request.signers)
         console.info(
             f"clones will run only bundles signed by {trust.signer}, with the keys that --require-signer gave "

@@ -12,10 +12,10 @@ from bundlegen.commands.definitions import (
     BUILD_OPTIONS,
     COMMAND_DEFINITIONS,
     CommandDefinition,
-    list_documented_options,
+    list_options,
 )
 from bundlegen.commands.help import format_usage
-from bundlegen.commands.options import DOCUMENTED_OPTIONS, OPERANDS
+from bundlegen.commands.options import OPERANDS, OPTIONS
 from bundlegen.manual.checks import render_checks_page
 from bundlegen.manual.fields import render_fields_page
 from bundlegen.manual.markdown import escape_text, render_table
@@ -25,7 +25,6 @@ _INTRODUCTION: Final = """\
 
 This page contains the help of every command [on the workstation](#on-the-workstation) and
 [on an etcd host](#on-an-etcd-host). For the exit codes, see [Exit codes](scripting.md#exit-codes)."""
-_BUILD_OPTIONS: Final = tuple(name for name in BUILD_OPTIONS if name in DOCUMENTED_OPTIONS)
 
 
 @cache
@@ -39,8 +38,8 @@ def _render_commands() -> str:
     for definition in COMMAND_DEFINITIONS.values():
         blocks += _render_command(definition)
     blocks += ["### Operands", _render_descriptions("Operand", OPERANDS.items())]
-    options = sorted((option.syntax, option.help_text) for option in DOCUMENTED_OPTIONS.values())
-    build_options = f"The *build options* are {_join_options(_BUILD_OPTIONS)}."
+    options = sorted((option.syntax, option.help_text) for option in OPTIONS.values())
+    build_options = f"The *build options* are {_join_options(BUILD_OPTIONS)}."
     blocks += ["### Options", build_options, _render_descriptions("Option", options), "## On an etcd host"]
     for title, text in _list_installer_help():
         blocks += [f"### {title}", f"```text\n{text}\n```"]
@@ -48,10 +47,10 @@ def _render_commands() -> str:
 
 
 def _render_command(definition: CommandDefinition) -> list[str]:
-    names = list_documented_options(definition)
+    names = list_options(definition)
     options = _join_options(names)
-    if set(_BUILD_OPTIONS) <= set(names):
-        own_options = _join_options(name for name in names if name not in _BUILD_OPTIONS)
+    if set(BUILD_OPTIONS) <= set(names):
+        own_options = _join_options(name for name in names if name not in BUILD_OPTIONS)
         options = f"{own_options}, and the build options" if own_options else "the build options"
     return [
         f"### {definition.command}",

@@ -15,7 +15,6 @@ from bundlegen.commands.definitions import (
 )
 from bundlegen.commands.operands import DEFAULT_SPEC, is_spec_path
 from bundlegen.commands.options import (
-    DOCUMENTED_OPTIONS,
     OPERANDS,
     OPTIONS,
     OPTIONS_ALLOWING_EMPTY_VALUE,
@@ -147,7 +146,7 @@ def _describe_option(name: str) -> str:
 
 def _suggest_option(name: str) -> str:
     """Return a hint that names the options that the unknown option ``name`` abbreviates or resembles."""
-    completions = [option for option in DOCUMENTED_OPTIONS if option.startswith(name)] if len(name) > 2 else []
+    completions = [option for option in OPTIONS if option.startswith(name)] if len(name) > 2 else []
     if completions:
         return f"options cannot be abbreviated; write {' or '.join(completions)}"
-    return did_you_mean(name, DOCUMENTED_OPTIONS, "add --help to list the command's options")
+    return did_you_mean(name, OPTIONS, "add --help to list the command's options")

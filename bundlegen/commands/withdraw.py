@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Literal
 
 from typing_extensions import TypedDict
 
@@ -10,14 +10,9 @@ from bundlegen.change.key_notes import describe_valid_keys
 from bundlegen.change.withdraw import format_kept_directory_warning, withdraw_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
+from bundlegen.plan.hints import make_build_command
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
-
-_FIRST_CHANGE_GOALS: Final = {
-    "build": "create the cluster",
-    "adopt": "adopt the cluster",
-    "restore": "move the cluster in",
-}
 
 
 class WithdrawOutput(TypedDict):
@@ -39,7 +34,7 @@ JsonOutput = WithdrawOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Withdraw the latest change, and print which change is now the latest."""
+    """Withdraw the latest change, and print which change is now the latest and how to build again."""
     result = withdraw_change(arguments.spec, arguments.output, arguments.pki, arguments.change)
     latest = result.latest.name if result.latest else None
     if result.directory_kept:
@@ -65,15 +60,15 @@ def run(arguments: Arguments, console: Console) -> int:
         ]
         if keys := describe_valid_keys(result.change, (result.latest or result.change).cas):
             console.info(keys)
-    if latest is None:
-        command = result.change.request.operation or "build"
-        lines += [f"No changes remain. To {_FIRST_CHANGE_GOALS[command]}, run:", f"  {Command(command, SPEC)}"]
-    else:
-        lines.append(f"The latest change is {latest}.")
-        if result.already_withdrawn:
-            lines += [
-                f"If any host has run {latest}, keep it. Otherwise, you can withdraw it too:",
-                f"  {Command('withdraw', SPEC, '--change', latest)}",
-            ]
+    lines.append("No changes remain." if latest is None else f"The latest change is {latest}.")
+    if latest is not None and result.already_withdrawn:
+        lines += [
+            f"If any host has run {latest}, keep it. Otherwise, you can withdraw it too:",
+            f"  {Command('withdraw', SPEC, '--change', latest)}",
+        ]
+    lines += [
+        "To build it again, correct the specification or the options, and run:",
+        f"  {make_build_command(result.change, result.latest)}",
+    ]
     console.print_summary("\n".join(lines))
     return EXIT_OK

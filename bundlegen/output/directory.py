@@ -82,12 +82,12 @@ class StagingDirectory:
         finally:
             shutil.rmtree(path, ignore_errors=True)
 
-    def needs_publishing(self, *, replace: bool, replaceable: bool = True) -> bool:
+    def needs_publishing(self, *, replace: bool, alternative: str = "") -> bool:
         """Return whether the destination is missing or differs from the staged files.
 
         Args:
             replace: Whether a differing destination may be replaced.
-            replaceable: Whether the error may suggest ``--replace``.
+            alternative: Another remedy for the error to suggest.
 
         Raises:
             ConflictError: The destination differs and ``replace`` is false.
@@ -99,9 +99,7 @@ class StagingDirectory:
         if differences and not replace:
             raise ConflictError(
                 f"{self.destination} already exists with different contents: {'; '.join(differences)}",
-                hint="to keep it, move it elsewhere, or add --replace"
-                if replaceable
-                else "to keep it, move it elsewhere",
+                hint=f"move it elsewhere; or, {alternative}" if alternative else "move it elsewhere",
             )
         # An optional file that is missing or damaged is replaced without a conflict.
         with translate_write_errors(self.destination):

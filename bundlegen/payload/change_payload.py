@@ -19,6 +19,7 @@ from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload import payload_file
 from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.plan import payload as planning
+from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.store.payload import StoredArchive, StoredFile, StoredPayload
@@ -114,7 +115,7 @@ def _require_recorded_archives(plan: Plan, archives: Sequence[StoredArchive] | N
     if names := sorted({name for name, _ in before ^ now}):
         raise ConflictError(
             f"{plan.name} was built with different images: {', '.join(names)}",
-            hint="use the original images, or add --replace if no host has run the change",
+            hint=f"use the original images; or, {format_correction_hint(plan.name)}",
         )
 
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 from bundlegen import __version__
 from bundlegen.errors import ConflictError, Problem, SpecError, StoreError, UsageError
 from bundlegen.plan.defaults import apply_defaults, postpone_defaults
-from bundlegen.plan.hints import format_unconfirmed_change_hint, make_rebuild_command
+from bundlegen.plan.hints import format_unconfirmed_change_hint, make_rebuild_command, make_withdraw_command
 from bundlegen.plan.operations import registry
 from bundlegen.plan.operations.operation import Operation, require_same_cluster
 from bundlegen.plan.recorded_spec import (
@@ -261,19 +261,23 @@ def _list_blockers(operation: Operation, transition: Transition, locate: FieldLo
 
 
 def _require_no_unconfirmed_revert(history: History, latest: HistoryEntry, spec: Cluster) -> None:
-    """Raise ConflictError if ``spec`` reverts the latest change and it is unknown whether a host has run that."""
+    """Raise ConflictError if ``spec`` reverts the latest change, and no receipt shows that a host has that."""
     earlier = history.before_change(latest.number).latest
-    if earlier is None or has_edits(earlier, spec):
+    if earlier is None or has_edits(earlier, spec) or history.hosts_touched_by(latest):
         return
-    if not history.hosts_touched_by(latest):
-        hint = format_unconfirmed_change_hint(spec.name, latest.name)
-        if latest.operation == "add":
-            hint += f"; if a new machine was lost meanwhile, run: {Command('build', SPEC, '--by', spec.hosts[0].name)}"
+    if history.find_last_receipts(latest):
         raise ConflictError(
-            f"the specification reverts {latest.name}, but without receipts, bundlegen cannot tell whether any host "
-            "has run that change",
-            hint=hint,
+            f"the specification reverts {latest.name}, and the receipts show that it was rolled back",
+            hint=f"if no other host has it, withdraw it: {make_withdraw_command(latest.name)}",
         )
+    hint = format_unconfirmed_change_hint(spec.name, latest.name)
+    if latest.operation == "add":
+        hint += f"; if a new machine was lost meanwhile, run: {Command('build', SPEC, '--by', spec.hosts[0].name)}"
+    raise ConflictError(
+        f"the specification reverts {latest.name}, but without receipts, bundlegen cannot tell whether any host has "
+        "run that change",
+        hint=hint,
+    )
 
 
 def _select_single_operation(

@@ -25,12 +25,47 @@ def make_withdraw_command(change: str) -> Command:
     return Command("withdraw", SPEC, "--change", change)
 
 
+def format_withdraw_commands(*changes: str) -> str:
+    """Return the command line that withdraws ``changes``, which are given oldest first."""
+    return " && ".join(format(make_withdraw_command(change)) for change in reversed(changes))
+
+
+def format_correction_hint(*changes: str) -> str:
+    """Return how to correct ``changes``, oldest first. The last withdrawal prints the command that builds again.
+
+    A missing receipt proves nothing, hence the condition.
+    """
+    commands = format_withdraw_commands(*changes)
+    pronoun = "it" if len(changes) == 1 else "them"
+    return f"if no host has run {' or '.join(changes)}, withdraw {pronoun} and build again: {commands}"
+
+
+def make_build_command(withdrawn: HistoryEntry, latest: HistoryEntry | None) -> Command:
+    """Return the command that builds a change like ``withdrawn`` after ``latest``."""
+    request = withdrawn.request
+    hosts = request.hosts if request.within is None else withdrawn.hosts
+    # The signer of golden images lasts by itself, and so does sealing unless the specification turns it off.
+    needs_seal = request.seal and withdrawn.spec.get("pki", {}).get("seal") is False
+    request = restrict_to_operation(request, request.operation)
+    words = shlex.split(format_options(request.model_copy(update={"signed": False, "signer": "", "seal": needs_seal})))
+    if withdrawn.sealed_snapshot is not None:
+        # A checksum is not enough to seal the snapshot again.
+        words[words.index("--snapshot") + 1] = "FILE"
+    if latest is not None and latest.operation == request.operation:
+        words.append("--new")
+    return Command(request.operation or "build", SPEC, *hosts, *words, *_list_key_words(withdrawn))
+
+
+def _list_key_words(change: HistoryEntry) -> tuple[str, ...]:
+    """Return the option that signs like ``change``, unless a suggested command gets or finds a key anyway."""
+    return ("--sign-key", "KEY") if change.request.signed and "--sign-key" not in get_invocation().options else ()
+
+
 def make_rebuild_command(change: HistoryEntry) -> Command:
     """Return the command that writes ``change`` again. It takes a signing key only if the change was signed."""
     if not change.request.signed:
         return Command("build", SPEC, "--change", change.name, without=("--sign-key",))
-    key_words = () if "--sign-key" in get_invocation().options else ("--sign-key", "KEY")
-    return Command("build", SPEC, "--change", change.name, *key_words)
+    return Command("build", SPEC, "--change", change.name, *_list_key_words(change))
 
 
 def list_output_options(request: Request) -> list[str]:
@@ -59,7 +94,7 @@ def list_cancellation_warnings(history: History) -> list[str]:
     for change in takewhile(lambda entry: not history.hosts_touched_by(entry), reversed(history.changes)):
         pending.append(change)
         if history.is_canceled(change):
-            commands = " && ".join(format(make_withdraw_command(entry.name)) for entry in pending)
+            commands = format_withdraw_commands(*(entry.name for entry in reversed(pending)))
             problem = f"{change.name} was rolled back, but later changes still build on it"
             return [f"{problem}; unless you will run it again, revert any edits that it made, and run: {commands}"]
     return []

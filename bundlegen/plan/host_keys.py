@@ -22,7 +22,7 @@ from bundlegen.pki import host_keys
 from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.plan.decision import Decision
-from bundlegen.plan.hints import format_import_hint
+from bundlegen.plan.hints import format_correction_hint, format_import_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.transition import Transition
 from bundlegen.record.schema import KeyReuse
@@ -219,11 +219,12 @@ def list_key_warnings(plan: Plan, history: History) -> Iterator[str]:
     is_replaceable = plan.existing_entry is None or not history.hosts_touched_by(plan.existing_entry)
     unchanged = [name for name in plan.hosts if name in public_keys and public_keys[name] == previous_keys.get(name)]
 
+    correction = format_correction_hint(plan.name)
     rekeyed = _list_rekeyed_hosts(plan, unchanged, plan.cert_generations, plan.ca_round)
     if previous_change is not None and rekeyed and is_replaceable and not plan.operation.replaces_member:
         names = [name for name in unchanged if name in rekeyed]
         if all(known[name].upcoming for name in names):
-            remedy = "new keys have been imported since it was built; to use them, repeat the command with --replace"
+            remedy = f"new keys have been imported since it was built. To use them, {correction}"
         else:
             last_change = plan.prior_history.latest_change_for(names[0]) or previous_change
             consequence = "The bundles work as they are"
@@ -231,19 +232,19 @@ def list_key_warnings(plan: Plan, history: History) -> Iterator[str]:
                 consequence = "The rotation does not lock out anyone who has a copy of these keys"
             remedy = (
                 f"no receipt with newer keys has been imported. {consequence}. For new keys, "
-                f"{format_import_hint(plan.cluster.name, last_change.name)}\nThen repeat this command with --replace"
+                f"{format_import_hint(plan.cluster.name, last_change.name)}\nThen, {correction}"
             )
         yield f"{plan.name} certifies the current keys of {_format_names(names)} again: {remedy}"
     if plan.operation.restores_cluster and is_replaceable and unchanged:
         yield (
             f"{plan.name} expects {_format_names(unchanged)} to still have their private keys. If a machine or its "
-            f"disk was replaced, enroll it with {Command('enroll', SPEC)}, then repeat this command with --replace"
+            f"disk was replaced, enroll it with {Command('enroll', SPEC)}, and then, {correction}"
         )
     unused = [name for name, keys in known.items() if keys.enrolled not in (None, public_keys[name])]
     if unused := [name for name in unused if name not in rekeyed]:
         yield (
             f"{plan.name} does not use the keys that {_format_names(unused)} enrolled most recently. If no host has "
-            "run a change that creates or renews their certificates, repeat its command with --replace\n"
+            "run a change that creates or renews their certificates, withdraw that change and build it again\n"
             f"Otherwise, for a member that has lost its data, run: {Command('replace', SPEC, 'HOST')}\n"
             f"For any other host, run: {Command('renew', SPEC, 'HOST')}"
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.file_declaration import PlannedFile
@@ -13,7 +14,7 @@ from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
-from bundlegen.store.entries import NamedAddress, Protection, StoredMember
+from bundlegen.store.entries import NamedAddress, StoredMember
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 
 
@@ -50,7 +51,7 @@ class Plan(Transition):
             into account because no receipt confirms their removal.
         ca_round: The round of a CA rotation (``1``, ``2``, ``now`` or ``renewal``), or empty for other operations.
         token_suffix: What a new restore appends to the store's cluster token. Empty for other changes.
-        lapsed_protections: The protections that the change lacks. The build adds them once it has loaded the CA.
+        signing_key: The key that signs the change, if any. The build adds it, because it may have to find the key.
         snapshot_summary: What the snapshot of a restore contains, if that is known. The build adds it too.
         seals_snapshot: Whether the snapshot of a restore travels sealed, which depends on whether the build has it.
         sealed_snapshot: The file in which it does, once the build has written that.
@@ -67,7 +68,7 @@ class Plan(Transition):
     possibly_running_former_members: tuple[NamedAddress, ...]
     ca_round: str
     token_suffix: str
-    lapsed_protections: tuple[Protection, ...] = ()
+    signing_key: Path | None = None
     snapshot_summary: RestoredSnapshot | None = None
     seals_snapshot: bool = False
     sealed_snapshot: SealedSnapshot | None = None

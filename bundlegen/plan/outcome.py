@@ -25,12 +25,10 @@ class Outcome(NamedTuple):
     Attributes:
         name: What the build does.
         reason: Why, for the user.
-        is_replaceable: Whether the build repeats a change, and would replace it if ``--replace`` were added.
     """
 
     name: OutcomeName
     reason: str
-    is_replaceable: bool = False
 
     def __str__(self) -> str:
         return f"{self.name} ({self.reason})"
@@ -54,14 +52,12 @@ def choose_outcome(existing: HistoryEntry | None, history: History, cause: str, 
         return Outcome("new", cause)
     if replace and can_be_replaced(existing, history):
         return Outcome("replace", f"--replace was given, and no receipt shows that a host has run {existing.name}")
-    # --change keeps the original options, even with --replace.
-    is_replaceable = can_be_replaced(existing, history) and not cause.startswith("--change")
     if existing.bundlegen != __version__:
         reason = f"{cause}, and bundlegen {existing.bundlegen} built {existing.name}"
-        return Outcome("regenerate", reason, is_replaceable)
-    return Outcome("reproduce", cause, is_replaceable)
+        return Outcome("regenerate", reason)
+    return Outcome("reproduce", cause)
 
 
 def can_be_replaced(change: HistoryEntry, history: History) -> bool:
-    """Return whether ``--replace`` may give ``change`` different bundles: it is the latest, and has no receipts."""
+    """Return whether ``change`` can still be withdrawn or replaced: it is the latest, and no host has run it."""
     return change == history.latest and not history.hosts_touched_by(change)

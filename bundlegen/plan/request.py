@@ -10,14 +10,12 @@ import shlex
 from typing import Any, Final
 
 from bundlegen.errors import UsageError
-from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.system.invocation import get_invocation
 
 DIGEST_PREFIX: Final = "sha256:"
 """What precedes the checksum when ``--snapshot`` names a snapshot that is already on the hosts."""
 _SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
-_PROTECTION_FIELDS: Final = ("seal", "signed", "signer", "signers")
 _PLACEMENT_FIELDS: Final = ("thin", "embed_payload")
 """The options that decide where the binaries and images go. They exclude each other."""
 _BASE_OPERATIONS: Final = ("", "restore")
@@ -28,6 +26,15 @@ def merge_with_recorded_request(request: Request, recorded: Request) -> Request:
     """Return ``request`` with the selection fields of ``recorded``, and with any ticket fields that it omits."""
     ticket = recorded.ticket.model_copy(update={name: text for name, text in request.ticket if text})
     return request.model_copy(update={**_get_selection(recorded), "ticket": ticket})
+
+
+def inherit_options(request: Request, recorded: Request) -> Request:
+    """Return ``request`` with the snapshot and the output options of ``recorded`` that it omits."""
+    names = ["snapshot", "base", "split", "extension"]
+    if not any(getattr(request, name) for name in _PLACEMENT_FIELDS):
+        names += _PLACEMENT_FIELDS
+    options = {name: getattr(request, name) or getattr(recorded, name) for name in names}
+    return request.model_copy(update={**options, "ticket": merge_with_recorded_request(request, recorded).ticket})
 
 
 def reuse_recorded_request(request: Request, change: HistoryEntry) -> Request:
@@ -64,39 +71,6 @@ def strip_change_selection(request: Request) -> Request:
 
 def _get_selection(request: Request) -> dict[str, Any]:
     return {name: getattr(request, name) for name in _SELECTION_FIELDS}
-
-
-def find_omitted_options(
-    request: Request, cluster: Cluster, previous_change: HistoryEntry | None, replaced_build: HistoryEntry | None
-) -> tuple[str, str]:
-    """Return a description and the output options, such as ``--base``, that only an earlier build used, if any.
-
-    Args:
-        request: The options of this build.
-        cluster: Its specification.
-        previous_change: The change before this one, if any.
-        replaced_build: The earlier build of this same change that this build replaces, if any.
-    """
-    if replaced_build and (options := _format_omitted_options(request, cluster, replaced_build.request)):
-        problem = f"the replaced build of {replaced_build.name} used {options}, but this build did not"
-    elif previous_change and (options := _format_omitted_options(request, cluster, previous_change.request)):
-        problem = f"{previous_change.name} was built with {options}, but this change was not"
-    else:
-        return "", ""
-    return problem, options
-
-
-def _format_omitted_options(request: Request, cluster: Cluster, earlier_request: Request) -> str:
-    """Return the output options of ``earlier_request`` that ``request`` lacks and could have, or ""."""
-    ignored = [*_PROTECTION_FIELDS, "ticket", "thin"]
-    if any(getattr(request, name) for name in _PLACEMENT_FIELDS) or not (cluster.images or cluster.binaries):
-        ignored += _PLACEMENT_FIELDS
-    omitted = {
-        name: value
-        for name, value in strip_change_selection(restrict_to_operation(earlier_request, request.operation))
-        if name not in ignored and value and not getattr(request, name)
-    }
-    return format_options(Request(**omitted))
 
 
 def restrict_to_operation(request: Request, operation: str) -> Request:

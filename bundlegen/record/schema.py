@@ -15,7 +15,7 @@ from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit, drop_retired_keys
 from bundlegen.record.procedure import Procedure
-from bundlegen.store.entries import Protection, Ticket
+from bundlegen.store.entries import Ticket
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 from bundlegen.system.text import format_timestamp
 
@@ -283,9 +283,6 @@ class ChangeRecord(RecordModel):
         pattern=r"^([0-9a-f]{16})?$",
         description="the identity of the change, which covers its content and its predecessor; empty before 0.7",
     )
-    lapsed_protections: tuple[Protection, ...] = Field(
-        default=(), description="the protections that the cluster had or requires, and that this change lacks"
-    )
     sealed: bool = Field(description="whether the private keys in the bundles are encrypted")
     key_origin: Literal["workstation", "host"] = Field(
         default="workstation", description="the value of pki.keys; with host, no bundle contains a private key"
@@ -358,7 +355,7 @@ class ChangeRecord(RecordModel):
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
     procedure: Procedure = Field(default_factory=Procedure, description="the steps; versions before 0.6 recorded none")
-    _drop_retired_keys = drop_retired_keys("images")
+    _drop_retired_keys = drop_retired_keys("images", "lapsedProtections")
 
     @model_validator(mode="after")
     def _recognize_earlier_move_in(self) -> Self:

@@ -21,7 +21,6 @@ from bundlegen.record import (
 from bundlegen.record.blocks import Block, BulletList, Paragraph, Table
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.narrative import Narrative
-from bundlegen.record.protections import summarize_lapsed_protections
 from bundlegen.record.schema import ChangeRecord
 
 BLANK_FIELD: Final = "." * 40
@@ -34,7 +33,6 @@ def build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ..
         ("Risk", root_code.extend_risk(change, narrative.risk)),
         ("Downtime", control_planes.summarize_downtime(change, narrative)),
         ("Restarts", _join(narrative.restarts, control_planes.summarize_restarts(change))),
-        ("LESS PROTECTED", summarize_lapsed_protections(change.lapsed_protections)),
         *snapshot_section.list_summary_rows(change),
         *root_code.list_summary_rows(change),
         *_list_ticket_rows(change),

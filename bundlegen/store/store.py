@@ -186,9 +186,9 @@ class Store:
             history_file.begin_history(self.path)
         return history
 
-    def append_history(self, entry: HistoryLine) -> None:
-        """Append an entry to the history and flush it to disk."""
-        history_file.append_history(self.path, (entry,))
+    def append_history(self, *entries: HistoryLine) -> None:
+        """Append all entries to the history or none, and flush it to disk."""
+        history_file.append_history(self.path, entries)
 
 
 def _collect_issued(

@@ -23,7 +23,15 @@ SPEC: Final = "SPEC"
 """The operand that stands for the user's specification. It prints as it is if the command line names none."""
 DEFAULT_OUTPUT: Final = Path("out")
 DEFAULT_PKI: Final = Path("pki")
-CONTEXT_OPTIONS: Final = ("--output", "--pki", "--arch", "--sign-key", "--ca-passphrase-file", "--source-date")
+CONTEXT_OPTIONS: Final = (
+    "--output",
+    "--pki",
+    "--arch",
+    "--sign-key",
+    "--allow-unsigned",
+    "--ca-passphrase-file",
+    "--source-date",
+)
 """The options that describe the user's workstation instead of one change, so that a suggested command keeps them."""
 
 

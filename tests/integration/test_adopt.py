@@ -84,7 +84,7 @@ def test_only_adopt_is_allowed_after_adoption_is_withdrawn(adoption_dir: Path) -
     """A plain build would create a new cluster in place of the running one."""
     assert run(adoption_dir, "adopt", "cluster.yaml").returncode == 0
     write_adoption_spec(adoption_dir, **HEARTBEAT_200)
-    assert "adopt cluster.yaml --amend 1-adopt" in run(adoption_dir, "adopt", "cluster.yaml").stderr
+    assert "withdraw cluster.yaml --change 1-adopt" in run(adoption_dir, "adopt", "cluster.yaml").stderr
     run(adoption_dir, "withdraw", "cluster.yaml")
     for command in ("build", "plan"):
         result = run(adoption_dir, command, "cluster.yaml")

@@ -206,7 +206,7 @@ def test_bundle_that_stands_in_for_a_skipped_change_carries_its_binaries(tmp_pat
 
 def test_binaries_can_be_removed_only_by_withdrawing_the_first_change(site: Path) -> None:
     edit_spec(site, binaries=None)
-    assert "cluster.yaml --amend create" in run_bundlegen(site, "build", "cluster.yaml", expect=3).stderr
+    assert "withdraw cluster.yaml --change create" in run_bundlegen(site, "build", "cluster.yaml", expect=3).stderr
     assert list_carriers(build(site, "--amend", "create")) == []
 
 

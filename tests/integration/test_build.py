@@ -176,7 +176,8 @@ def test_unsealed_change_is_sealed_only_with_replace(tmp_path: Path) -> None:
     assert result.returncode == 4
     assert result.stderr == (
         "bundlegen: error: rebuilding create would change the bundles of infra0, infra1, infra2 (it was built with "
-        "no options) (use the original options and images, or add --replace if no host has run the change)\n"
+        "no options) (use the original options and images; or, if no host has run create, withdraw it and build "
+        "again: bundlegen withdraw cluster.yaml --change create)\n"
     )
     assert read_tree(change) == before
     (change / "infra1.run").write_bytes(b"other")
@@ -184,7 +185,7 @@ def test_unsealed_change_is_sealed_only_with_replace(tmp_path: Path) -> None:
     assert result.returncode == 4
     assert result.stderr == (
         "bundlegen: error: out/prod/create already exists with different contents: infra1.run differs "
-        "(to keep it, move it elsewhere, or add --replace)\n"
+        "(move it elsewhere)\n"
     )
     result = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
     assert result.returncode == 0, result.stderr

@@ -45,7 +45,7 @@ def test_command_help_fits_one_page_and_lists_its_options(
     assert lines[0].startswith(f"bundlegen {command}: ")
     shown = [line.split()[0] for line in lines if line.startswith("  --")]
     shown += re.findall(r"--[a-z-]+", " ".join(lines).partition("Also accepted:")[2].partition(".")[0])
-    assert sorted(shown) == sorted(definitions.list_documented_options(COMMAND_DEFINITIONS[command]))
+    assert sorted(shown) == sorted(definitions.list_options(COMMAND_DEFINITIONS[command]))
 
 
 def test_init_refuses_existing_or_unwritable_file(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

@@ -67,4 +67,4 @@ def test_amendment_that_would_keep_an_exposed_ca_is_neither_offered_nor_built(tm
     write_spec(tmp_path, make_spec_data(2))
     refused = run(tmp_path, "build", "--amend", "create")
     assert (refused.returncode, "needs another CA" in refused.stderr) == (4, True)
-    assert "--amend" not in build(tmp_path, "build")
+    assert "it and build again" not in build(tmp_path, "build")

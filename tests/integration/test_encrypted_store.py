@@ -139,7 +139,7 @@ def test_plan_previews_the_encryption_of_a_new_ca_without_a_passphrase(workdir: 
 @pytest.mark.long("starts five processes; the other tests cover everything but the prompts")
 def test_passphrase_is_prompted_for_without_echo(workdir: Path) -> None:
     create = ["build", "cluster.yaml", "--encrypt-ca-key"]
-    assert answer_prompts(workdir, create, [PASSPHRASE, "a mistyped one"])[0] == 2
+    assert answer_prompts(workdir, create, [PASSPHRASE, "a mistyped one"] * 3)[0] == 2
     assert not (workdir / "pki").exists()
     assert answer_prompts(workdir, create, [PASSPHRASE] * 2)[0] == 0
     decrypt_with_openssl(workdir)

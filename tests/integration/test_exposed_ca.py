@@ -35,7 +35,7 @@ def test_printed_remedy_gives_a_production_cluster_a_new_ca(tmp_path, route):
         site.run("withdraw", "cluster.yaml")
     options = ["--amend", "create"] if route == "amend" else []
     messages = site.run("build", *options, expect=4).stderr
-    assert "--amend" not in messages
+    assert "build again" not in messages
     [remedy] = re.findall(r"another CA: (.*?)\)?$", messages, re.MULTILINE)
     script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{remedy}'
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=make_environment(), check=True, capture_output=True)
@@ -45,12 +45,12 @@ def test_printed_remedy_gives_a_production_cluster_a_new_ca(tmp_path, route):
     assert (tmp_path / "pki/prod/ca/ca.crt").read_bytes() != lab_ca
 
 
-def test_edits_that_could_follow_the_lab_are_not_offered_an_amendment(tmp_path):
+def test_edits_that_could_follow_the_lab_are_not_offered_a_plain_withdrawal(tmp_path):
     site = build_lab(tmp_path)
     site.write_spec(1)
     site.enroll("infra0")
     messages = site.run("build").stderr
-    assert ("--amend" in messages, "another CA: " in messages) == (False, True)
+    assert ("build again" in messages, "another CA: " in messages) == (False, True)
 
 
 def test_cluster_with_an_encrypted_ca_key_refuses_the_key_of_a_withdrawn_bundle(tmp_path):

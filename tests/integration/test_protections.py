@@ -1,4 +1,4 @@
-"""Protections that the specification states, that a rebuild keeps, and that never lapse without a warning."""
+"""Protections that last until someone turns them off."""
 
 import json
 import shutil
@@ -6,8 +6,11 @@ import subprocess
 
 import pytest
 
+from bundlegen import layout
 from tests.support.builds import read_tree
+from tests.support.etcd_database import make_snapshot
 from tests.support.hints import write_external_ca
+from tests.support.recovery.workstation import describe_blank_machine, format_report
 from tests.support.spec_changes import HEARTBEAT_200, import_fake_receipts
 from tests.support.team import Workstation
 
@@ -59,10 +62,10 @@ def test_unsealed_change_is_repeated_with_a_warning_until_it_is_replaced(mine):
     assert "not sealed" not in mine.run("build")
     mine.run("renew --new")
     for record in map(mine.read_record, ("2-renew", "3-renew")):
-        assert (record["sealed"], record["lapsedProtections"]) == (True, [])
+        assert record["sealed"]
 
 
-def test_unsealed_change_gets_no_warning_if_replace_cannot_seal_it(mine):
+def test_unsealed_change_gets_no_warning_if_it_cannot_be_corrected(mine):
     renew_with_readable_keys(mine)
     assert mine.run("build --change 2-renew --quiet") == ""
     import_fake_receipts(mine.path, "2-renew", 0)
@@ -80,23 +83,52 @@ def test_withdrawal_names_the_ca_key_only_if_a_bundle_had_it(tmp_path, pki):
     assert ("including the CA key" in message) == bool(pki)
 
 
-def test_replace_keeps_the_signer_of_images_and_reports_a_lost_signature(mine):
+@pytest.fixture
+def signed(mine):
+    """A site without ``trust``, whose first change is signed and has a base bundle that requires a signature."""
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", mine.path / "key"], check=True)
     (mine.path / "signers").write_text(f"ops {(mine.path / 'key.pub').read_text()}")
     mine.run("build --replace --base --require-signer ops --allowed-signers signers --sign-key key")
-    base = mine.read_record("create")["base"]
-    assert "although an earlier build was" in mine.run("build --replace --base --quiet")
-    assert (mine.read_record("create")["base"], mine.read_record("create")["lapsedProtections"]) == (
-        base,
-        ["signature"],
-    )
-    mine.run("renew")
-    mine.edit(**HEARTBEAT_200)
-    mine.run("build --base")
-    assert mine.read_record("3-configure")["lapsedProtections"] == ["image-signer"]
+    return mine
 
 
-def test_specification_encrypts_the_first_ca_key_and_a_plain_successor_warns(tmp_path):
+def test_signature_lasts_until_it_is_turned_off(signed):
+    before = read_tree(signed.path)
+    for command in ("renew", "build --replace", "build --amend create"):
+        assert "--allow-unsigned" in signed.run(command, 4)
+    signed.run("plan renew")
+    assert read_tree(signed.path) == before
+    signed.run("withdraw")
+    signed.run("build", 4)
+    signed.run("build --allow-unsigned")
+    signed.run("renew")
+
+
+def test_steps_of_a_diagnosis_work_without_the_signing_key(signed):
+    (signed.path / "night.db").write_bytes(make_snapshot("3.5.0"))
+    blank = format_report(describe_blank_machine("infra0", "10.0.0.6"))
+    (signed.path / "infra0.report.txt").write_text(blank)
+    output = signed.attempt("diagnose cluster.yaml infra0.report.txt --snapshot night.db --accept-loss --json").stdout
+    commands = [step["command"] or "" for step in json.loads(output)["steps"]]
+    [restore] = [command for command in commands if command.startswith("bundlegen restore")]
+    signed.run(restore.removeprefix("bundlegen "))
+
+
+def test_signer_of_golden_images_lasts_until_it_is_turned_off(signed):
+    def requires_signer(change):
+        return any(file["path"] == layout.ALLOWED_SIGNERS for file in signed.read_record(change)["base"]["files"])
+
+    signed.run("withdraw")
+    signed.run("build --base --sign-key key")
+    signed.run("renew --sign-key key")
+    for keep, option in ((1, ""), (2, "--allow-unsigned"), (3, "")):
+        signed.edit(backup={"keep": keep})
+        signed.run(f"build --base --sign-key key {option}")
+    changes = ("2-create", "4-configure", "5-configure", "6-configure")
+    assert [*map(requires_signer, changes)] == [True, True, False, False]
+
+
+def test_specification_encrypts_the_first_ca_key_and_only_a_repair_gets_a_plain_successor(tmp_path):
     station = Workstation(tmp_path / "site")
     station.edit(pki={"encryptCaKey": True})
     station.run("build", 2)
@@ -104,14 +136,21 @@ def test_specification_encrypts_the_first_ca_key_and_a_plain_successor_warns(tmp
     write_passphrase(station)
     assert station.run(f"build --quiet {PASSPHRASE}") == ""
     assert b"ENCRYPTED" in (station.store / "ca/ca.key").read_bytes()
-    station.edit(pki={"ca": write_external_ca(station.path, "plain")})
+    pki = {"ca": write_external_ca(station.path, "plain")}
+    station.edit(pki=pki)
+    assert "the CA key is not encrypted" in station.run(f"rotate-ca {PASSPHRASE}", 4)
     assert "the CA key is not encrypted" in station.run("rotate-ca --now --quiet")
+    station.edit(pki=pki, **HEARTBEAT_200)
+    station.run("build", 4)
+    station.edit(pki=pki | {"encryptCaKey": False}, **HEARTBEAT_200)
+    station.run("build")
 
 
-def test_specification_reports_a_plain_ca_key_and_encrypts_the_next(mine):
+def test_plain_ca_key_stops_only_a_change_that_can_wait_and_the_next_key_is_encrypted(mine):
     mine.edit(pki={"encryptCaKey": True}, **HEARTBEAT_200)
-    assert "bundlegen encrypt-ca-key" in mine.run("build --quiet")
-    assert mine.read_record("2-configure")["lapsedProtections"] == ["ca-key-encryption"]
+    assert "bundlegen encrypt-ca-key" in mine.run("build", 4)
+    mine.edit(pki={"encryptCaKey": True})
+    assert "bundlegen encrypt-ca-key" in mine.run("renew --quiet")
     write_passphrase(mine)
     assert mine.run(f"rotate-ca --quiet {PASSPHRASE}") == ""
     assert b"ENCRYPTED" in (mine.store / "ca-3/ca.key").read_bytes()

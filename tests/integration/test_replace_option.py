@@ -1,13 +1,11 @@
 """``--replace`` on a repeated command, which rebuilds the latest change and never builds the next one."""
 
 import json
-import re
 import time
 from unittest.mock import patch
 
 import pytest
 
-from tests.support import image_archives
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.parametrization import LONG
 from tests.support.spec_changes import import_fake_receipts
@@ -77,32 +75,7 @@ def test_plain_repeat_announces_round_2_and_how_to_return_to_round_1(cluster):
     run(cluster, "rotate-ca")
     note = run(cluster, "rotate-ca").stderr
     assert "3-rotate-ca is round 2" in note
-    assert "bundlegen withdraw cluster.yaml --change 3-rotate-ca && bundlegen rotate-ca cluster.yaml --replace" in note
+    assert "withdraw cluster.yaml --change 3-rotate-ca && bundlegen build cluster.yaml --change 2-rotate-ca" in note
     run(cluster, "withdraw")
-    run(cluster, "rotate-ca --replace")
+    run(cluster, "build --change 2-rotate-ca")
     assert list_changes(cluster) == ["2-rotate-ca", "create"]
-
-
-def test_replace_warns_about_an_option_that_only_the_replaced_build_had(cluster):
-    assert "the replaced build" not in run(cluster, "build --base --replace").stderr
-    warning = run(cluster, "build --replace --ticket CHG1").stderr
-    assert "the replaced build of create used --base, but this build did not" in warning
-    assert warning.count("repeat the command with --replace --base") == 1
-    assert "the replaced build" not in run(cluster, "build --ticket CHG1 --replace --base").stderr
-    assert (cluster / "out/prod/create/base.run").exists()
-
-
-@pytest.mark.parametrize("earlier", ["--base --extension txt", pytest.param("--base --embed-payload", marks=LONG)])
-@pytest.mark.parametrize(
-    "command",
-    ["renew --new --thin", *(pytest.param(command, marks=LONG) for command in ("replace infra1", "rotate-ca"))],
-)
-def test_hint_about_omitted_options_names_only_those_that_the_command_accepts(tmp_path, earlier, command):
-    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
-    write_spec(tmp_path, make_spec_data(images=["*.tar"]))
-    run(tmp_path, f"build {earlier}")
-    hint = re.search(r"(?m)repeat the command with (.*?)(, and without --new)?$", run(tmp_path, command).stderr)
-    assert bool(hint) == ("--thin" not in command or "--extension" in earlier)
-    if hint:
-        repeated = command.replace(" --new", "") if hint[2] else command
-        assert "repeat the command" not in run(tmp_path, f"{repeated} {hint[1]}").stderr

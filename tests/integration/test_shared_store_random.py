@@ -182,7 +182,7 @@ class Team:
             verbs = [receipt["verb"] for receipt in receipts if (receipt["number"], receipt["host"]) == (number, host)]
             assert verbs[-1:] != ["install"], "a false alarm"
         else:
-            assert "--amend: receipts show" in result.stderr
+            assert "receipts show that" in result.stderr
 
     def note_build(self, station):
         changes = list_active_changes(station)

@@ -76,6 +76,7 @@ def test_key_signs_the_change_that_replaces_it_and_no_later_one(site):
     site.run("build")
     (site.directory / "allowed_signers").write_text(f"etcd-operators {generate_key(site.directory / 'new')}")
     site.run("build")
+    assert "is not signed" not in site.run("build").stderr
     assert "is not signed" in site.run("renew").stderr
     assert (is_signed(site, "2-configure"), is_signed(site, "3-renew")) == (True, False)
 
@@ -123,6 +124,17 @@ def test_init_overwrites_and_leaves_nothing_if_a_file_is_in_the_way(tmp_path, ex
 def test_option_requires_production_and_a_file(tmp_path, omitted):
     result = run_cli_in_process(tmp_path, *(word for word in INIT if word not in omitted))
     assert (result.returncode, list(tmp_path.iterdir())) == (2, [])
+
+
+def test_every_build_validates_first_and_then_asks_for_the_ca_key_before_the_signing_key(tmp_path):
+    answer_prompts(tmp_path, INIT, [KEY_PASSPHRASE] * 2)
+    enroll(tmp_path, encrypts_ca_key=True)
+    assert answer_prompts(tmp_path, ["build", "--thin"], [])[0] == 2
+    assert answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, KEY_PASSPHRASE])[0] == 0
+    assert answer_prompts(tmp_path, ["renew", "--sign-key", "missing"], [])[0] == 2
+    for command in (["renew"], ["rotate-ca", "cluster.yaml"]):
+        status, output = answer_prompts(tmp_path, command, [CA_PASSPHRASE, KEY_PASSPHRASE])
+        assert (status, "Wrong" in output, "incorrect" in output) == (0, False, False), output
 
 
 def test_passphrases_are_asked_for_before_anything_is_issued_and_are_not_echoed(tmp_path):

@@ -4,8 +4,6 @@ import gzip
 import hashlib
 import json
 import os
-import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -75,8 +73,9 @@ def test_restore_warns_about_an_empty_snapshot_of_another_cluster_and_its_remedy
     for text in (output, read_record(site)):
         assert all(words in text for words in (FOREIGN, EMPTY, "<b>`staging7"))
     assert "<b>`" not in read_record(site, "change.html")
-    assert "--amend 2-restore" in output
-    assert FOREIGN not in restore(site, make_snapshot_with_writes(POD), "--amend", "2-restore").stderr
+    assert "withdraw cluster.yaml --change 2-restore" in output
+    succeed(site, "withdraw", "cluster.yaml", "--change", "2-restore")
+    assert FOREIGN not in restore(site, make_snapshot_with_writes(POD)).stderr
     assert "1 Kubernetes object" in read_record(site, change="3-restore")
 
 
@@ -229,14 +228,6 @@ def test_cluster_is_unknown_if_the_store_cannot_derive_ids_that_only_it_has(tmp_
     output = preview(tmp_path, make_snapshot_with_writes(POD, ids=ids))
     assert ("Cluster: unknown" in output, FOREIGN in output) == (True, False), output
     assert FOREIGN in preview(tmp_path, make_snapshot_with_writes(POD, [("staging7", "10.9.0.6")], ids=[7]))
-
-
-def test_command_that_corrects_a_restore_keeps_the_snapshot_file(site):
-    restore(site, make_snapshot_with_writes(POD))
-    (site / "the day.db").write_bytes(make_snapshot_with_writes(POD, [("staging7", "10.9.0.6")]))
-    refusal = run(site, "restore", "cluster.yaml", "--snapshot", "the day.db").stderr
-    command = re.findall(r"bundlegen (restore [^;)\n]*--amend[^;)\n]*)", refusal)[-1]
-    assert FOREIGN in succeed(site, *shlex.split(command)).stderr
 
 
 @pytest.mark.parametrize(

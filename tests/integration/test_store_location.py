@@ -122,16 +122,6 @@ def test_hinted_chmod_command_repairs_all_insecure_modes(workdir: Path, director
     assert run_cli_in_process(workdir, *BUILD).returncode == 0
 
 
-def test_renew_warns_when_options_of_the_previous_change_are_omitted(tmp_path: Path) -> None:
-    write_spec(tmp_path, make_spec_data(2))
-    build_cluster_in_process(tmp_path, "--extension", "txt")
-    result = run_cli_in_process(tmp_path, "renew", "cluster.yaml")
-    options = result.stderr.partition("with --replace ")[2].partition("\n")[0]
-    assert options == "--extension txt"
-    result = run_cli_in_process(tmp_path, "renew", "cluster.yaml", "--replace", *options.split())
-    assert (result.returncode, "--replace" in result.stderr) == (0, False)
-
-
 def test_status_suggests_build_after_the_only_change_is_withdrawn(workdir: Path) -> None:
     assert run_cli_in_process(workdir, "withdraw", "cluster.yaml").returncode == 0
     result = run_cli_in_process(workdir, "status")

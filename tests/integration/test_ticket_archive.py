@@ -80,7 +80,7 @@ def test_archive_is_reproduced_and_goes_with_its_change(site: Path) -> None:
 
 def test_archive_has_only_the_record_if_keys_are_readable(tmp_path: Path) -> None:
     build(tmp_path, "--sign-key", "key", "--extension", "txt", seal=False)
-    assert run(tmp_path, "rotate-ca", "cluster.yaml", "--ticket", "CHG2").returncode == 0
+    assert run(tmp_path, "rotate-ca", "cluster.yaml", "--ticket", "CHG2", "--sign-key", "key").returncode == 0
     for archive in (f"{ARCHIVE}.txt", "out/prod-2-rotate-ca.zip"):
         assert not [name for name in zipfile.ZipFile(tmp_path / archive).namelist() if ".run" in name or "/" in name]
         assert read_json(tmp_path, "audit", archive)["attachable"]
@@ -171,7 +171,12 @@ def test_other_version_passes_only_with_a_trusted_signature(site: Path, command:
 
 def test_sealed_snapshot_may_be_attached_but_stays_out_of_the_archive(site: Path) -> None:
     (site / "backup.db").write_bytes(make_snapshot("3.5.0"))
-    assert run(site, "restore", "cluster.yaml", "--snapshot", "backup.db", "--ticket", "CHG2").returncode == 0
+    assert (
+        run(
+            site, "restore", "cluster.yaml", "--snapshot", "backup.db", "--ticket", "CHG2", "--sign-key", "key"
+        ).returncode
+        == 0
+    )
     assert (site / "out/prod/2-restore/snapshot.sealed").exists()
     archive = "out/prod-2-restore.zip"
     assert not [name for name in zipfile.ZipFile(site / archive).namelist() if name.startswith("snapshot")]
@@ -217,7 +222,7 @@ def test_effects_of_an_altered_bundle_start_with_the_failure(site: Path) -> None
 
 
 def test_replacement_is_compared_with_the_archive_next_to_it(site: Path) -> None:
-    assert run(site, "replace", "cluster.yaml", "infra1", "--ticket", "CHG2").returncode == 0
+    assert run(site, "replace", "cluster.yaml", "infra1", "--ticket", "CHG2", "--sign-key", "key").returncode == 0
     archive = "out/prod-2-replace.zip"
     assert "does not mean that the old member is back" in (site / "out/prod/2-replace/change-plans.txt").read_text()
     assert "allow a run to:\n#\n" not in run(site, "inspect", archive, "--effects").stdout

@@ -33,7 +33,7 @@ def test_restore_is_spent_once_the_data_with_which_it_has_served_is_deleted(thre
     (restored_data,) = three.path("/var/lib/etcd").glob("member.bundlegen-*")
     shutil.rmtree(restored_data)
     assert three.expect_refusal(restore_payload(VALID_SNAPSHOT), "stop") == {"data-dir"}
-    assert "--amend 2-restore" in run_restore(three, "--snapshot", snapshot, expect=11)
+    assert "withdraw cluster.yaml --change 2-restore" in run_restore(three, "--snapshot", snapshot, expect=11)
 
 
 @pytest.mark.long("test_restore_interleavings.py covers the decision every day")

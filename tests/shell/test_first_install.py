@@ -87,19 +87,19 @@ def test_member_refuses_a_corrected_first_change_with_other_members(host):
     host.ensure_installed(Payload())
     corrected = Payload(members={"infra0": "10.0.0.6", "infra1": "10.0.0.7"}, conf=SECOND_CREATE)
     assert "history" in host.expect_refusal(corrected)
-    # The refusal advises reverting the edit and amending again, which gives this bundle.
+    # The refusal advises reverting the edit and building again, which gives this bundle.
     host.expect_exit(0, Payload(conf={"CHANGE": "3-create", "CHANGE_NUMBER": "3"}))
 
 
 def test_bare_host_is_told_once_that_bundles_can_carry_the_binaries(host):
     payload = Payload()
     payload.conf.update(KUBELET_BINARY="/opt/kubelet", RUNTIME_ENDPOINT="unix:///run/missing.sock")
-    assert host.expect_exit(11, payload, "preflight").count("then: bundlegen build cluster.yaml --amend create") == 1
+    assert host.expect_exit(11, payload, "preflight").count("then withdraw this change and build again") == 1
 
 
-def test_restore_test_never_advises_amending_a_change_of_the_real_cluster(host):
+def test_restore_test_never_advises_withdrawing_a_change_of_the_real_cluster(host):
     payload = Payload()
     payload.conf.update(CLUSTER="prod-restore-test", KUBELET_BINARY="/opt/kubelet")
     payload.conf.update(RUNTIME_ENDPOINT="unix:///run/missing.sock")
     output = host.expect_exit(11, payload, "preflight")
-    assert ("--test-on" in output, "--amend" in output) == (True, False)
+    assert ("--test-on" in output, "bundlegen withdraw" in output) == (True, False)

@@ -9,11 +9,11 @@ compare_pod_manifest() {
 # Prints what to do if this host no longer has the bundle's address, as the end of a sentence.
 print_address_change_hint() {
   printf 'configure that address, or set the new address in controlPlane.hosts and build again.\n'
-  print_amend_hint
+  print_correction_hint
 }
 
 # Prints how to get a certificate for the key that this host has just enrolled.
 print_new_keys_hint() {
-  printf 'If no host has run this change, build it again with --replace. '
+  printf 'If no host has run this change, withdraw it and build again. '
   printf 'Otherwise, run: bundlegen renew cluster.yaml %s%s' "${CONF[HOST]}" "$(print_embed_option)"
 }

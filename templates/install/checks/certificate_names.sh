@@ -58,11 +58,11 @@ check_certificate_names() {
       fi
     done < <(list_certificate_names "${ROOT}${path}")
     if [[ -n ${lost_names} ]]; then
-      hint="To keep them, add them to extraSANs of ${CONF[HOST]} in the specification, then run: "
+      hint="To keep them, add them to extraSANs of ${CONF[HOST]} in the specification, then "
       if [[ ${TASK} == adopt ]]; then
-        hint+=$(print_amend_command "${CONF[CHANGE]}")
+        hint+="withdraw this change and build again: $(print_amend_command "${CONF[CHANGE]}")"
       else
-        hint+="bundlegen build cluster.yaml"
+        hint+="run: bundlegen build cluster.yaml"
       fi
       hint+=$'\n'"If no client uses them, run: $(print_bundle_command --ignore certificate-names)"
       fail_check "${path} is valid for names that the bundle's certificate lacks:${lost_names}" "${hint}"

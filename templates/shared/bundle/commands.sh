@@ -145,28 +145,25 @@ print_diagnose_hint() {
   printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: ${REPORT_HINT}"
 }
 
-# Prints the command that withdraws a change and builds it again from the corrected specification.
+# Prints the command that withdraws a change. That command prints the one that builds it again.
 # Arguments: the name of the change.
 print_amend_command() {
-  local change=$1 command=build
+  local change=$1
   if [[ ${CONF[CLUSTER]} == *-restore-test ]]; then
     # A restore test is in no history, and the real cluster may have a change of the same name.
     printf 'bundlegen restore cluster.yaml --snapshot snapshot.db --test-on ADDRESS'
     return 0
   fi
-  if [[ ${change} == *-@(adopt|restore) ]]; then
-    command=${change#*-}
-  fi
-  printf 'bundlegen %s cluster.yaml --amend %s' "${command}" "${change}"
+  printf 'bundlegen withdraw cluster.yaml --change %s' "${change}"
 }
 
 # Prints one sentence on how to correct a mistake in the specification, if this host has not run any change yet.
-print_amend_hint() {
+print_correction_hint() {
   if [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf || ${VERB} == @(enroll|report) ]]; then
     return 0
   fi
   if [[ -z ${CONF[AFTER_CHANGE]} && ${CONF[OPERATION]} != replace ]]; then
-    printf 'If the specification is wrong and no host has run this change, correct it and run: %s\n' \
+    printf 'If the specification is wrong and no host has run this change, correct it, and withdraw and build again: %s\n' \
       "$(print_amend_command "${CONF[CHANGE]}")"
   fi
 }

@@ -86,7 +86,7 @@ report_foreign_runtime() {
   elif [[ -n ${own_files} ]]; then
     hint="To keep them, remove \`binaries\` from the specification and build the cluster again."
     if [[ ${CONF[KIND]} == control-plane ]]; then
-      hint="To keep them, set \`controlPlane.binaries: false\` in the specification and build again with --replace."
+      hint="To keep them, set \`controlPlane.binaries: false\` in the specification and build again."
     fi
     hint+=$'\n'"To use the bundle's binaries instead, uninstall those packages, reboot, and run this bundle again."
     fail_check "this host has its own kubelet or containerd:${own_files}" "${hint}"

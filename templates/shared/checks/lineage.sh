@@ -98,7 +98,7 @@ check_release() {
         sanitize_line "${path}"
         problem="bundlegen $(installed_conf_value BUNDLEGEN_VERSION) has installed ${SANITIZED_LINE}"
         fail_check "${problem}, which this bundle of ${CONF[BUNDLEGEN_VERSION]} lacks" \
-          "Upgrade bundlegen on the workstation, and build this change again with --replace."
+          "Upgrade bundlegen on the workstation, move this change's directory away, and build it again."
         return 0
       fi
     done < "${HOST_STATE_DIR}/bundle/MANIFEST"

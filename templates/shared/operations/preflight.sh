@@ -50,7 +50,7 @@ require_preflight_pass() {
     refuse "the preflight failed" \
       "Fix the errors above, then run the bundle again." \
       "\`--ignore NAME\` turns a failed check into a warning, unless it protects this host or its cluster." \
-      "$(print_amend_hint)"
+      "$(print_correction_hint)"
   fi
   print_unchecked_summary
 }

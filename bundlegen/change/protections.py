@@ -1,0 +1,112 @@
+"""The protections of a cluster, which last until someone turns them off.
+
+A withdrawn change counts too, so that its correction keeps what it had.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from bundlegen.errors import ConflictError
+from bundlegen.plan.hints import format_correction_hint
+from bundlegen.plan.model import Plan
+from bundlegen.plan.outcome import can_be_replaced
+from bundlegen.plan.procedure import get_signing_trust
+from bundlegen.spec.model import Pki
+from bundlegen.store import authorities, generated_ca, store_json
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.history import History
+from bundlegen.store.passphrases import get_passphrases
+from bundlegen.store.private_files import STORE_JSON
+from bundlegen.system.console import UrgentWarning
+from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import mark_command
+
+
+def find_image_signer_build(history: History) -> HistoryEntry | None:
+    """Return the build whose ``--require-signer`` still applies to base bundles, if any."""
+    last_image = next((change for change in reversed(history.changes) if change.request.base), None)
+    return next((build for build in _list_builds_since(history, last_image) if build.request.signer), None)
+
+
+def keep_image_signer(plan: Plan, history: History) -> Plan:
+    """Return ``plan`` with the signer that the earlier golden images require, unless it names one itself."""
+    if not plan.request.base or plan.request.signer or plan.cluster.trust is not None:
+        return plan
+    existing = plan.existing_entry
+    build = existing if existing is not None and existing.request.base else find_image_signer_build(history)
+    if build is None:
+        return plan
+    signer = {"signer": build.request.signer, "signers": build.request.signers}
+    return replace(plan, request=plan.request.model_copy(update=signer))
+
+
+def find_signed_build(history: History, existing: HistoryEntry | None = None) -> HistoryEntry | None:
+    """Return the build that obliges the next one, or a repetition of ``existing``, to be signed, if any.
+
+    A signature that ``trust`` required ends with that section.
+    """
+    for build in [existing] if existing is not None else _list_builds_since(history, history.latest):
+        if build.request.signed and not build.spec.get("trust"):
+            previous = history.before_change(build.number).latest
+            if previous is None or not previous.spec.get("trust"):
+                return build
+    return None
+
+
+def require_signature(plan: Plan, history: History) -> None:
+    """Raise ConflictError if the change would lose the signature. With ``trust``, the hosts enforce it instead."""
+    if plan.request.signed or plan.outcome.name == "keep" or get_signing_trust(plan) is not None:
+        return
+    if build := find_signed_build(history, plan.existing_entry):
+        raise ConflictError(
+            f"{build.name} was signed, but this build has no signing key",
+            hint="add --sign-key KEY; to stop signing, add --allow-unsigned",
+        )
+
+
+def check_ca_key_encryption(plan: Plan, pki: Pki, history: History, store: Path) -> Iterator[UrgentWarning]:
+    """Refuse a change while the CA key lacks its encryption. A change that cannot wait yields a warning instead.
+
+    Raises:
+        ConflictError: The key is not encrypted, although ``pki`` requires that or an earlier key was.
+    """
+    is_required = "encrypted-ca-key" in history.features if pki.encrypt_ca_key is None else pki.encrypt_ca_key
+    if not is_required:
+        return
+    info = store_json.load_store_info(store / STORE_JSON, plan.cluster.name)
+    signer = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas).signer
+    if signer is None:
+        if pki.encrypt_ca_key or get_passphrases().encrypts_new_key or generated_ca.find_encrypted_ca_dir(store):
+            return
+        remedy = "set pki.encryptCaKey: true for a new CA with an encrypted key"
+    elif signer.is_encrypted:
+        return
+    elif signer.is_external:
+        command = mark_command("openssl pkey -aes256 -in ca.key -out ca-encrypted.key")
+        remedy = f"set pki.ca.key to an encrypted copy: {command}"
+    else:
+        remedy = f"encrypt it: {Command('encrypt-ca-key', SPEC)}"
+    reason = "pki.encryptCaKey is true" if pki.encrypt_ca_key else "an earlier one was"
+    problem, hint = f"the CA key is not encrypted, although {reason}", f"set pki.encryptCaKey: false, or {remedy}"
+    if plan.outcome.name == "new" and plan.operation.can_wait(plan):
+        raise ConflictError(problem, hint=hint)
+    yield UrgentWarning(f"{problem}; {hint}")
+
+
+def warn_about_unsealed_keys(plan: Plan, history: History) -> Iterator[UrgentWarning]:
+    """Yield a warning if the build repeats a change with readable keys, which a correction would seal."""
+    pki, existing = plan.cluster.pki, plan.existing_entry
+    is_unsealed = pki.seal is not False and not plan.request.seal and not pki.has_host_keys
+    if is_unsealed and existing is not None and can_be_replaced(existing, history):
+        yield UrgentWarning(
+            f"the keys of {plan.name} are not sealed, as in its first build; {format_correction_hint(plan.name)}"
+        )
+
+
+def _list_builds_since(history: History, change: HistoryEntry | None) -> Iterator[HistoryEntry]:
+    """Yield the last build of ``change`` and of each later one, even if it was withdrawn, newest first."""
+    numbers = range(0 if change is None else change.number, history.next_number)
+    return filter(None, map(history.find_by_number, reversed(numbers)))
