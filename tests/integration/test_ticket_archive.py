@@ -222,7 +222,7 @@ def test_effects_of_an_altered_bundle_start_with_the_failure(site: Path) -> None
 
 
 def test_replacement_is_compared_with_the_archive_next_to_it(site: Path) -> None:
-    assert run(site, "replace", "cluster.yaml", "infra1", "--ticket", "CHG2", "--sign-key", "key").returncode == 0
+    assert run(site, "replace", "cluster.yaml", "infra1", "--ticket", "CHG2", "--allow-unsigned").returncode == 0
     archive = "out/prod-2-replace.zip"
     assert "does not mean that the old member is back" in (site / "out/prod/2-replace/change-plans.txt").read_text()
     assert "allow a run to:\n#\n" not in run(site, "inspect", archive, "--effects").stdout
