@@ -7,11 +7,11 @@ Only the spare machine's unlock code stays, in the place of that store, where ``
 from __future__ import annotations
 
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from bundlegen import layout
 from bundlegen.addresses import InvalidValueError, canonical_member_address
@@ -34,7 +34,7 @@ from bundlegen.store import discovery, unlock_codes
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, FIRST_CODE, Request
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
-from bundlegen.store.private_files import make_private_dir, replace_private_file
+from bundlegen.store.private_files import StagedFiles, make_private_dir, remove_staged_files, replace_private_file
 from bundlegen.store.snapshots import RestoredSnapshot
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
@@ -77,16 +77,16 @@ def build_restore_test(
     stub = saved_stub.obtain_stub(real_store)
     now = clock.issuing_time(allow_skew=settings.source_date)
 
-    with (
-        TemporaryDirectory(prefix="bundlegen-") as temporary,
-        Store.open(Path(temporary, "pki"), test_cluster.name) as store,
-        staging_directory(directory) as staging,
-    ):
-        empty_site = BuildSettings(output=Path(temporary, "out"), pki=store.path.parent, snapshot=str(snapshot))
+    # The next test removes what a killed one has left in this place.
+    temporary = settings.pki / test_cluster.name / StagedFiles.STAGING_DIR
+    empty_site = BuildSettings(output=temporary / "out", pki=temporary / "pki", snapshot=str(snapshot))
+    with _open_test_store(settings.pki, test_cluster.name) as test_store, ExitStack() as stack:
         plan = preparation.prepare_plan(downloads, request, empty_site, History(), now)
         plan = replace(plan, restore_test_of=cluster.name)
         review = review_snapshot(plan, real_history, settings, real_store)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=False)
+        store = stack.enter_context(Store.open(empty_site.pki, test_cluster.name))
+        staging = stack.enter_context(staging_directory(directory))
         issued = store.issue_missing(plan.required_certificates, now, clock.now(), jobs=settings.jobs)
         plan = identity.add_lineage(plan, identity.identify_change(plan, issued, History()).id, History())
         plan = _add_summary(plan, review.recorded)
@@ -96,7 +96,7 @@ def build_restore_test(
             _copy_snapshot(snapshot, staging, plan)
         record, _, _ = contents.write_change_files(staging, plan, issued, store, payload, stub, None, (), progress)
         if code := sealing.obtain_codes(plan, store.path).get(SPARE_HOST):
-            _save_unlock_code(settings.pki, test_cluster.name, code)
+            _save_unlock_code(test_store, code)
         staging.publish()
     warnings = (*clock.list_clock_warnings(), *list_payload_warnings(plan, payload), *review.warnings)
     notes = list(review.notes)
@@ -158,9 +158,18 @@ def _copy_snapshot(snapshot: Path, staging: StagingDirectory, plan: Plan) -> Non
         staging.write(layout.TESTED_SNAPSHOT_FILE, blocks, layout.MODE_SECRET)
 
 
-def _save_unlock_code(pki: Path, name: str, code: str) -> None:
-    """Save the spare machine's code in place of that of the test which this one replaces."""
+@contextmanager
+def _open_test_store(pki: Path, name: str) -> Iterator[Store]:
+    """Lock the directory for the test's unlock code, and remove the temporary store in it afterward."""
     with Store.open(pki, name) as store:
-        path = unlock_codes.get_code_path(store.path, SPARE_HOST, FIRST_CODE)
-        make_private_dir(path.parent)
-        replace_private_file(path, f"{code}\n".encode())
+        try:
+            yield store
+        finally:
+            remove_staged_files(store.path)
+
+
+def _save_unlock_code(store: Store, code: str) -> None:
+    """Save the spare machine's code in place of that of the test which this one replaces."""
+    path = unlock_codes.get_code_path(store.path, SPARE_HOST, FIRST_CODE)
+    make_private_dir(path.parent)
+    replace_private_file(path, f"{code}\n".encode())

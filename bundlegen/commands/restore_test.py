@@ -22,8 +22,9 @@ from bundlegen.system.invocation import SPEC, Command, quote_path
 _UNSUPPORTED_OPTIONS: Final = (
     *("--amend", "--encrypt-ca-key", "--thin"),
     *("--base", "--require-signer", "--allowed-signers"),
+    *("--new", "--replace", "--accept-loss"),
 )
-"""The options that need a lasting store or golden images."""
+"""The options that concern a history, a cluster's data or golden images. A test has none of those."""
 
 
 def run(arguments: Arguments, console: Console) -> int:
@@ -35,7 +36,7 @@ def run(arguments: Arguments, console: Console) -> int:
         raise UsageError(
             "--test-on needs the file of a snapshot", hint="fetch one from your backup storage, and add --snapshot FILE"
         )
-    request = build_request(arguments._replace(sign_key=None, replace=False, new=False), "restore")
+    request = build_request(arguments._replace(sign_key=None), "restore")
     snapshot, settings = Path(arguments.snapshot), build_settings(arguments)
     result = build_restore_test(arguments.spec, arguments.test_on, snapshot, request, settings, console.show_progress)
     if arguments.json:

@@ -17,6 +17,7 @@ from bundlegen.snapshot.contents import SECTOR_SIZE, hash_if_intact
 from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store.store import load_recorded_specs
+from bundlegen.system.files import open_regular_file
 from bundlegen.system.invocation import get_invocation
 
 _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
@@ -47,8 +48,13 @@ def check_snapshot_file(path: Path, spec: Path) -> str:
     Raises:
         UsageError: The file is unreadable, packed, incomplete, not a snapshot, or from a newer etcd.
     """
+    if path.is_fifo():
+        raise UsageError(
+            f"--snapshot {path}: this is a pipe, but a snapshot is read several times",
+            hint="save it to a file, such as one in /dev/shm to keep it off the disk",
+        )
     try:
-        with path.open("rb") as stream:
+        with open_regular_file(path) as stream:
             size = stream.seek(0, os.SEEK_END)
             packing = detect_packing(path, stream)
             digest = hash_if_intact(stream)

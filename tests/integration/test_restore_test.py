@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 import shutil
 from datetime import datetime
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 import yaml
@@ -142,12 +144,33 @@ def test_address_that_is_invalid_or_belongs_to_the_cluster_is_refused(cluster: P
 
 @pytest.mark.parametrize(
     "options",
-    [(), ("--snapshot", f"sha256:{'5c' * 32}"), ("--snapshot", "night.db", "--amend", "3-configure")],
-    ids=["no snapshot", "checksum", "amend"],
+    [
+        (),
+        ("--snapshot", f"sha256:{'5c' * 32}"),
+        *(("--snapshot", "night.db", option) for option in ("--amend=create", "--new", "--replace", "--accept-loss")),
+    ],
+    ids=str,
 )
 def test_options_that_a_test_cannot_honor_are_refused(cluster: Path, options: tuple[str, ...]) -> None:
     result = run(cluster, "restore", "cluster.yaml", "--test-on", SPARE, *options)
     assert (result.returncode, "--test-on" in result.stderr) == (2, True)
+
+
+def test_snapshot_in_a_pipe_is_refused_with_the_reason(cluster: Path) -> None:
+    os.mkfifo(cluster / "pipe")
+    result = run(cluster, "restore", "cluster.yaml", "--test-on", SPARE, "--snapshot", "pipe")
+    assert (result.returncode, "this is a pipe" in result.stderr) == (2, True)
+
+
+def test_ca_key_of_a_killed_test_stays_among_the_stores_until_the_next_test(cluster: Path) -> None:
+    killed = cluster.parent / "killed"
+    with mock.patch("bundlegen.change.contents._verify_staged_change") as verify:
+        verify.side_effect = lambda *_: shutil.copytree(cluster, killed)
+        assert run(cluster, *TEST, SPARE).returncode == 0
+    keys = [path for path in killed.rglob("ca.key") if "prod-restore-test" in path.parts]
+    assert {path.relative_to(killed).parts[0] for path in keys} == {"pki"}
+    assert run(killed, *TEST, SPARE).returncode == 0
+    assert not any(path.exists() for path in keys)
 
 
 def test_change_of_a_real_cluster_with_the_name_of_the_test_is_kept(cluster: Path) -> None:
