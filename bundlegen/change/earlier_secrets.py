@@ -31,7 +31,9 @@ def find_earlier_secrets(plan: Plan, issued_at: datetime) -> EarlierSecrets | No
         if later.cas[0] in trusted and not later.request.now and len(later.cas) == len(change.cas) == 1:
             trusted.add(change.cas[0])
     builds = [build for build in history.builds if not trusted.isdisjoint(build.cas)]
-    validity = max((parse_recorded_spec(build).pki.certificate_validity_period for build in builds), default=None)
+    # Parsing a specification is slow, so one build stands for all with the same pki section.
+    samples = {repr(build.spec.get("pki")): build for build in builds}.values()
+    validity = max((parse_recorded_spec(build).pki.certificate_validity_period for build in samples), default=None)
     readable = (
         build.name
         for build in builds

@@ -49,7 +49,7 @@ def add_lineage(plan: Plan, change_id: str, history: History) -> Plan:
     """Return ``plan`` with the ID of its change, and with the IDs of each host's earlier bundles."""
     earlier = ChangeGraph(history.before_change(plan.number))
     known = [*earlier.active, *ChangeGraph(history).list_by_number(plan.number)]
-    withdrawn = [change for change in earlier.changes if change not in earlier.active]
+    withdrawn = [change for change in earlier.changes if not earlier.is_active(change)]
     # A first change that supersedes nothing by name cannot know what the hosts have either.
     is_known = history.superseded_number or (earlier.changes and not history.may_have_unrecorded_predecessor)
     superseded_number = history.superseded_number if is_known else None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -52,14 +53,15 @@ def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
     texts = set()
     # A host writes all its receipts next to each bundle that it runs, so every archive has copies. One drive can also
     # serve several clusters.
-    for document in sorted(files.documents, key=lambda document: _is_written_back(document.path)):
+    is_written_back = cache(_is_written_back)
+    for document in sorted(files.documents, key=lambda document: is_written_back(document.path.parent)):
         receipt = parse_receipt(document.name, document.text)
         if isinstance(receipt, RejectedReceipt):
             result.receipts.append(receipt)
         elif receipt.receipt.cluster == layout.name_restore_test(cluster) and document.text not in texts:
             result.test_receipts.append(receipt)
             result.expected.append(document.name)
-        elif document.text in texts or (receipt.receipt.cluster != cluster and _is_written_back(document.path)):
+        elif document.text in texts or (receipt.receipt.cluster != cluster and is_written_back(document.path.parent)):
             result.expected.append(document.name)
         else:
             result.receipts.append(receipt)
@@ -67,8 +69,9 @@ def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
     return result
 
 
-def _is_written_back(path: Path) -> bool:
-    directory = path.absolute().parent
+def _is_written_back(directory: Path) -> bool:
+    """Return whether a directory is the one next to a bundle, into which hosts write their receipts."""
+    directory = directory.absolute()
     if directory.name != _RECEIPTS_DIR:
         return False
     return any(directory.parent.glob(layout.CHECKSUMS_FILE)) or any(directory.parent.glob(f"*{layout.BUNDLE_SUFFIX}"))

@@ -55,12 +55,16 @@ def import_receipts(
         ConflictError: A receipt has invalid values.
     """
     runs = [(file, _find_build(change, file.receipt)) for file, change in receipts if file.receipt.outcome != "refused"]
-    entries = {file.file_digest: _make_entry(ReceiptEntry, file) for file, _ in runs}
+    files = {file.file_digest: file for file, _ in runs}
+    entries = {
+        digest: _make_entry(ReceiptEntry, file)
+        for digest, file in files.items()
+        if not history.has_receipt(file.receipt.receipt_digest)
+    }
     refusals, notes = _import_next_keys(store.path, history, runs)
-    valid = [entry for digest, entry in entries.items() if digest not in refusals]
-    if new_entries := [entry for entry in valid if not history.has_receipt(entry.receipt_digest)]:
+    if new_entries := [entry for digest, entry in entries.items() if digest not in refusals]:
         history_file.append_history(store.path, new_entries)
-    return ImportResult(len(new_entries), len(valid) - len(new_entries), refusals, notes)
+    return ImportResult(len(new_entries), len(files.keys() - entries.keys() - refusals.keys()), refusals, notes)
 
 
 def keep_receipts(store: Store, receipts: Iterable[ReceiptFile]) -> None:
@@ -96,7 +100,7 @@ def reinstate_changes(store: Store) -> Iterator[str]:
     runs = find_last_runs(graph, load_unknown_receipts(store.path))
     latest_id = graph.active[-1].id if graph.active else ""
     for change in graph.changes:
-        if change.parent != latest_id or change in graph.active:
+        if change.parent != latest_id or graph.is_active(change):
             continue
         descendants = graph.list_descendants(change)
         if hosts := [host for host, run in runs.items() if run.change in descendants]:

@@ -18,6 +18,9 @@ _MOVING_OPERATIONS: Final = ("replace", "restore")
 
 def find_superseded_receipts(graph: ChangeGraph, runs: Sequence[ReceiptFile]) -> set[str]:
     """Return the digests of the receipt files whose changes are from a store that this one replaces."""
+    unknown = [file for file in runs if graph.find_change(make_receipt_witness(file.receipt)) is None]
+    if not unknown:
+        return set()
     history, hosts = graph.history, set(_list_hosts(graph.history))
     known = [entry for entry in history.entries if isinstance(entry, ReceiptEntry)]
     provided = [file.receipt for file in runs if graph.find_change(make_receipt_witness(file.receipt))]
@@ -37,7 +40,7 @@ def find_superseded_receipts(graph: ChangeGraph, runs: Sequence[ReceiptFile]) ->
         is_older = receipt.ended_at < history.builds[0].time
         return history.may_have_unrecorded_predecessor and is_older and not has_moved_on
 
-    return {file.file_digest for file in runs if is_superseded(file.receipt)}
+    return {file.file_digest for file in unknown if is_superseded(file.receipt)}
 
 
 def find_namesake_receipts(graph: ChangeGraph, runs: Sequence[ReceiptFile]) -> set[str]:

@@ -10,6 +10,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
 from pathlib import Path
 
 from bundlegen.errors import ConflictError, StoreError
@@ -63,8 +64,9 @@ class Evidence:
     receipts: Sequence[ReceiptFile | RejectedReceipt]
     covers_cluster: bool
 
-    def list_runs(self) -> list[ReceiptFile]:
-        """Return the intact receipts of the cluster, in the order of their runs."""
+    @cached_property
+    def runs(self) -> Sequence[ReceiptFile]:
+        """The intact receipts of the cluster, in the order of their runs."""
         intact = (file for file in self.receipts if isinstance(file, ReceiptFile))
         return sort_receipt_files(file for file in intact if file.receipt.cluster == self.cluster)
 
@@ -99,7 +101,7 @@ def reconcile_with_records(evidence: Evidence, now: datetime) -> Reconciliation:
     *earlier, record = evidence.records
     result = reconcile_receipts(record, evidence.receipts, now, earlier_changes=earlier)
     problems = []
-    for file in _list_installed(evidence.list_runs()):
+    for file in _list_installed(evidence.runs):
         witness = make_receipt_witness(file.receipt)
         is_rival = witness.number == record.number and witness.name != record.change
         if is_rival or (evidence.covers_cluster and witness.number > record.number):
@@ -162,7 +164,7 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
     """
     path = pki / evidence.cluster
     if not load_history(path).builds or not os.path.lexists(path / STORE_JSON):
-        raise _make_wrong_store_error(path, evidence.list_runs())
+        raise _make_wrong_store_error(path, evidence.runs)
     with Store.open(pki, evidence.cluster) as store:
         graph = ChangeGraph(store.load_history())
         evidence = _reject_namesakes(graph, evidence)
@@ -189,7 +191,9 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
 
 def _reject_namesakes(graph: ChangeGraph, evidence: Evidence) -> Evidence:
     """Return the evidence with a rejection in place of each receipt from another cluster with the same name."""
-    namesakes = find_namesake_receipts(graph, evidence.list_runs())
+    namesakes = find_namesake_receipts(graph, evidence.runs)
+    if not namesakes:
+        return evidence
     receipts = [
         _make_namesake_rejection(file) if isinstance(file, ReceiptFile) and file.file_digest in namesakes else file
         for file in evidence.receipts
@@ -209,24 +213,22 @@ def _make_namesake_rejection(file: ReceiptFile) -> RejectedReceipt:
 def _keep_contrary_receipts(store: Store, graph: ChangeGraph, evidence: Evidence) -> None:
     """Save the receipts that the history cannot take. Raise StoreError if it cannot judge the change at all."""
     is_merged = graph.find_fork() is not None
-    superseded = find_superseded_receipts(graph, evidence.list_runs())
-    runs = [file for file in evidence.list_runs() if file.file_digest not in superseded]
+    superseded = find_superseded_receipts(graph, evidence.runs)
+    runs = [file for file in evidence.runs if file.file_digest not in superseded]
     keep_receipts(store, (file for file in runs if is_merged or _find_change(graph, file) is None))
     lacks_change = not evidence.covers_cluster and graph.compare(make_record_witness(evidence.records[-1])).is_contrary
     if is_merged or lacks_change:
         contradiction = contradictions.find_divergence(store.path, graph.history)
         if contradiction is not None:
             raise contradiction.to_error()
-        raise _make_wrong_store_error(
-            store.path, [file for file in evidence.list_runs() if not _find_change(graph, file)]
-        )
+        raise _make_wrong_store_error(store.path, [file for file in evidence.runs if not _find_change(graph, file)])
 
 
 def _check_and_import(
     store: Store, graph: ChangeGraph, evidence: Evidence, now: datetime
 ) -> tuple[ReconcileResult, list[str]]:
     """Import the receipts of the history's changes. Those of a bundle that a record describes must agree with it."""
-    runs = evidence.list_runs()
+    runs = evidence.runs
     changes = {file.file_digest: change for file in runs if (change := _find_change(graph, file))}
     recorded = {digest for record in evidence.records for digest in make_record_witness(record).payload_digests}
     unrecorded = [file for file in runs if file.receipt.payload_digest not in recorded]
@@ -239,7 +241,7 @@ def _check_and_import(
     result = _check_against_records(evidence, now, {}, namesakes - suspects)
 
     # Any receipt of such a host can show that it has moved on.
-    stray_hosts = {file.receipt.host for file in runs if changes.get(file.file_digest) not in graph.active}
+    stray_hosts = {file.receipt.host for file in runs if not graph.is_active(changes.get(file.file_digest))}
     selected = {file.file_digest for file in result.accepted} | namesakes
     selected |= {file.file_digest for file in unrecorded if evidence.covers_cluster or file.receipt.host in stray_hosts}
     known = [
@@ -342,7 +344,7 @@ def _describe_stored_receipt(host: str, receipt: ReceiptEntry | None, change: Hi
 
 def _describe_attempts(graph: ChangeGraph, evidence: Evidence, store: Path) -> Iterator[str]:
     """Yield a problem for each host that was last given a bundle that is newer than the history, and did not run it."""
-    runs = evidence.list_runs()
+    runs = evidence.runs
     superseded = find_superseded_receipts(graph, runs)
     for _, receipt, digest in {file.receipt.host: file for file in runs}.values():
         witness = make_receipt_witness(receipt)
@@ -357,11 +359,11 @@ def _describe_attempts(graph: ChangeGraph, evidence: Evidence, store: Path) -> I
 def _describe_stray_receipts(graph: ChangeGraph, evidence: Evidence) -> Iterator[str]:
     """Yield a note for each change that has receipts, but is not an active change of the history."""
     hosts: dict[str, dict[str, None]] = {}
-    runs = evidence.list_runs()
+    runs = evidence.runs
     superseded = find_superseded_receipts(graph, runs)
     for file in runs:
         change = _find_change(graph, file)
-        if change in graph.active:
+        if graph.is_active(change):
             continue
         state = "was withdrawn" if change else "is not in the history"
         if file.file_digest in superseded:

@@ -234,10 +234,11 @@ def sort_receipt_files(files: Iterable[ReceiptFile]) -> list[ReceiptFile]:
     return order_receipts(files, _get_chain_link)
 
 
-def _get_chain_link(file: ReceiptFile) -> tuple[tuple[datetime, datetime], str, str | None]:
+def _get_chain_link(file: ReceiptFile) -> tuple[tuple[float, float], str, str | None]:
     """Return what ``order_receipts`` sorts by: the run's times, its digest, and the digest of its predecessor."""
     receipt = file.receipt
-    return (receipt.started_at, receipt.ended_at), file.file_digest, receipt.previous_receipt_digest
+    times = receipt.started_at.timestamp(), receipt.ended_at.timestamp()
+    return times, file.file_digest, receipt.previous_receipt_digest
 
 
 def _has_valid_digest(text: str) -> bool:

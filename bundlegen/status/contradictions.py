@@ -103,7 +103,7 @@ def find_withdrawn_run(store: Path, history: History, request: Request | None = 
     graph = ChangeGraph(history)
     runs = find_last_runs(graph, load_unknown_receipts(store))
     for host, (_, change) in runs.items():
-        if change is None or change in graph.active:
+        if change is None or graph.is_active(change):
             continue
         requests = [entry.request for entry in history.changes if entry.number > change.entry.number]
         if not any(_discards_member(other, host) for other in (*requests, request or Request())):
@@ -291,7 +291,8 @@ def _describe_withdrawn_run(
     store: Path, graph: ChangeGraph, change: TracedChange, runs: Mapping[str, Run]
 ) -> Contradiction:
     name, hosts = change.entry.name, [host for host, run in runs.items() if run.change is change]
-    rivals = [other for other in graph.active if change not in graph.list_descendants(other)]
+    ancestors = graph.list_ancestors(change)
+    rivals = [other for other in graph.active if other not in ancestors]
     message = f"{_format_names(hosts)} ran {name}, which was withdrawn"
     if rivals:
         rival = rivals[0].entry.name

@@ -299,9 +299,9 @@ class ReceiptEntry(_Line):
     previous_receipt_digest: Sha256 | None = None
     change_id: ChangeId = ""
 
-    def get_chain_link(self) -> tuple[AwareDatetime, str, str | None]:
+    def get_chain_link(self) -> tuple[float, str, str | None]:
         """Return what ``order_receipts`` sorts by."""
-        return self.ended_at, self.file_digest, self.previous_receipt_digest
+        return self.ended_at.timestamp(), self.file_digest, self.previous_receipt_digest
 
     def is_evidence_for(self, number: int) -> bool:
         """Return whether this run installed or rolled back change ``number``."""

@@ -160,12 +160,16 @@ class History:
 
     def has_reached(self, host: str, change: HistoryEntry) -> bool:
         """Return whether a receipt shows that ``host`` has the change, or a later one."""
-        return any(host in self.hosts_that_completed(later) for later in self.changes if later.number >= change.number)
+        later_changes = takewhile(lambda later: later.number >= change.number, reversed(self.changes))
+        return any(host in self.hosts_that_completed(later) for later in later_changes)
 
     def is_lacking(self, host: str, change: HistoryEntry) -> bool:
         """Return whether the change has receipts, of any outcome, and none shows that ``host`` has reached it."""
-        has_receipts = any(change.number in (receipt.number, *receipt.undone) for receipt in self._receipts)
-        return has_receipts and not self.has_reached(host, change)
+        return change.number in self._numbers_with_receipts and not self.has_reached(host, change)
+
+    @cached_property
+    def _numbers_with_receipts(self) -> frozenset[int]:
+        return frozenset(number for receipt in self._receipts for number in (receipt.number, *receipt.undone))
 
     @property
     def has_receipts(self) -> bool:
@@ -179,6 +183,11 @@ class History:
     @cached_property
     def _receipts(self) -> tuple[ReceiptEntry, ...]:
         return tuple(entry for entry in self.entries if isinstance(entry, ReceiptEntry))
+
+    @cached_property
+    def runs(self) -> Sequence[ReceiptEntry]:
+        """The receipts, in the order of their runs."""
+        return order_receipts(self._receipts, ReceiptEntry.get_chain_link)
 
     def is_canceled(self, change: HistoryEntry) -> bool:
         """Return whether receipts show that an operator has rolled back the change, and that no host still has it."""
@@ -194,7 +203,7 @@ class History:
         """The result of ``find_last_receipts`` for each change. The order of import does not matter."""
         last: dict[int, dict[str, ReceiptEntry]] = {}
         settled: dict[tuple[int, str], ReceiptEntry] = {}
-        for receipt in order_receipts(self._receipts, ReceiptEntry.get_chain_link):
+        for receipt in self.runs:
             for number in {receipt.number, *receipt.undone}:
                 key = number, receipt.host
                 if receipt.is_evidence_for(number):

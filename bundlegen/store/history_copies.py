@@ -36,12 +36,12 @@ def find_lost_lines(history: Path) -> dict[Path, list[HistoryLine | HistoryNote]
     Raises:
         StoreError: A copy is damaged, or is from a newer bundlegen.
     """
-    # The copies are read first, so that a build that runs at the same time cannot make the history look outdated.
-    copies = {path: _read_lines(path) for path in _list_copies(history.parent)}
-    present = set(_read_lines(history)) if copies and history.exists() else set()
+    # The copies are listed first, so that a build that runs at the same time cannot make the history look outdated.
+    paths = _list_copies(history.parent)
+    present = set(_read_lines(history)) if paths and history.exists() else set()
     missing = {
         path: [_parse_copied_line(path, line) for line in lines]
-        for path, lines in copies.items()
+        for path, lines in zip(paths, map(_read_lines, paths), strict=True)
         if not present.issuperset(lines)
     }
     known = {_identify(entry) for entry in map(parse_history_line, present) if entry} if missing else set()
@@ -50,7 +50,8 @@ def find_lost_lines(history: Path) -> dict[Path, list[HistoryLine | HistoryNote]
 
 
 def _list_copies(store: Path) -> list[Path]:
-    return sorted(path for path in (store / COPIES_DIR).glob("*") if _NAME_PATTERN.fullmatch(path.name))
+    paths = (path for path in (store / COPIES_DIR).glob("*") if _NAME_PATTERN.fullmatch(path.name))
+    return sorted(paths, key=lambda path: path.name)
 
 
 def _read_lines(path: Path) -> list[bytes]:

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import NewerStoreError, StoreError
@@ -41,8 +40,17 @@ from bundlegen.system.files import FileTooLargeError, read_small_file
 HISTORY_FILE: Final = "changes.jsonl"
 _IGNORE_RULES: Final = b"# The files that a killed bundlegen leaves behind.\n.lock\n.new/\n.*.new\n"
 _RESTORE_HINT: Final = "restore it from a backup"
-_entries_by_line: Final[dict[bytes, HistoryLine | HistoryNote]] = {}
-"""The lines of the history that was parsed last."""
+
+
+class _ParsedHistory(NamedTuple):
+    content: bytes
+    line_count: int
+    lines: Sequence[HistoryLine | HistoryNote]
+    history: History
+
+
+_NOTHING_PARSED: Final = _ParsedHistory(b"", 0, (), History())
+_last_parsed = _NOTHING_PARSED
 
 
 def load_history(store: Path) -> History:
@@ -61,22 +69,34 @@ def load_history(store: Path) -> History:
                 f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
             ) from None
         return History(superseded_number=_read_superseded_number(store))
-    if not any(map(bytes.strip, ledger.split_json_lines(content))) and (
-        key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)
-    ):
+    lines, history = _parse_history(path, content)
+    if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
-    history = _parse_history(path, content)
     return history if history.builds else replace(history, superseded_number=_read_superseded_number(store))
 
 
-@lru_cache(maxsize=1)
-def _parse_history(path: Path, content: bytes) -> History:
-    """Parse and migrate a history. A command loads it many times, but each load sees the file as it is then."""
+def _parse_history(path: Path, content: bytes) -> tuple[Sequence[HistoryLine | HistoryNote], History]:
+    """Return the lines of a history, and the history. A command loads it many times, but parses each line once."""
+    global _last_parsed
+    last = _last_parsed
+    if content != last.content:
+        if not (last.content.endswith(b"\n") and content.startswith(last.content)):
+            last = _NOTHING_PARSED
+        new_lines = enumerate(ledger.split_json_lines(content[len(last.content) :]), start=last.line_count + 1)
+        lines, number = list(last.lines), last.line_count
+        for number, line in new_lines:
+            if line.strip():
+                lines.append(_parse_line(path, number, line))
+        last = _last_parsed = _ParsedHistory(content, number, lines, _assemble_history(lines))
+    return last.lines, last.history
+
+
+def _assemble_history(lines: Iterable[HistoryLine | HistoryNote]) -> History:
     entries: list[HistoryLine] = []
     key_offers: list[HostKeysEntry] = []
     thefts: dict[str, int] = {}
     features, stolen_keys, last_number, encrypted_ca = set(), set[str](), 0, ""
-    for entry in _parse_lines(path, content):
+    for entry in lines:
         if isinstance(entry, FeatureEntry):
             features.add(entry.name)
             if entry.name == "encrypted-ca-key" and (latest := History(tuple(entries)).latest):
@@ -99,16 +119,6 @@ def _parse_history(path: Path, content: bytes) -> History:
         superseded_number=builds[0].supersedes if builds else 0,
         encrypted_ca=encrypted_ca,
     )
-
-
-def _parse_lines(path: Path, content: bytes) -> Iterator[HistoryLine | HistoryNote]:
-    """Yield the entries of a history. After an append, only the new lines are parsed."""
-    known = _entries_by_line.copy()
-    _entries_by_line.clear()
-    for number, line in enumerate(ledger.split_json_lines(content), start=1):
-        if line.strip():
-            entry = _entries_by_line[line] = known.get(line) or _parse_line(path, number, line)
-            yield entry
 
 
 def _parse_line(path: Path, number: int, line: bytes) -> HistoryLine | HistoryNote:

@@ -154,7 +154,7 @@ def load_ledger(path: Path) -> LedgerContents:
 def split_json_lines(content: bytes) -> list[bytes]:
     """Return the lines of a JSON Lines file, without an incomplete last line that a crash left behind."""
     *lines, tail = content.split(b"\n")
-    last_line = _recover_last_line(tail)
+    last_line = tail and _recover_last_line(tail)
     return [*lines, last_line] if last_line else lines
 
 

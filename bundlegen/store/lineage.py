@@ -112,6 +112,11 @@ class ChangeGraph:
             elif isinstance(entry, HistoryEntry):
                 active[entry.number] = self._add_build(entry)
         self.active = [active[number] for number in sorted(active)]
+        self._active_set = frozenset(self.active)
+
+    def is_active(self, change: TracedChange | None) -> bool:
+        """Return whether ``change`` is one of the active changes."""
+        return change in self._active_set
 
     def _add_build(self, build: HistoryEntry) -> TracedChange:
         namesakes = self._by_number.setdefault(build.number, [])
@@ -156,7 +161,7 @@ class ChangeGraph:
             if change is None or change.builds[0].has_computed_id or change.parent == (previous.id if previous else ""):
                 continue
             parent = by_id.get(change.parent)
-            if other := previous if parent is None or parent in self.active else parent:
+            if other := previous if parent is None or self.is_active(parent) else parent:
                 return other, change
         return None
 
@@ -167,6 +172,15 @@ class ChangeGraph:
             if other.parent in descendants:
                 descendants[other.id] = other
         return list(descendants.values())
+
+    def list_ancestors(self, change: TracedChange) -> set[TracedChange]:
+        """Return ``change`` and the changes that it was built on."""
+        ancestors, ids = {change}, {change.parent}
+        for other in reversed(self.changes):
+            if other.id in ids:
+                ancestors.add(other)
+                ids.add(other.parent)
+        return ancestors
 
     def check_installed_change(self, host: str, name: str, change_id: str = "", payload_digest: str = "") -> str:
         """Return how a host's report contradicts the history, worded to follow the store's path, or an empty string."""

@@ -15,19 +15,20 @@ def order_receipts(
 
     Args:
         receipts: The receipts, in any order.
-        link: Returns a receipt's time, its checksum and the checksum of its predecessor.
+        link: Returns a receipt's time, its checksum and the checksum of its predecessor. Numbers make the best
+            times, because those of pydantic are slow to compare.
     """
-    dated = sorted(receipts, key=lambda receipt: link(receipt)[0])
+    dated = sorted(((*link(receipt), receipt) for receipt in receipts), key=lambda item: item[0])
     # Maps the checksum of each receipt that is not placed yet to the receipts that are waiting for it.
-    followers: dict[str, list[_Receipt]] = {link(receipt)[1]: [] for receipt in dated}
+    followers: dict[str, list[tuple[str, _Receipt]]] = {checksum: [] for _, checksum, _, _ in dated}
     ordered: list[_Receipt] = []
-    for receipt in dated:
-        previous = link(receipt)[2]
+    for _, checksum, previous, receipt in dated:
         if previous in followers:
-            followers[previous].append(receipt)
+            followers[previous].append((checksum, receipt))
             continue
-        ready = [receipt]
+        ready = [(checksum, receipt)]
         while ready:
-            ordered.append(ready.pop(0))
-            ready = followers.pop(link(ordered[-1])[1], []) + ready
+            placed_checksum, placed = ready.pop(0)
+            ordered.append(placed)
+            ready = followers.pop(placed_checksum, []) + ready
     return ordered

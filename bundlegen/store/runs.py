@@ -62,10 +62,11 @@ def load_unknown_receipts(store: Path) -> list[UnknownReceipt]:
 def find_last_runs(graph: ChangeGraph, unknown_receipts: Iterable[UnknownReceipt] = ()) -> dict[str, Run]:
     """Return the latest run of each host that changed it and has not been rolled back."""
     history = graph.history
-    receipts = [entry for entry in history.entries if isinstance(entry, ReceiptEntry)]
-    receipts += [receipt for receipt in unknown_receipts if not history.has_receipt(receipt.receipt_digest)]
+    receipts = history.runs
+    if others := [receipt for receipt in unknown_receipts if not history.has_receipt(receipt.receipt_digest)]:
+        receipts = order_receipts([*receipts, *others], ReceiptEntry.get_chain_link)
     stacks: dict[str, list[ReceiptEntry]] = {}
-    for receipt in order_receipts(receipts, ReceiptEntry.get_chain_link):
+    for receipt in receipts:
         stack = stacks.setdefault(receipt.host, [])
         if is_no_op_run(receipt.verb, receipt.outcome):
             continue

@@ -97,9 +97,13 @@ def read_small_file(path: Path, max_bytes: int) -> bytes:
         OSError: ``path`` cannot be read, or is not a regular file.
     """
     with open_regular_file(path) as stream:
-        # The file may grow, and those in /proc report a size of 0.
-        if os.fstat(stream.fileno()).st_size <= max_bytes and len(content := stream.read(max_bytes + 1)) <= max_bytes:
-            return content
+        if (size := os.fstat(stream.fileno()).st_size) <= max_bytes:
+            # A read allocates all that it asks for. The file may grow, and those in /proc report a size of 0.
+            content = stream.read(size + 1)
+            if len(content) > size:
+                content += stream.read(max_bytes - size)
+            if len(content) <= max_bytes:
+                return content
     raise FileTooLargeError(errno.EFBIG, f"larger than {format_size(max_bytes)}", str(path))
 
 
