@@ -13,6 +13,7 @@ ALLOWED_ADVICE = {
     "print_new_keys_hint": "it repeats the restore that the operator has already chosen",
     "print_steps_to_restore_previous_version": "the cluster is healthy, and the operator asked to reverse an upgrade",
     "print_relocated_data_hint": "the cluster is healthy, and only the operator knows which data is wanted",
+    "print_silent_member_hint": "the others have a quorum, and the advice is only for a machine that is lost",
     "report_other_etcd": "it explains which bundles can switch an API server",
 }
 

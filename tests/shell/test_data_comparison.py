@@ -55,6 +55,29 @@ def test_health_finds_one_differing_write_but_no_difference_in_a_lag():
     assert_decisions(call, MEMBERS, table)
 
 
+def test_routine_check_names_the_reason_why_it_has_no_hashes():
+    setup = r"""
+    COMPARED_MEMBERS=(m1 m2) version=3.5.30; without print_previous_compaction describe_uncompared_members
+    given fetch_member_statuses; stub parse_member_status 'JSON_FIELDS[version]=${version}'
+    flag() { prints list_pod_flags "$1"; }; flag ''
+    """
+    table = {
+        "": "two compactions",
+        "flag --log-level=debug": "two compactions",
+        "flag --log-level=warn": "Remove log-level",
+        "flag --log-format=console": "Remove log-format",
+        "flag --log-outputs=/var/log/etcd": "Remove log-outputs",
+        "flag --log-outputs=stderr,/var/log/etcd": "two compactions",
+        "version=3.5.9": "Upgrade",
+        "version=3.4.37": "Upgrade",
+        "given print_previous_compaction": "restart",
+        "HASH_BY_MEMBER=([m1]=1 [m2]=1)": "ok",
+    }
+    call = """pattern='Remove log-[a-z]+|Upgrade|restart|two compactions'
+    [[ ! $(explain_missing_hashes) =~ ${pattern} ]] || show "${BASH_REMATCH[0]}" """
+    assert_decisions(call, setup, table)
+
+
 def test_routine_check_of_a_large_database_asks_only_for_hashes_that_need_no_scan():
     """etcd scans for any revision that it has neither compacted away nor kept a hash of."""
     setup = r"""

@@ -1,14 +1,18 @@
 """Health names a refused certificate, a stopped runtime or a duplicate address, instead of blaming the network."""
 
+import json
 import re
+import time
 
 import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
+from tests.support.shell.change_payloads import THREE_MEMBERS
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.functions import run_with_functions
 from tests.support.shell.health_report import read_health_report
-from tests.support.shell.members import PEER_NAMES
-from tests.support.shell.payload import encode_cert_pem, get_test_ca
+from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, kill_peers, member_list_json
+from tests.support.shell.payload import HEALTH, Payload, encode_cert_pem, get_test_ca
 
 NETWORK_ADVICE = re.compile(r"firewall|nft list|[Oo]pen TCP|MTU")
 UNKNOWN_CA = "alert unknown ca:../ssl/record/rec_layer_s3.c:1605:SSL alert number 48"
@@ -99,3 +103,48 @@ def test_member_whose_peers_trust_another_ca_is_not_sent_to_the_firewall(three):
     for check in ("member", "network"):
         assert CAUSES["refused"] in messages[check]
         assert not NETWORK_ADVICE.search(messages[check])
+
+
+def test_dead_member_gets_its_likely_cause_and_replace_before_the_network_and_only_once(three):
+    three.set_stub("members", member_list_json(LOCAL_MEMBER))
+    kill_peers(three, "infra2")
+    lines = three.execute(HEALTH, "--cluster").stdout.splitlines()
+    advice = ("Most likely, infra2", "bundlegen replace cluster.yaml infra2", "check the firewalls", "MTU")
+    positions = [[number for number, line in enumerate(lines) if words in line] for words in advice]
+    assert [len(numbers) for numbers in positions] == [1] * len(advice), lines
+    assert positions == sorted(positions)
+    assert sum(HEALTH in line for line in lines) == 1
+
+
+def test_member_that_pauses_under_the_maintenance_lock_is_not_sent_to_the_firewall(three):
+    three.set_stub("members", member_list_json(LOCAL_MEMBER))
+    three.set_stub("roles", f"bundlegen-maintain-2 bundlegen-maintain-2-{int(time.time())}")
+    three.set_stub("infra2/mode", "waiting")
+    messages = read_health_report(three).messages
+    assert "infra2 holds the maintenance lock" in messages["members"]
+    assert not NETWORK_ADVICE.search("".join(messages.values()))
+
+
+def test_cluster_with_a_learner_is_not_called_healthy(three):
+    members = json.loads(member_list_json(LOCAL_MEMBER))
+    members["members"][1]["isLearner"] = True
+    three.set_stub("members", json.dumps(members, separators=(", ", ":")))
+    output = three.execute(HEALTH).stdout
+    assert re.search(r"warning +voters .*infra2", output)
+    assert "healthy" not in output.splitlines()[-1]
+    assert "learners" in three.expect_exit(0, Payload(members=THREE_MEMBERS))
+
+
+def test_control_plane_fails_if_kubelet_would_not_restart_the_api_server():
+    setup = """
+    given has_api_server_manifest is_kubelet_running; prints print_kubelet_service_pid 7
+    without is_api_server_parked was_modified_within find_kubelet_exit_cause
+    sleep() { without is_kubelet_running; }
+    """
+    table = {
+        "": "ok",
+        "without is_kubelet_running": "failed",
+        "given was_modified_within": "failed",
+        "without is_kubelet_running has_api_server_manifest": "ok",
+    }
+    assert_decisions("report_kubelet; show ${CHECK_VERDICT[*]}", setup, table, control_plane=True)

@@ -12,6 +12,7 @@ unfinished        report_unfinished_work
 files             report_installed_files
 expiry            report_certificate_expiry
 timers            report_timers                needs:systemctl
+kubelet           report_kubelet               preflight binaries setup before-stop
 containers        report_managed_containers    needs:systemctl
 etcd              report_etcd_connectivity     preflight keys
 api-server        report_api_server_readiness  preflight mandatory
@@ -37,7 +38,6 @@ release           -                            preflight needs:root
 trust             -                            preflight
 binaries          -                            preflight mandatory
 kubeadm           -                            preflight binaries setup before-stop
-kubelet           -                            preflight binaries setup before-stop
 image-store       -                            preflight
 cri               -                            preflight binaries setup runtime before-stop needs:kubelet,ss
 cgroup-driver     -                            preflight binaries setup runtime before-stop needs:kubelet,ss

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # The health checks of the API server's connection to etcd.
 
+readonly KUBELET_FAILURE_SECONDS=5 # A kubelet that cannot run exits within this time.
+
 HAS_PENDING_STEP=no # Whether the API server must still be reconfigured or restarted to use the installed files.
 
 # Records the `etcd` verdict: ok if all members accept this host's client certificate, failed if none does.
@@ -180,6 +182,30 @@ report_component_fault() {
   else
     warn_check "${component} does not work, although kubelet may be about to restart it" "${cause}"
   fi
+}
+
+# Records the "kubelet" verdict: whether kubelet is running. The API server outlives it, but nothing would restart it.
+report_kubelet() {
+  local error
+  if ! has_api_server_manifest && ! is_api_server_parked; then
+    record_not_applicable kubelet "no API server runs on this host"
+  elif ! is_kubelet_steady; then
+    error=$(find_kubelet_exit_cause) || error=''
+    record_verdict kubelet failed \
+      "kubelet is not running, so nothing would restart the API server${error:+: }${error:0:400}" \
+      "Check its log: ${SUDO}journalctl -u kubelet -n 50"$'\n'"Then run: ${SUDO}systemctl restart kubelet"
+  fi
+  pass_check_by_default kubelet "kubelet is running"
+}
+
+# Tests whether kubelet is running. One that has only just started gets the time to fail.
+is_kubelet_steady() {
+  local pid
+  pid=$(print_kubelet_service_pid)
+  if is_number "${pid}" && was_modified_within "/proc/${pid}" "${KUBELET_FAILURE_SECONDS}"; then
+    sleep "${KUBELET_FAILURE_SECONDS}"
+  fi
+  is_kubelet_running
 }
 
 # Checks the containerd that the bundles provide, if they do.

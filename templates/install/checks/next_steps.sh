@@ -2,7 +2,7 @@
 # Advice for a cluster in which not all members respond.
 #
 # A host can tell a cluster that is still being installed from one that has lost members. It cannot know whether those
-# members still have their data, so it never advises replacing them or restoring the cluster.
+# members still have their data, so it never advises a restore, and a replacement only for a machine that is lost.
 
 NEXT_STEP_HINT='' # The advice that the current health report has already determined.
 
@@ -55,7 +55,7 @@ print_outage_hint() {
   print_diagnose_hint 'If the problem remains'
 }
 
-# Prints one line on what to do about the first member that does not respond. Call probe_members first.
+# Prints what to do about the first member that does not respond. Call probe_members first.
 # Arguments: the members.
 print_next_step() {
   local name address member_id PUBLISHED_MEMBER_IDS=' '
@@ -70,6 +70,11 @@ print_next_step() {
       break
     fi
   done
+  if [[ ${VERB} == health ]] && name=$(find_pausing_member); then
+    printf '%s holds the maintenance lock, so it is probably defragmenting. Let it finish, and restart nothing.' \
+      "${name}"
+    return 0
+  fi
   for name in "$@"; do
     address=${MEMBER_ADDRESS[${name}]}
     [[ ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${name}]-silent} == silent ]] || continue
@@ -82,6 +87,10 @@ print_next_step() {
       printf 'Next, run the newest bundle on that host.'
     elif find_member_id "${MEMBER_PEER_URL[${name}]}" member_id \
       && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
+      if [[ ${VERB} == health && ${HEALTH_LEVEL} == member ]]; then
+        print_silent_member_hint "${name}"
+        return 0
+      fi
       printf 'If %s (%s) is down, start it. If it is up, %s. ' "${name}" "${address}" "${firewall_hint}"
       print_diagnose_hint 'If the problem remains'
     else
@@ -95,6 +104,38 @@ print_next_step() {
     return 0
   fi
   print_diagnose_hint 'Wait a moment. If the problem remains'
+}
+
+# Prints what to do about a member that has served before and accepts no connections, while the others have a quorum.
+# Arguments: the member.
+print_silent_member_hint() {
+  local name=$1
+  printf 'Most likely, %s or its etcd is down. Start the host if it is off, and run this there: %s\n' \
+    "${name}" "${SUDO}${CONF[HEALTH_COMMAND]}"
+  printf 'If that machine is lost, run this on the workstation: bundlegen replace cluster.yaml %s\n' "${name}"
+  print_diagnose_hint 'If in doubt'
+}
+
+# Prints the other member that is running, does not serve, and holds the maintenance lock. The member list must be
+# loaded. Call probe_cluster_health first.
+# Returns: 1 if there is none.
+find_pausing_member() {
+  local id name
+  [[ ${HEALTH_LEVEL} == member ]] && fetch_maintenance_claims || return 1
+  for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
+    name=${MEMBER_NAME_BY_ID[${id}]-}
+    if [[ -n ${name} && ${MEMBER_STATE[${name}]-healthy} != healthy ]] && has_recent_maintenance_date "${id}" \
+      && is_peer_port_open "${MEMBER_ADDRESS[${name}]}"; then
+      printf '%s' "${name}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints what to do about members that cannot vote yet. Only their own hosts know which run has added them.
+print_learner_hint() {
+  printf 'To see what is unfinished, run this on each such host: %s' "${SUDO}${CONF[HEALTH_COMMAND]}"
 }
 
 # Prints the hint for a member whose data is missing.

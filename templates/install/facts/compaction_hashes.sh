@@ -30,6 +30,31 @@ print_previous_compaction() {
   ((${#revisions[@]} == 2)) && printf '%s' "${revisions[0]#* }"
 }
 
+# Tests whether a member's etcd keeps no hashes, or a wrong one after an interrupted compaction (etcd-io/etcd#15919).
+# Call fetch_member_statuses first.
+# Arguments: the member.
+lacks_reliable_compaction_hashes() {
+  local name=$1
+  parse_member_status "${name}" && [[ ${JSON_FIELDS[version]-} == @(3.[0-4].*|3.5.[0-9]?(-*)) ]]
+}
+
+# Prints the flag of the local etcd that keeps print_previous_compaction from finding the compactions in the Pod's log.
+# Returns: 1 if it has none.
+find_flag_that_hides_compactions() {
+  local flags name value
+  local -A readable=(['log-level']='@(debug|info)' ['log-format']=json ['log-outputs']='*@(default|stderr|stdout)*')
+  flags=$(list_pod_flags "${POD_MANIFEST}")
+  for name in log-level log-format log-outputs; do
+    value=$(select_flag_value "${name}" <<< "${flags}")
+    # shellcheck disable=SC2053 # The right-hand side is a pattern.
+    if [[ -n ${value} && ${value} != ${readable[${name}]} ]]; then
+      printf '%s: %s' "${name}" "${value}"
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Reads the hashes that the members have kept from a compaction. Call compare_revisions first.
 # Globals: sets HASHED_REVISION and HASH_BY_MEMBER, which lacks the members that have kept none.
 read_compaction_hashes() {
@@ -38,8 +63,7 @@ read_compaction_hashes() {
   revision=$(print_previous_compaction) || return 0
   fetch_member_statuses "${COMPARED_MEMBERS[@]}"
   for name in "${COMPARED_MEMBERS[@]}"; do
-    # These releases keep a wrong hash after an interrupted compaction (etcd-io/etcd#15919).
-    if ! parse_member_status "${name}" || [[ ${JSON_FIELDS[version]-} != 3.5.[5-9] ]]; then
+    if ! lacks_reliable_compaction_hashes "${name}"; then
       candidates+=("${name}")
     fi
   done

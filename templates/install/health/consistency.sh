@@ -100,9 +100,13 @@ report_cluster_consistency() {
   fi
 }
 
-# Records the "voters" verdict, which fails if a listed member has never started or is still a learner.
+# Records the "voters" verdict, which fails if a listed member has never started or is still a learner. Without
+# --cluster, it only warns about a learner.
 report_voters() {
-  local member_id inactive_members=''
+  local member_id inactive_members='' severity=warning
+  if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
+    severity=$(print_other_member_severity)
+  fi
   if fetch_member_list "${CONF[ADDRESS]}" local; then
     for member_id in "${MEMBER_IDS[@]}"; do
       if [[ ${PUBLISHED_MEMBER_IDS} != *" ${member_id} "* ]]; then
@@ -116,9 +120,8 @@ report_voters() {
     record_not_checked voters "this member does not return the member list" "Run this on a member that is serving."
   fi
   if [[ -n ${inactive_members} ]]; then
-    record_verdict voters "$(print_other_member_severity)" \
-      "not all members are active voting members:${inactive_members%;}" \
-      "Run the bundle again on each of these hosts. $(print_diagnose_hint 'If the problem remains')"
+    record_verdict voters "${severity}" "not all members are active voting members:${inactive_members%;}" \
+      "$(print_learner_hint)"$'\n'"$(print_diagnose_hint 'If the problem remains')"
   fi
   pass_check_by_default voters "all members have started and can vote"
 }
@@ -143,17 +146,44 @@ report_data_hashes() {
 
 # Does the work of report_data_hashes without a scan. Call fetch_member_statuses first.
 report_compaction_hashes() {
-  local problem remedy='Try again after two compactions, which Kubernetes requests every five minutes.'
-  remedy+=" To compare now, which holds all writes briefly, run: ${SUDO}${CONF[HEALTH_COMMAND]} --full-hash"
+  local problem scan="To compare now, which holds all writes briefly, run: ${SUDO}${CONF[HEALTH_COMMAND]} --full-hash"
   compare_revisions
   read_compaction_hashes
   if problem=$(describe_data_difference); then
     record_divergence hash "${problem}"
-  elif ((${#HASH_BY_MEMBER[@]} == 0)); then
-    record_not_checked hash "only the revisions were compared, because no hashes of a compaction are known" "${remedy}"
-  elif problem=$(describe_uncompared_members); then
-    record_not_checked hash "${problem}" "${remedy}"
+  elif problem=$(explain_missing_hashes); then
+    record_not_checked hash "${problem%%$'\n'*}" "${problem#*$'\n'} ${scan}"
   fi
   pass_check_by_default hash \
     "all responding members have the latest revision, and held the same data at revision ${HASHED_REVISION}"
+}
+
+# Prints why the hashes of a compaction did not cover all members, and on a second line what would change that.
+# Call read_compaction_hashes first.
+# Returns: 1 if they covered all members.
+explain_missing_hashes() {
+  local name flag problem outdated='' only='only the revisions were compared, because'
+  local wait='Try again after two compactions, which Kubernetes requests every five minutes.'
+  problem=$(describe_uncompared_members) || ((${#HASH_BY_MEMBER[@]} == 0)) || return 1
+  fetch_member_statuses "${COMPARED_MEMBERS[@]}"
+  for name in "${COMPARED_MEMBERS[@]}"; do
+    if lacks_reliable_compaction_hashes "${name}"; then
+      outdated+=" ${name}"
+    fi
+  done
+  if [[ -n ${outdated} ]]; then
+    printf 'etcd before 3.5.10 keeps no reliable hash of a compaction, so only the revision was compared on:%s\n' \
+      "${outdated}"
+    printf 'Upgrade etcd by setting etcd.imageTag in cluster.yaml.'
+  elif ((${#HASH_BY_MEMBER[@]} == 0)) && flag=$(find_flag_that_hides_compactions); then
+    printf '%s the compactions cannot be read from the log of an etcd with "%s"\n' "${only}" "${flag}"
+    printf 'Remove %s from etcd.extraArgs in cluster.yaml.' "${flag%%:*}"
+  elif ! print_previous_compaction > /dev/null; then
+    printf "%s etcd's log shows fewer than two compactions\n%s" "${only}" "${wait}"
+    printf ' Without Kubernetes, set auto-compaction-retention in etcd.extraArgs.'
+  elif ((${#HASH_BY_MEMBER[@]} == 0)); then
+    printf '%s no member has kept the hash of an earlier compaction, as after a restart\n%s' "${only}" "${wait}"
+  else
+    printf '%s\n%s' "${problem}" "${wait}"
+  fi
 }

@@ -91,7 +91,7 @@ print_pod_start_remedy() {
 report_stalled_start() {
   local message=$1 code=unexplained hint
   hint="A slow start can be due to a lack of CPU time or a slow disk: top; vmstat 1 5; systemctl show kubepods.slice"
-  hint+=$'\n'"kubelet's startup probe kills an etcd that needs more than about four minutes."
+  hint+=$'\n'"kubelet's startup probe in ${POD_MANIFEST} ends an etcd that takes too long."
   if [[ ${message} != *'db file is flocked'* ]]; then
     hint+=$'\n'$(print_diagnose_hint)
   elif has_etcd_locked_database; then

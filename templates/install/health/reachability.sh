@@ -32,7 +32,7 @@ describe_peer_handshakes() {
 # if no other member has connected to this one.
 # Call report_member_health first.
 report_reachability() {
-  local member line fd connected_ids code findings='' hint is_network_suspected=no
+  local member line fd connected_ids code findings='' hint is_network_suspected=no pausing_member
   local -a fds=()
   if [[ ${HEALTH_LEVEL} != down ]] && stays_unreached_by_peers; then
     PROBLEM_CODE=unreached record_verdict network failed "${UNREACHED_REASON}" "$(print_firewall_hint)"
@@ -52,10 +52,11 @@ report_reachability() {
   fi
   # The peer port serves the member list even without a leader, and with authentication enabled.
   fetch_member_list "${CONF[ADDRESS]}" peers || true
+  pausing_member=$(find_pausing_member) || pausing_member=''
   connected_ids=" $(list_connected_peer_ids) "
   # A host that is switched off delays its probe until the timeout, so probe in parallel.
   for member in "${OTHER_MEMBERS[@]}"; do
-    if [[ ${MEMBER_STATE[${member}]} != healthy ]]; then
+    if [[ ${MEMBER_STATE[${member}]} != healthy && ${member} != "${pausing_member}" ]]; then
       exec {fd}< <(describe_member_reachability "${member}" "${connected_ids}")
       fds+=("${fd}")
     fi
@@ -73,7 +74,9 @@ report_reachability() {
   hint=$(print_certificate_refusal_hint "${findings}") || true
   if [[ ${is_network_suspected} == yes ]]; then
     hint+=${hint:+$'\n'}
-    hint+="A host can see more of its own faults, so run this there first: ${SUDO}${CONF[HEALTH_COMMAND]}"$'\n'
+    if [[ ${NEXT_STEP_HINT} != *"${CONF[HEALTH_COMMAND]}"* ]]; then
+      hint+="A host can see more of its own faults, so run this there first: ${SUDO}${CONF[HEALTH_COMMAND]}"$'\n'
+    fi
     hint+="If etcd is running there, check the firewalls on both sides. $(print_firewall_hint)"
     hint+=$'\n'"$(print_network_hint)"
   fi

@@ -124,6 +124,9 @@ report_member_list() {
 Otherwise, run this on its host: ${SUDO}${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default member-list "etcd lists the expected members"
+  if [[ ${REQUIRE_ALL_MEMBERS} == no && -n ${LEARNERS} ]]; then
+    report_voters
+  fi
 }
 
 # Records the "alarms" verdict: whether etcd has an active alarm. It also fails if the request times out or etcd
@@ -136,7 +139,13 @@ report_alarms() {
   if has_alarm_request_timed_out || was_alarm_request_rejected; then
     has_no_alarm "${CONF[ADDRESS]}" || true
   fi
-  if has_alarm_request_timed_out; then
+  if [[ ${ALARM} == unknown && ${HTTP_BODY} == *'not supported for learner'* ]]; then
+    if [[ $(list_checks_with_verdict failed) != *member-list* ]]; then
+      record_verdict member-list failed "this member is still a learner and cannot vote" "$(print_diagnose_hint)"
+    fi
+    record_blocked_by alarms member-list
+    return 0
+  elif has_alarm_request_timed_out; then
     record_verdict alarms failed "two requests for the alarms got no answer in time, so writes may time out too" \
       "$(print_timeout_hint)"$'\n'"$(print_diagnose_hint 'If the problem remains')"
     return 0
@@ -242,7 +251,7 @@ print_health_result() {
     print_health_summary
   elif [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != cluster ]]; then
     printf 'The cluster %s is not healthy: %d of %d members are serving, as seen from this host. %s' \
-      "${CONF[CLUSTER]}" "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" "${NEXT_STEP_HINT}"
+      "${CONF[CLUSTER]}" "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" 'See the check "members".'
   else
     printf 'This member is not healthy: these checks failed: %s' "$(list_checks_with_verdict failed)"
   fi
@@ -251,20 +260,50 @@ print_health_result() {
 # Prints a summary of HEALTH_LEVEL, with the next step if there is one.
 # The manual tells operators to look for these lines, so their wording must not change.
 print_health_summary() {
+  local learners
   case ${HEALTH_LEVEL} in
     diverged)
       printf 'DIVERGED: the members of %s do not hold the same data, or less than before; see above.' "${CONF[CLUSTER]}"
       ;;
-    cluster) printf 'The cluster %s is healthy: all members answer.' "${CONF[CLUSTER]}" ;;
+    cluster)
+      if learners=$(list_learners); then
+        printf 'All members answer, but these are still learners and cannot vote:%s. %s' \
+          "${learners}" "$(print_learner_hint)"
+      else
+        printf 'The cluster %s is healthy: all members answer.' "${CONF[CLUSTER]}"
+      fi
+      ;;
     member)
       printf 'This member is healthy; %d of %d members answer so far. %s' "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" \
-        "${NEXT_STEP_HINT:-$(print_next_step "${VOTERS[@]}")}"
+        "$(print_closing_hint)"
       ;;
     waiting)
       printf '%d of %d members %s when %d do. %s' "${AVAILABLE_VOTER_COUNT}" "${#VOTERS[@]}" \
         "$(describe_available_voters)" "$((${#VOTERS[@]} / 2 + 1))" \
-        "${NEXT_STEP_HINT:-$(print_next_step "${VOTERS[@]}")}"
+        "$(print_closing_hint)"
       ;;
     *) printf 'This member is not healthy: %s' "${HEALTH_REASON}" ;;
   esac
+}
+
+# Prints the next step for the summary. A health report has printed it already.
+print_closing_hint() {
+  if [[ ${VERB} == health ]]; then
+    printf 'See the check "members".'
+  else
+    printf '%s' "${NEXT_STEP_HINT:-$(print_next_step "${VOTERS[@]}")}"
+  fi
+}
+
+# Prints the members that etcd lists as learners, each after a space.
+# Returns: 1 if there are none, or if this member does not return the list.
+list_learners() {
+  local id learners=''
+  fetch_member_list "${CONF[ADDRESS]}" peers || return 1
+  for id in "${MEMBER_IDS[@]}"; do
+    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == learner ]]; then
+      learners+=" ${MEMBER_NAME_BY_ID[${id}]-${PEER_URL_BY_ID[${id}]}}"
+    fi
+  done
+  [[ -n ${learners} ]] && printf '%s' "${learners}"
 }

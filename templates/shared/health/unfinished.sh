@@ -9,7 +9,7 @@
 #   EFFECT    `disrupts` if the work can explain why the member or the API server fails, and otherwise `harmless`.
 
 # The checks whose problems unfinished work can cause. Their own remedies would guess, or work against it.
-readonly DISRUPTED_CHECKS=' files destinations timers kubelet container data member member-list network api-server '
+readonly DISRUPTED_CHECKS='files destinations timers kubelet container data member member-list network api-server'
 
 DISRUPTING_WORK='' # The description of the first work that can explain other problems.
 
@@ -42,7 +42,7 @@ point_to_unfinished_work() {
   local index
   [[ -n ${DISRUPTING_WORK} ]] || return 0
   for index in "${!CHECK_NAME[@]}"; do
-    if [[ ${CHECK_VERDICT[index]} != ok && ${DISRUPTED_CHECKS} == *" ${CHECK_NAME[index]} "* &&
+    if [[ ${CHECK_VERDICT[index]} != ok && " ${DISRUPTED_CHECKS} " == *" ${CHECK_NAME[index]} "* &&
       ${CHECK_CODE[index]} != diverged ]]; then
       CHECK_HINT[index]='First follow the advice of the check "unfinished".'
     fi
