@@ -38,11 +38,11 @@ preview_pod_manifest() {
   fi
 }
 
-# Prints the settings in a Pod manifest other than etcd's flags.
+# Prints the settings in a Pod manifest other than etcd's flags. kubeadm's probes count as the longer ones.
 # Arguments: manifest file.
 print_pod_without_flags() {
   local manifest=$1
-  normalize_pod_manifest "${manifest}" | awk '!/^ *- --/'
+  normalize_pod_manifest "${manifest}" | lengthen_probes | awk '!/^ *- --/'
 }
 
 # Prints a Pod manifest in a form that does not depend on quoting, comments or the order of etcd's flags.

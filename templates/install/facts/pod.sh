@@ -53,11 +53,25 @@ normalize_pod_manifest() {
     2> /dev/null || true
 }
 
+# Prints the variant of a generated Pod manifest that is installed. It gets longer probes, unless the installed manifest
+# is the same Pod without them, because they alone must not restart etcd.
+# Arguments: manifest file.
+# Returns: 1 if print_with_restart_flags fails.
+render_restart_manifest() {
+  local manifest=$1 text
+  text=$(print_with_restart_flags "${manifest}") || return 1
+  if is_same_pod "${ROOT}${POD_MANIFEST}" <(printf '%s\n' "${text}"); then
+    printf '%s\n' "${text}"
+  else
+    lengthen_probes <<< "${text}"
+  fi
+}
+
 # Prints a Pod manifest with --initial-cluster reduced to this member and --initial-cluster-state set to `existing`.
 # etcd ignores both flags when it has a WAL. Without a WAL, these values prevent it from starting.
 # Arguments: manifest file.
 # Returns: 1 if this host is not in the initial cluster, or if it did not find exactly two flags to replace.
-render_restart_manifest() {
+print_with_restart_flags() {
   local manifest=$1 line local_entry replaced_count=0
   local flag_prefix="^( *- [\"']?--initial-cluster)"
   [[ -n ${INITIAL_PEER_URL[${CONF[HOST]}]-} ]] || return 1

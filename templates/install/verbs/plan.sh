@@ -60,7 +60,7 @@ do_plan() {
 # Arguments: the path; the mode; the owner; the source file.
 # Globals: appends to PLANNED_FILES.
 plan_file() {
-  local path=$1 mode=$2 owner=$3 source=$4 installed_file=${ROOT}$1 effect
+  local path=$1 mode=$2 owner=$3 source=$4 installed_file=${ROOT}$1 effect preview=''
   PLANNED_FILES+=("${path}")
   lookup_restart_effect "${path}"
   effect=${RESTART_EFFECT}
@@ -76,8 +76,11 @@ plan_file() {
   else
     print_planned_change "replace  ${path} (${mode} ${owner}); a backup is kept; ${EFFECT_WORDS[${effect}]}"
   fi
+  if [[ ${path} == "${POD_MANIFEST}" ]]; then
+    preview_pod_manifest preview
+  fi
   if ! is_binary_path "${path}"; then
-    print_output_of print_redacted_diff "${path}" "${installed_file}" "${source}"
+    print_output_of print_redacted_diff "${path}" "${installed_file}" "${preview:-${source}}"
   fi
 }
 
