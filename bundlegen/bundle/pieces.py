@@ -37,10 +37,10 @@ SHARED_SCRIPTS: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
 
 _SHARED_COMPRESSION_LEVEL: Final = 2  # Level 4 takes half as long again for the installer, and saves only 23 kB.
 _COMPRESSION_LEVEL: Final = 6  # Level 9 takes four times as long and barely shrinks the per-host files.
-_ITEM_LEVELS: Final = {"libdeflate": (4, 1), "zlib": (6, 4)}
-"""The levels for image archives and for binaries. libdeflate's are three times as fast, for 2 to 4 % more bytes.
+_ITEM_LEVELS: Final = {"libdeflate": (4, 2), "zlib": (6, 4)}
+"""The levels for images and for binaries. libdeflate's are at least twice as fast, for 1 to 3 % more bytes.
 
-Other levels would give other bytes than the payload files that histories record.
+Its level 1 would add 9 % to kubeadm. Other levels would not give the payload files that histories record.
 """
 _BLOCK_SIZE: Final = 1 << 20
 _TAR_END_MARKER: Final = bytes(2 * tarfile.BLOCKSIZE)

@@ -38,7 +38,7 @@ class ParsedCertificate(NamedTuple):
         return len(self.chain) == 1 and (is_signed_by(self.chain[0], ca) or has_same_subject_and_key(self.chain[0], ca))
 
 
-@lru_cache(maxsize=4096)
+@lru_cache(maxsize=1024)
 def parse_certificate(pem: bytes) -> ParsedCertificate:
     """Parse a PEM certificate and its chain. Raise ValueError if the data is invalid or too large."""
     _reject_oversized_pem(pem)
@@ -55,7 +55,7 @@ def parse_certificate(pem: bytes) -> ParsedCertificate:
     )
 
 
-@lru_cache(maxsize=4096)
+@lru_cache(maxsize=1024)
 def fingerprint_private_key(pem: bytes) -> str:
     """Return the SHA-256 of the public key (DER, SubjectPublicKeyInfo) that belongs to a PEM private key.
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.errors import StoreError, VerificationError
@@ -26,6 +26,8 @@ UNVOUCHED: Final = (
     "was checked only in part, and neither a trusted signature nor the store's history vouches for it; "
     "add --allowed-signers FILE --signer ID, or --pki DIR"
 )
+_BuildKey: TypeAlias = tuple[str, str] | frozenset[str]
+"""What identifies a build: the kind and the checksum of one of its files, or the checksums of all its bundles."""
 
 
 class Origin(NamedTuple):
@@ -68,7 +70,7 @@ class OriginCheck:
         is_signed = self._is_signed(files)
         # A store next to the files may have arrived with them.
         may_use_history = self._requires_history or not self._pki.resolve().is_relative_to(directory.resolve())
-        store = next((store for store, build in self._builds if may_use_history and _has(build, files, checksum)), None)
+        store = self._find_store(files, checksum) if may_use_history else None
         faults = []
         if self._allowed is not None and not is_signed:
             faults.append(f"is not signed by {self._signer}")
@@ -88,9 +90,26 @@ class OriginCheck:
         signature_file = files.directory / layout.SIGNATURE_FILE
         return not signature.check_signature(files.content, signature_file, self._allowed, self._signer)
 
+    def _find_store(self, files: ChangeFiles | None, checksum: str) -> Path | None:
+        """Return a store with a build that has written ``files``, or the bundle with this checksum."""
+        keys: list[_BuildKey] = [("bundle", checksum)]
+        if files is not None:
+            keys.append(("sums", sha256(files.content).hexdigest()))
+        if files is not None and not checksum:
+            names = (name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX))
+            keys.append(frozenset(files.checksums[name] for name in names))
+        return next((self._stores[key] for key in keys if key in self._stores), None)
+
     @cached_property
-    def _builds(self) -> list[tuple[Path, HistoryEntry | EarlierBuild]]:
-        return list(_load_builds(self._pki))
+    def _stores(self) -> dict[_BuildKey, Path]:
+        stores: dict[_BuildKey, Path] = {}
+        for store, build in _load_builds(self._pki):
+            bundles = frozenset(bundle.sha256 for bundle in build.hosts.values())
+            for checksum in bundles:
+                stores.setdefault(("bundle", checksum), store)
+            # The first releases recorded only the hosts' bundles.
+            stores.setdefault(("sums", build.sums) if build.sums else bundles, store)
+        return stores
 
 
 def judge_bundle(result: BundleCheckResult, origins: OriginCheck) -> BundleCheckResult:
@@ -117,16 +136,3 @@ def _load_builds(pki: Path) -> Iterator[tuple[Path, HistoryEntry | EarlierBuild]
                 for change in history_file.load_history(path.parent).changes:
                     yield path.parent, change
                     yield from ((path.parent, build) for build in change.earlier_builds)
-
-
-def _has(build: HistoryEntry | EarlierBuild, files: ChangeFiles | None, checksum: str) -> bool:
-    """Return whether a build has written ``files``, or the bundle with this checksum."""
-    bundles = {bundle.sha256 for bundle in build.hosts.values()}
-    if checksum in bundles:
-        return True
-    if files is None:
-        return False
-    if build.sums or checksum:
-        return build.sums == sha256(files.content).hexdigest()
-    # The first releases recorded only the hosts' bundles.
-    return bundles == {digest for name, digest in files.checksums.items() if name.endswith(layout.BUNDLE_SUFFIX)}

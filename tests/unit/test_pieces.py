@@ -116,7 +116,7 @@ def test_image_piece_does_not_depend_on_the_cpu_count(
 
 
 @pytest.mark.parametrize(
-    ("path", "checksum"), [("images/etcd.tar", "98237e270bc2716d"), ("/opt/bundlegen/bin/kubelet", "a4a337a553da0b2f")]
+    ("path", "checksum"), [("images/etcd.tar", "98237e270bc2716d"), ("/opt/bundlegen/bin/kubelet", "47572c0ed18e77cd")]
 )
 def test_compressed_item_has_the_same_bytes_on_every_machine(path: str, checksum: str, tmp_path: Path) -> None:
     """If another version of libdeflate fails this, it cannot write the payload files that histories record."""
