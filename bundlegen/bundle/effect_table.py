@@ -24,7 +24,7 @@ class EffectRow(NamedTuple):
 
 _RENEWAL: Final = "leftovers records journal files keys timers"
 _RESTART: Final = f"""{_RENEWAL} unpack configuration profile images services runtime leadership stop-etcd pause-etcd
-    snapshots"""
+    snapshots trial-pod"""
 _NEW_MEMBER: Final = f"{_RESTART} new-data move-data temporary-etcd"
 
 _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
@@ -40,13 +40,14 @@ _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
 
 MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     **_SHARED_ROWS,
+    "before-reboot": EffectRow("The part that health --before-reboot adds, which no timer runs", "trial-pod"),
     "maintain": EffectRow("The verb, and the defragmentation timer", "leadership alarms defragment"),
     "scheduled-snapshot": EffectRow("The snapshot timer", "lock leftovers records snapshots backups etcdctl"),
     "snapshot": EffectRow("The verb", "lock leftovers records pause-etcd snapshots etcdctl temporary-etcd"),
     "etcdctl": EffectRow("The verb, which runs any command that the operator gives it", "etcdctl"),
     "shutdown": EffectRow("The shutdown of the host", "leadership stop-etcd pause-etcd snapshots"),
     "install": EffectRow("Every install, until its task begins", "lock leftovers"),
-    "resume": EffectRow("Finishing an interrupted run", "records journal keys timers services leadership"),
+    "resume": EffectRow("Finishing an interrupted run", "records journal keys timers services leadership trial-pod"),
     "repair": EffectRow(
         "A repeated run, which repairs lost images or a damaged store of the bundled containerd",
         "records timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
@@ -66,7 +67,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "restore": EffectRow("Restoring a snapshot", f"{_NEW_MEMBER} restore unseal alarms etcdctl"),
     "leave": EffectRow(
         "Removing this host's member, which a rollback then uninstalls",
-        "records journal timers services leadership stop-etcd pause-etcd new-data members snapshots etcdctl",
+        "records journal leadership trial-pod stop-etcd pause-etcd new-data members snapshots etcdctl",
     ),
     "prepare": EffectRow(
         "The verb", "leftovers unpack records journal files timers configuration profile images services unseal"
@@ -74,12 +75,12 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "stop": EffectRow(
         "The verb",
         """lock leftovers unpack records journal files timers configuration services leadership stop-etcd pause-etcd
-        snapshots""",
+        snapshots trial-pod""",
     ),
     "rejoin": EffectRow(
         "The verb",
         """leftovers records journal timers profile services leadership stop-etcd pause-etcd new-data move-data rejoin
-        members alarms snapshots temporary-etcd""",
+        members alarms snapshots temporary-etcd trial-pod""",
     ),
     "bake": EffectRow("The verb", "leftovers unpack journal files timers configuration golden-image"),
     "hygiene": EffectRow("The verb", ""),
@@ -89,7 +90,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "rollback": EffectRow(
         "Every rollback and uninstall. This row only informs, because a rollback is never refused",
         """lock leftovers unpack records journal files timers configuration profile images services runtime leadership
-        stop-etcd pause-etcd new-data move-data members snapshots""",
+        stop-etcd pause-etcd new-data move-data members snapshots trial-pod""",
     ),
 }
 

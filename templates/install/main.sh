@@ -28,6 +28,7 @@ main() {
   select_verb_settings
   if [[ ${HOLDS_HOST_LOCK} == yes ]] && is_live_system; then
     clean_up_unsealed_snapshots
+    remove_stale_trial_pods
     if [[ ${CONF[OPERATION]} == restore ]]; then
       remove_stale_restore_work_dir
     fi

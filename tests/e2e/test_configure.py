@@ -19,6 +19,7 @@ from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
 PREFLIGHT_FAILED, FAILED = 11, 13
 # The specification accepts this path, but etcd cannot create the file because its directory does not exist.
 INVALID_LOG_FILE = "/var/lib/etcd/nonexistent/etcd.log"
+SKIP_TRIAL = ("--ignore", "restart")  # The trial Pod would find that before the stop.
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,9 @@ def test_invalid_flag_is_rolled_back_on_the_first_host(running: RunningCluster) 
     second.put(change.bundle("infra1"), f"{USB_DIR}/")
     before, results = running.snapshot("infra1", times=True), []
     with running.background_writer() as writer:
-        thread = threading.Thread(target=lambda: results.append(running.run(change, "infra0", expect=None)))
+        thread = threading.Thread(
+            target=lambda: results.append(running.run(change, "infra0", *SKIP_TRIAL, expect=None))
+        )
         thread.start()
         wait_until(lambda: first.exec(["pgrep", "--exact", "etcd"], check=False).returncode != 0)
         # Pause the installer so that it cannot roll back before the second host has checked the quorum.

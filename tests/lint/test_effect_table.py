@@ -63,6 +63,8 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ),
     ("start_kubelet", "stop_kubelet_and_etcd"): Condition("the task property no-restart fails first", never="adopt"),
     ("start_kubelet", "wait_for_old_pod_exit"): Condition("an adoption keeps the Pod manifest as it is", never="adopt"),
+    ("can_stop_member", "try_next_start"): Condition("the repair waives the question containers", never="repair"),
+    ("try_next_start", "try_kubelet_restart"): Condition("the removal waives the question kubelet", never="leave"),
     ("write_files", "require_effect_of_file"): Condition(
         "is_installed_by_task leaves out the same files that it asks about", never="renew remove-lost"
     ),
@@ -177,7 +179,7 @@ def test_extract_of_a_verb_has_every_row_that_the_verb_can_reach(role: str) -> N
         switches = {switch for row in rows - {"resume"} for switch in installer.reaches[row].switches}
         selected = {row for function, row in switches if function not in ("on_exit", "main")}
         assert selected - {TASK_ROWS} <= rows, verb
-    assert shown["health"] <= {"health", "checks", "start"}
+    assert shown["health"] <= {"health", "before-reboot", "checks", "start"}
 
 
 def test_every_conditional_call_exists() -> None:
@@ -240,6 +242,8 @@ def test_tasks_and_unattended_verbs_cannot_switch_to_a_wider_row(installer: Inst
     for row in (installer.rows.keys() & UNATTENDED_ROWS) | tasks:
         assert installer.reaches[row].switches <= {
             ("run_checks", "checks"),
+            # No timer passes the option that selects this row.
+            ("run_health_checks", "before-reboot"),
             ("on_exit", "rollback"),
             ("begin_install_transaction", "rollback"),
         }, row

@@ -36,8 +36,8 @@ def test_signal_for_one_process_spares_its_successor():
 
 def test_kubelet_of_the_only_control_plane_must_come_back_before_the_api_server_stops():
     setup = """
-    VERB=link CONTROL_PLANES=(cp0); given can_restart_kubelet is_kubelet_healthy; spy control_unit
-    main_pid=7; stub print_kubelet_service_pid 'echo ${main_pid}'
+    VERB=link CONTROL_PLANES=(cp0); given can_restart_kubelet print_kubelet_start_mark wait_for_kubelet_return
+    spy control_unit
     """
     table = {
         "": "control_unit yes",
@@ -46,8 +46,7 @@ def test_kubelet_of_the_only_control_plane_must_come_back_before_the_api_server_
         "CONTROL_PLANES=(cp0 cp1)": "no",
         "without can_restart_kubelet": "no",
         "without control_unit": "unhealthy",
-        "without is_kubelet_healthy": "control_unit unhealthy",
-        "sleep() { main_pid=8; }": "control_unit unhealthy",
+        "without wait_for_kubelet_return": "control_unit unhealthy",
     }
     assert_control_plane("prepare_api_server_restart; show ${HAS_RESTARTED_KUBELET}", setup, table)
 

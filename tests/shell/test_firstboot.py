@@ -256,7 +256,6 @@ def test_unusable_bundle_installs_nothing_and_retry_succeeds(image, prepare, cod
     bundle = image.write_bundle("infra 0 (1).run.txt", Payload())
     assert_firstboot_succeeds(image)
     assert not bundle.exists()
-    assert "--job-mode=ignore-dependencies restart kubelet.service" in image.host.read_stub("calls").splitlines()
     assert len(image.host.receipts()) == 1
 
 

@@ -5,16 +5,19 @@ import pytest
 from tests.support.shell.decision_tables import assert_decisions
 
 HEALTHY = """
-given probe_local_member probe_installed_member is_local_member_serving is_kubelet_active is_etcd_restart_needed
+given probe_local_member probe_installed_member is_kubelet_active is_etcd_restart_needed foresee_next_pod
 given take_restart_lock release_restart_lock_at hand_over_leadership describe_connection_failure describe_serving_member
 given load_rollback_state detect_expected_restart prepare_rollback_wait keep_open_database watch_run kubelet_log
-given report_disk_space report_missing_etcd_files report_duplicate_manifests check_drop_ins check_runtime
+given report_disk_space report_stalled_dir report_duplicate_manifests check_drop_ins check_runtime
 given check_kept_images report_data_dir check_kubelet_host check_kubelet_files report_containers health_data
-given report_missing_kubelet check_kubelet_flags check_source report_new_peer_connections request_kubelet_restart
-without has_managed_binaries describe_data_loss has_diverged_data has_unloaded_unit_files is_expected_etcd_running
-files etcd.yaml
+given report_missing_kubelet check_kubelet_flags check_source report_new_peer_connections
+given try_kubelet_restart try_next_pod does_kubelet_delay_new_pod
+without has_managed_binaries describe_data_loss has_diverged_data is_expected_etcd_running has_address
+without would_swap_stop_kubelet would_kubelet_restart_stop_etcd has_etcd_restarted_recently
+files etcd.yaml; EXPECTED_RESTART=pod
 broken() { stub "$1" 'fail_check broken remedy'; }
 stops() { stub "$1" 'show stopped; exit 0'; }
+trial_blames() { stub try_next_pod "TRIAL_FAULT=$1 TRIAL_ERROR='${2-}'; false"; }
 """
 CALLERS = {
     "restart": ("TASK=configure; stops install_pod_manifest", "require_safe_restart; install_pod_manifest"),
@@ -46,7 +49,7 @@ CALLERS = {
         VERB=health; without is_run_in_progress; declare -gA states=(); down() { states[$1]=silent; }
         stub probe_members_after_election 'for name; do MEMBER_STATE[${name}]=${states[${name}]-healthy}; done'
         """,
-        "report_stop_for_reboot; ((FAILED_CHECK_COUNT == 0)) || refuse stub; show stopped",
+        "report_trial_pod; report_stop_for_reboot; ((FAILED_CHECK_COUNT == 0)) || refuse stub; show stopped",
     ),
 }
 REFUSALS = {"restart": "failed", "removal": "warning"}
@@ -55,21 +58,28 @@ REFUSALS = {"restart": "failed", "removal": "warning"}
 OBSTACLES = {
     "broken report_disk_space": "",
     "broken report_containers": "",
-    "broken report_missing_etcd_files": "restart restore",
+    "broken report_stalled_dir": "",
+    "trial_blames kubelet": "",
+    "trial_blames kubelet 'cannot pull the image'": "restore",
+    "trial_blames etcd": "restore",
+    "trial_blames etcd; returns probe_local_member 2": "restore",
+    "given would_swap_stop_kubelet": "removal",
     "broken report_duplicate_manifests": "restart restore",
     "broken check_drop_ins": "restart restore",
     "broken check_runtime": "restart restore",
     "broken check_kept_images": "restart restore",
-    "broken check_kubelet_host": "restart restore",
-    "broken check_kubelet_files": "restart restore",
-    "broken report_missing_kubelet": "restart restore",
-    "broken check_kubelet_flags": "restart restore",
+    "broken check_kubelet_host": "restart restore removal",
+    "broken check_kubelet_files": "restart restore removal",
+    "broken report_missing_kubelet": "restart restore removal",
+    "broken check_kubelet_flags": "restart restore removal",
     "broken report_data_dir": "restart restore rejoin",
     "broken health_data": "restart restore rejoin",
     "broken check_source": "restore",
     "broken report_new_peer_connections": "restore",
-    "broken report_disk_space; returns probe_local_member 3 0": "",
-    "broken report_disk_space; is_local_member_healthy; without probe_local_member": "",
+    "broken report_disk_space; returns is_local_member_serving 0 1 0": "",
+    "broken report_disk_space; is_local_member_in_service; returns is_local_member_serving 0 1": "",
+    "stub try_next_pod 'down m2'": "restore",
+    "stub try_next_pod 'broken report_new_peer_connections'": "restore",
     "down m2": "restore",
     "stub hand_over_leadership 'down m2'": "restore reboot",
 }
@@ -83,9 +93,9 @@ def test_no_caller_stops_a_healthy_member_that_meets_an_obstacle(caller):
     if caller == "removal":
         # leave_cluster refuses for the quorum.
         table |= {obstacle: "ok" for obstacle in table if "down m2" in obstacle}
-    # Only a restart of kubelet shows these, and the check before a reboot restarts nothing.
-    after_trial = {"reboot": "stopped", "removal": "warning"}.get(caller, "failed")
-    table |= {"without request_kubelet_restart": after_trial, "without is_kubelet_active": after_trial}
+    # Only a restart of kubelet shows this, which a removal and the check before a reboot do not need.
+    after_trial = "stopped" if caller in ("reboot", "removal") else "failed"
+    table["without try_kubelet_restart"] = after_trial
     assert_decisions(call, f"{HEALTHY}{setup}", table)
 
 
@@ -98,33 +108,68 @@ def test_no_caller_refuses_without_a_reason(caller):
         "stub report_disk_space 'warn_check low remedy'": "stopped",
         "stub report_data_dir 'warn_about_next_start unmounted remedy'": "stopped",
         "stub check_kubelet_host 'warn_about_next_start transient remedy'": "stopped",
-        "broken report_disk_space; without probe_local_member request_kubelet_restart": "stopped",
-        "broken report_disk_space; is_local_member_healthy; without probe_local_member list_etcd_pids": "stopped",
-        "given describe_data_loss; without request_kubelet_restart": "stopped",
-        "given has_diverged_data; without request_kubelet_restart": "stopped",
-        "POD_MANIFEST=missing; without request_kubelet_restart": "stopped",
+        "broken report_disk_space; trial_blames etcd; without is_local_member_in_service": "stopped",
+        "broken report_disk_space; is_local_member_in_service; without list_etcd_pids": "stopped",
+        "given would_kubelet_restart_stop_etcd stop_outgoing_kubelet; without try_kubelet_restart": "stopped",
+        "given describe_data_loss; without try_kubelet_restart": "stopped",
+        "given has_diverged_data; without try_kubelet_restart": "stopped",
+        "POD_MANIFEST=missing; without try_kubelet_restart": "stopped",
+        "trial_blames trial; given warn": "stopped",
         "broken report_containers; given has_managed_binaries; without has_installed_runtime_binaries": "stopped",
     }
     if caller != "reboot":
-        table["broken report_disk_space; without request_kubelet_restart; IGNORED_CHECKS=(restart)"] = "stopped"
+        table["broken report_disk_space; without try_kubelet_restart; IGNORED_CHECKS=(restart)"] = "stopped"
     if caller not in ("rejoin", "removal"):
         table["members m1; DOWNTIME=yes"] = "stopped"
     assert_decisions(call, f"{HEALTHY}{setup}", table)
 
 
-def test_kubelet_is_tried_last_and_under_the_lock():
-    setup = f"{HEALTHY}spy take_restart_lock hand_over_leadership reload_systemd request_kubelet_restart"
-    steps = "take_restart_lock hand_over_leadership"
+def test_quorum_is_asked_last_and_everything_under_the_lock():
+    setup = f"""{HEALTHY}spy take_restart_lock try_kubelet_restart try_next_pod hand_over_leadership
+    stub assess_quorum 'show quorum; QUORUM_STATE=kept'; stub report_new_peer_connections 'show peers'
+    """
+    first, last = "take_restart_lock quorum", "peers quorum hand_over_leadership quorum"
     table = {
-        "ask can_stop_member small": f"{steps} request_kubelet_restart yes",
-        "given has_unloaded_unit_files; can_stop_member small": f"{steps} reload_systemd request_kubelet_restart",
-        "can_stop_member small kubelet": steps,
-        "can_stop_member outage": "request_kubelet_restart",
-        "down m2; can_stop_member any": "take_restart_lock request_kubelet_restart",
-        "down m2; IGNORED_CHECKS=(restart); ask can_stop_member small": "take_restart_lock no",
-        "broken report_disk_space; ask can_stop_member small": "take_restart_lock no",
+        "ask can_stop_member small": f"{first} try_kubelet_restart try_next_pod {last} yes",
+        "can_stop_member small kubelet": f"{first} try_next_pod {last}",
+        "given would_kubelet_restart_stop_etcd; can_stop_member small": f"{first} try_next_pod {last}",
+        "given describe_data_loss; without is_kubelet_active; can_stop_member small": f"{first} {last}",
+        "can_stop_member small trial": f"take_restart_lock {last}",
+        "can_stop_member outage": "try_kubelet_restart try_next_pod peers",
+        "IGNORED_CHECKS=(restart); can_stop_member small": f"{first} hand_over_leadership quorum",
+        "given would_swap_stop_kubelet; ask can_stop_member small": f"{first} no",
+        "stub get_uptime_seconds 'printf -v $1 $((clock += 61))'; clock=0; can_stop_member small kubelet": (
+            f"{first} try_next_pod renew_restart_lock {last}"
+        ),
     }
     assert_decisions("", setup, table)
+
+
+def test_install_restarts_kubelet_before_the_stop_only_if_it_needs_a_restart():
+    setup = f"{HEALTHY}TASK=configure; spy try_kubelet_restart stop_outgoing_kubelet"
+    table = {
+        "": "try_kubelet_restart",
+        "without does_kubelet_delay_new_pod": "ok",
+        "EXPECTED_RESTART=container": "ok",
+        "EXPECTED_RESTART=container; given has_etcd_restarted_recently": "try_kubelet_restart",
+        "EXPECTED_RESTART=container; given has_restart_effect": "try_kubelet_restart",
+        "EXPECTED_RESTART=container; without is_kubelet_active": "try_kubelet_restart",
+        "given would_kubelet_restart_stop_etcd": "stop_outgoing_kubelet",
+    }
+    assert_decisions("require_safe_restart", setup, table)
+
+
+def test_etcd_is_ended_only_after_a_kubelet_of_another_version_has_started():
+    setup = f"""{HEALTHY}given enable_kubelet; without has_journaled_kubelet_file is_etcd_in_back_off
+    spy try_kubelet_restart wait_for_old_pod_exit restart_kubelet
+    """
+    table = {
+        "IS_REPLACING_KUBELET=yes": "try_kubelet_restart wait_for_old_pod_exit",
+        "IS_REPLACING_KUBELET=yes; without try_kubelet_restart": "failed",
+        "": "wait_for_old_pod_exit restart_kubelet",
+        "given would_swap_stop_kubelet": "wait_for_old_pod_exit",
+    }
+    assert_decisions("start_kubelet", setup, table)
 
 
 def test_gate_keeps_the_verdicts_of_the_preflight():
@@ -141,16 +186,16 @@ def test_gate_keeps_the_verdicts_of_the_preflight():
             "restart",
             {
                 "without is_etcd_restart_needed; broken report_disk_space": "stopped",
-                "RUNTIME_CHANGES=yes; without request_kubelet_restart": "stopped",
+                "RUNTIME_CHANGES=yes; without try_kubelet_restart": "stopped",
                 "TASK=trust_now; down m2 m3": "stopped",
-                "TASK=trust_now; without request_kubelet_restart": "failed",
+                "TASK=trust_now; without try_kubelet_restart": "failed",
             },
         ),
         (
             "rollback",
             {
                 "given is_expected_etcd_running; broken report_disk_space": "stopped",
-                "given has_restart_effect; broken check_kubelet_host; without request_kubelet_restart": "stopped",
+                "given has_restart_effect; broken check_kubelet_host; without try_kubelet_restart": "stopped",
                 "JOURNALED_CHANGES=(2-restore); broken health_data; down m2 m3": "stopped",
                 "JOURNALED_CHANGES=(2-restore); broken report_disk_space": "refused",
                 "VERB=install; broken check_drop_ins": "stopped",
@@ -163,7 +208,7 @@ def test_gate_keeps_the_verdicts_of_the_preflight():
         (
             "stop",
             {
-                "EXPECTED_DATA=none; broken health_data; without request_kubelet_restart": "stopped",
+                "EXPECTED_DATA=none; broken health_data; without try_kubelet_restart": "stopped",
                 "EXPECTED_DATA=none; down m2": "refused",
                 "DOWNTIME=yes; broken report_disk_space": "refused",
                 "CONF[OPERATION]=restore; broken health_data": "refused",
@@ -189,20 +234,9 @@ def test_preflight_asks_the_gate_if_the_run_stops_a_healthy_member():
         "broken report_disk_space; without probe_local_member": "ok",
         "broken report_disk_space; without is_etcd_restart_needed": "ok",
         "broken report_disk_space; without is_etcd_restart_needed; VERB=stop": "refused",
-        "spy take_restart_lock request_kubelet_restart": "ok",
+        "spy take_restart_lock try_kubelet_restart try_next_pod": "ok",
     }
     assert_decisions("check restart", HEALTHY, table)
-
-
-def test_file_of_etcd_is_missing_unless_the_rollback_restores_it():
-    setup = "files pki/etcd/{ca,server,peer}.crt pki/etcd/{server,peer}.key; CONF[PKI_DIR]=pki CA_FILE=pki/etcd/ca.crt"
-    table = {
-        "": "no",
-        "CA_FILE=missing": "yes",
-        "CA_FILE=missing ORIGINAL_FILES[missing]=absent": "yes",
-        "CA_FILE=missing ORIGINAL_FILES[missing]=pki/etcd/ca.crt": "no",
-    }
-    assert_decisions("CURRENT_CHECK=files report_missing_etcd_files; ask has_check_problem files", setup, table)
 
 
 def test_rollback_needs_the_sandbox_image_of_the_configuration_that_it_restores():

@@ -247,7 +247,7 @@ def test_container_runtime_is_replaced_or_repaired_only_with_a_quorum():
 
 def test_pod_manifest_is_installed_only_if_it_cannot_start_another_cluster():
     setup = """
-    isolate install_pod_manifest bootstrap_wal; spy create_wal install_with_manifest_record
+    isolate install_pod_manifest prepare_pod_manifest bootstrap_wal; spy create_wal install_with_manifest_record
     without manifest_is_current; given has_bootstrapped_wal
     echo "--initial-cluster=${CONF[INITIAL_CLUSTER]}" > generated; prints generated_manifest_path generated
     """

@@ -4,7 +4,7 @@ from tests.support.shell.decision_tables import assert_decisions
 
 RESTARTING = "given is_etcd_restart_needed probe_installed_member describe_connection_failure"
 # test_gate.py covers the other questions of the gate.
-QUORUM_ONLY = f"{RESTARTING}; without probe_local_member; given load_rollback_state detect_expected_restart"
+QUORUM_ONLY = f"{RESTARTING}; without is_local_member_in_service; given load_rollback_state detect_expected_restart"
 NO_LIST = "stub fetch_member_list 'parse_member_list {}'"
 REPLACING = """
 TASK=replace CONF[OPERATION]=replace

@@ -136,7 +136,7 @@ def test_image_store_is_replaced_only_if_every_image_can_be_imported_again():
 
 def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
     setup = """
-    isolate do_health run_health_checks report_reboot_readiness report_stop_for_reboot judge_stop \
+    isolate do_health run_health_checks report_stop_for_reboot judge_stop \
       report_quorum_without_member is_downtime_accepted; NEXT_START_VERDICT=failed
     stub has_passed_health_checks '((FAILED_CHECK_COUNT == 0))'; stub assess_quorum 'QUORUM_STATE=${state}'; state=kept
     """
@@ -149,6 +149,7 @@ def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
         "state=lost; IGNORED_CHECKS=(members)": "unhealthy",
         "state=lost DOWNTIME=yes": "unhealthy",
         "given is_run_in_progress": "unhealthy",
+        "stub report_trial_pod 'record_verdict restart failed broken'": "unhealthy",
         "MAINTENANCE_CLAIMANTS=(2)": "ok",
         "MAINTENANCE_CLAIMANTS=(1 2 3); only_for 3 has_recent_maintenance_date": "unhealthy",
         "MAINTENANCE_CLAIMANTS=(2); given has_recent_maintenance_date": "unhealthy",

@@ -213,22 +213,36 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
     assert_decisions("ask roll_back_journals journal", setup, table)
 
 
-def test_rollback_tries_kubelet_before_it_stops_a_healthy_member():
+def test_rollback_passes_the_gate_again_with_the_files_of_kubelet_that_it_has_restored():
     setup = """
-    VERB=rollback EXPECTED_RESTART=pod KUBELET_STATE_BEFORE='enabled inactive'
-    given can_try_kubelet reload_systemd report_rollback_error; spy try_kubelet
+    VERB=rollback EXPECTED_RESTART=pod KUBELET_STATE_BEFORE='enabled inactive' WAS_MEMBER_SERVING=yes
+    DEFERRED_GATE=(small host); given reload_systemd report_rollback_error; spy_arguments can_stop_member
     """
     table = {
-        "": "try_kubelet yes enabled active",
-        "without try_kubelet": "no enabled inactive",
-        "HAS_RESTARTED_KUBELET=yes": "yes enabled active",
-        "IGNORED_CHECKS=(restart)": "yes enabled active",
-        "without can_try_kubelet": "yes enabled inactive",
-        "EXPECTED_RESTART=no": "yes enabled inactive",
-        "RUNTIME_CHANGES=yes": "yes enabled inactive",
-        "VERB=install": "yes enabled inactive",
+        "": "small host yes enabled active",
+        "without can_stop_member": "no enabled inactive",
+        "DEFERRED_GATE=()": "yes enabled active",
+        "WAS_MEMBER_SERVING=no; without is_local_member_serving": "yes enabled inactive",
+        "DEFERRED_GATE=() EXPECTED_RESTART=no": "yes enabled inactive",
+        "DEFERRED_GATE=() VERB=install": "yes enabled inactive",
     }
     assert_decisions('ask try_restored_kubelet; show "${KUBELET_STATE_BEFORE}"', setup, table)
+
+
+def test_rollback_restarts_kubelet_only_if_it_must_and_can():
+    setup = "given is_kubelet_active has_etcd_restarted_recently; without has_restart_effect would_swap_stop_kubelet"
+    table = {
+        "": "no",
+        "EXPECTED_RESTART=pod": "yes",
+        "EXPECTED_RESTART=pod; given would_swap_stop_kubelet": "no",
+        "given has_restart_effect": "yes",
+        "given has_restart_effect would_swap_stop_kubelet": "warning no",
+        "given list_etcd_pids": "yes",
+        "given list_etcd_pids; without has_etcd_restarted_recently": "no",
+        "without is_kubelet_active": "yes",
+        "RUNTIME_CHANGES=yes": "yes",
+    }
+    assert_decisions("ask needs_kubelet_restart_after_rollback", setup, table)
 
 
 def test_rollback_of_a_join_first_removes_the_member_from_the_cluster():

@@ -94,6 +94,10 @@ def kill_repair_of_images(host):
     return payload
 
 
+def kill_trial(host):
+    kill(host, COPY_DIR, "stop", "--local", at="rm -rf -- /etc/kubernetes/manifests/bundlegen-trial-pod")
+
+
 MEMBER_CASES = [
     ("unfinished-install", kill_install),
     ("unfinished-install", kill_committed_install),
@@ -102,6 +106,7 @@ MEMBER_CASES = [
     ("unfinished-rejoin", kill_rejoin),
     ("unfinished-rejoin", kill_rejoin_before_promotion),
     ("unfinished-import", kill_repair_of_images),
+    ("unfinished-trial", kill_trial),
 ]
 
 

@@ -1,13 +1,7 @@
 # shellcheck shell=bash
 # Whether the running kubelet can be restarted without changing or breaking it.
 
-readonly DEFAULT_KUBELET_HEALTH_PORT=10248
 readonly KUBELET_CERT_RESERVE_SECONDS=3600 # Longer than a restart of the API server and its rollback can take.
-
-# Prints the ID of the main process of kubelet.service, which is 0 if it is not running.
-print_kubelet_service_pid() {
-  systemctl show --value -p MainPID kubelet.service 2> /dev/null || true
-}
 
 # Returns 0 if kubelet passes its health check.
 is_kubelet_healthy() {
@@ -44,11 +38,6 @@ keeps_node_name() {
   pem=$(print_kubeconfig_cert "${KUBELET_KUBECONFIG}") || return 1
   subject=$(openssl x509 -noout -subject -nameopt RFC2253 <<< "${pem}" 2> /dev/null) || return 1
   [[ ${subject}, == *"CN=system:node:${name,,},"* ]]
-}
-
-# Returns 0 if this host uses swap. /proc/swaps has a header line, followed by one line for each active swap area.
-is_swap_active() {
-  [[ $(< /proc/swaps) == *$'\n'* ]]
 }
 
 # Returns 0 if a file that kubelet starts with has changed since it started, or if that is unknown.

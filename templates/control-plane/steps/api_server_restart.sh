@@ -5,8 +5,7 @@
 # backOffPeriod), and 10 to 300 seconds before it starts a container that has recently exited. A restart of kubelet ends
 # both waits. It also makes the host's Pods unready for a moment, so it is done only if no other API server can serve.
 
-readonly DRAIN_SECONDS=2         # How long the requests in flight have to finish.
-readonly KUBELET_TRIAL_SECONDS=5 # kubelet checks the container runtime and the cgroups after it has begun to serve.
+readonly DRAIN_SECONDS=2 # How long the requests in flight have to finish.
 
 HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a restart.
 STOPPING_API_SERVER_PID=none # The API server that was told to stop, until this run has ended it.
@@ -17,7 +16,7 @@ HAS_SIGNALED_API_SERVER=no   # Whether this run has sent SIGTERM to the API serv
 # Globals:
 #   Sets HAS_RESTARTED_KUBELET.
 prepare_api_server_restart() {
-  local pid
+  local mark
   if ((${#CONTROL_PLANES[@]} > 1)) || [[ ${VERB} != @(link|apply-config) ]]; then
     return 0
   elif ! can_restart_kubelet; then
@@ -25,17 +24,13 @@ prepare_api_server_restart() {
     return 0
   fi
   log_info "Restarting kubelet first, so that it starts the API server without delay."
-  if control_unit kubelet.service restart; then
-    pid=$(print_kubelet_service_pid)
-    sleep "${KUBELET_TRIAL_SECONDS}"
-    HEALTH_REASON='waiting for kubelet to become healthy'
-    if retry "${KUBELET_RESTART_SECONDS}" 1 is_kubelet_healthy && [[ $(print_kubelet_service_pid) == "${pid}" ]]; then
-      HAS_RESTARTED_KUBELET=yes
-      return 0
-    fi
+  mark=$(print_kubelet_start_mark)
+  if control_unit kubelet.service restart && wait_for_kubelet_return "${mark}"; then
+    HAS_RESTARTED_KUBELET=yes
+    return 0
   fi
   die "${EXIT_UNHEALTHY}" "kubelet did not keep running after a restart, so the API server was left running as it is" \
-    "It has failed, or something else has restarted it. To see which, run: ${SUDO}journalctl -u kubelet -n 50" \
+    "To see why, run: ${SUDO}journalctl -u kubelet -n 50" \
     "When kubelet keeps running, run this command again."
 }
 

@@ -95,7 +95,7 @@ check_leftovers() {
     leftovers+=" ${POD_MANIFEST} already exists;"
   fi
   for path in "${ROOT}${POD_MANIFEST%/*}"/*; do
-    if [[ -f ${path} && ${path} != "${ROOT}${POD_MANIFEST}" ]]; then
+    if [[ -f ${path} && ${path} != "${ROOT}${POD_MANIFEST}" && ${path##*/} != "${TRIAL_POD_PREFIX}"-* ]]; then
       leftovers+=" ${path#"${ROOT}"} is an unrelated static Pod;"
     fi
   done

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
 # The gate, which decides whether this member may stop: for a restart, a rollback, `stop`, a rejoin or a removal.
 #
-# steps/gate.sh adds the restart lock and a trial of kubelet. bundlegen-health --before-reboot restarts nothing, and
-# adds the questions that only a boot raises.
+# This file has the known obstacles and the quorum. A list of obstacles is never complete, so steps/gate.sh also lets
+# kubelet start a trial Pod. An obstacle is listed here only if the trial cannot find it, if finding it that way would
+# do harm, or if its remedy is better than etcd's or kubelet's error.
 #
 # A caller first names the downtime that it accepts:
 #   none    The other members must keep a quorum.
@@ -12,8 +13,11 @@
 # It then lists the questions that do not apply, because it replaces what they ask about:
 #   host        The files and directories of the host. A bundle's preflight has judged those that it installs.
 #   images      The images of the Pod that starts next. A bundle imports its own.
-#   kubelet     kubelet with its present files.
-#   containers  The container runtime with its present files.
+#   kubelet     The next start of kubelet. The run keeps the one that is running.
+#   trial       The trial Pod, and kubelet's present files. The run replaces those, and may then ask again.
+#   containers  The same, and the container runtime with its present files.
+#   etcd        Whether the etcd of the trial Pod works. kubelet must still be able to start it.
+#   disk        The space on the disks, and whether they accept writes.
 #   data        The member's data.
 #   peers       The connections to the other members.
 #   restart     All of the above, because the member is not meant to start again.
@@ -23,15 +27,15 @@ STOP_CHECK='' # The name of the check.
 STOP_ERROR=''
 STOP_HINT=''
 
-WAS_MEMBER_HEALTHY=no # Whether the gate has found this member healthy in this run.
+WAS_MEMBER_SERVING=no # Whether the gate has found this member serving in this run.
 
 # Records the verdicts on whether this member may stop. It skips a check that already has a verdict.
-# A member that is not healthy is asked only about the quorum, so that nothing holds back its repair.
+# A member that is down is asked only about the quorum, so that nothing holds back its repair.
 # Arguments: the accepted downtime; the questions that do not apply.
 # Globals: sets the same variables as assess_quorum, unless the downtime is `outage`.
 judge_stop() {
   local downtime=$1 waived_list=" ${*:2} " FAILURE_VERDICT=failed NEXT_START_VERDICT=failed
-  if [[ ${waived_list} != *' restart '* ]] && is_local_member_healthy; then
+  if [[ ${waived_list} != *' restart '* ]] && is_local_member_in_service; then
     report_start_obstacles "${waived_list}"
   fi
   if [[ ${downtime} != outage ]]; then
@@ -39,15 +43,14 @@ judge_stop() {
   fi
 }
 
-# Tests whether the local member counts as healthy. One that is running does if it was healthy earlier in this run, or
-# at a second attempt. Otherwise, a slow answer or the stop of other members would skip every check.
-# Globals: sets WAS_MEMBER_HEALTHY.
-is_local_member_healthy() {
-  if ! probe_local_member; then
-    [[ -n $(list_etcd_pids) ]] || return 1
-    [[ ${WAS_MEMBER_HEALTHY} == yes ]] || probe_local_member || return 1
-  fi
-  WAS_MEMBER_HEALTHY=yes
+# Tests whether the local member votes or answers reads, whatever its alarms. One that is running counts if it did so
+# earlier in this run, or at a second attempt. Otherwise, a slow answer or the stop of other members would skip every
+# check.
+# Globals: sets WAS_MEMBER_SERVING.
+is_local_member_in_service() {
+  [[ -n $(list_etcd_pids) ]] || return 1
+  [[ ${WAS_MEMBER_SERVING} == yes ]] || is_local_member_serving || is_local_member_serving || return 1
+  WAS_MEMBER_SERVING=yes
 }
 
 # Tests whether judge_stop refuses. The verdicts of the preflight are kept, because the receipt lists them.
@@ -75,15 +78,20 @@ find_stop_obstacle() {
 # Arguments: the questions that do not apply, each surrounded by spaces.
 report_start_obstacles() {
   local waived_list=$1
-  # A run puts back its own binaries of the runtime before it stops etcd.
-  if has_managed_binaries && ! has_installed_runtime_binaries; then
+  ask_unless_waived "${waived_list}" disk report_disk_space
+  if [[ ${waived_list} != *' disk '* && ${FAILED_CHECK_COUNT} == 0 ]]; then
+    CURRENT_CHECK=disk report_stalled_dir
+  fi
+  ask_unless_waived "${waived_list}" swap report_swap_for_restart kubelet
+  if [[ ${waived_list} == *' '@(trial|containers)' '* ]]; then
+    waived_list+='kubelet '
+  fi
+  if is_runtime_restored_by_run; then
     waived_list+='containers '
   fi
-  ask_unless_waived "${waived_list}" disk report_disk_space
   if [[ ${waived_list} != *' host '* ]]; then
     # No bundle is being installed, so from here on the checks judge this host's files, as for bundlegen-health.
     local VERB=health FILES_IN_PLACE=yes
-    ask_unless_waived "${waived_list}" files report_missing_etcd_files
     ask_unless_waived "${waived_list}" leftovers report_duplicate_manifests
     ask_unless_waived "${waived_list}" drop-ins check_drop_ins
     ask_unless_waived "${waived_list}" runtime check_runtime containers
@@ -91,15 +99,23 @@ report_start_obstacles() {
     NEXT_START_VERDICT=warning ask_unless_waived "${waived_list}" data-dir report_data_dir data
     NEXT_START_VERDICT=warning ask_unless_waived "${waived_list}" kubelet-host check_kubelet_host kubelet
     ask_unless_waived "${waived_list}" kubelet-files check_kubelet_files kubelet
-    # The trial would find these too, but a failed trial ends the kubelet that is running.
+    # A restart would find these too, but it would end the kubelet that is running.
     ask_unless_waived "${waived_list}" kubelet report_missing_kubelet
     ask_unless_waived "${waived_list}" kubelet-flags check_kubelet_flags kubelet
   fi
   ask_unless_waived "${waived_list}" boot check_next_images images
-  ask_unless_waived "${waived_list}" containers report_containers
+  # Unlike the trial Pod, this works in a preflight and without kubelet. It could hang on a stalled disk.
+  if [[ ${FAILED_CHECK_COUNT} == 0 ]]; then
+    ask_unless_waived "${waived_list}" containers report_containers
+  fi
   ask_unless_waived "${waived_list}" data health_data
   ask_unless_waived "${waived_list}" source check_source peers
   ask_unless_waived "${waived_list}" peers report_new_peer_connections
+}
+
+# Tests whether the bundle's binaries of the runtime are missing or changed. An install puts them back.
+is_runtime_restored_by_run() {
+  has_managed_binaries && ! has_installed_runtime_binaries
 }
 
 # Runs one check of the gate, unless its question does not apply or it already has a verdict.
@@ -111,17 +127,19 @@ ask_unless_waived() {
   fi
 }
 
-# Fails the running check if a certificate or key that etcd reads at its start is missing, and no rollback restores it.
-report_missing_etcd_files() {
-  local path missing=''
-  for path in "${CA_FILE}" "${CONF[PKI_DIR]}"/etcd/{server,peer}.{crt,key}; do
-    if [[ ! -f ${path} && ! -f ${ORIGINAL_FILES[${path}]-} ]]; then
-      missing+=" ${path}"
-    fi
-  done
-  if [[ -n ${missing} ]]; then
-    fail_check "missing files:${missing}" \
-      "To restore them, run the bundle from change ${CONF[CHANGE]} again: $(print_bundle_command)"
+# Fails the running check if a directory that the start of a Pod writes to does not accept writes.
+report_stalled_dir() {
+  local dir
+  if dir=$(find_stalled_dir "${POD_LOGS}" /var/lib/kubelet "$(image_store_dir)" "${CONF[DATA_DIR]}"); then
+    fail_check "${dir} has not accepted a write for ${STALLED_DIR_SECONDS} seconds" \
+      "Its disk hangs, or its file system is frozen. Check the kernel log: ${SUDO}journalctl -k -p warning -n 50"
+  fi
+}
+
+# Fails the running check if swap would end kubelet for good at its next restart.
+report_swap_for_restart() {
+  if would_swap_stop_kubelet; then
+    fail_check "swap is enabled, so kubelet would refuse to start" "Turn it off: ${SUDO}swapoff -a"
   fi
 }
 
@@ -178,19 +196,19 @@ is_downtime_accepted() {
   esac
 }
 
-# Checks that a healthy member would start again if this run stops it: the disks have space, a trial container runs,
-# etcd's files are intact, and new connections reach the peers. Just before the stop, the run asks again and restarts
-# kubelet as a trial. It never holds back the repair of a member that is not healthy.
+# Checks that a serving member would start again if this run stops it: the disks have space and accept writes, a trial
+# container runs, etcd's data is intact, and new connections reach the peers. Just before the stop, kubelet also starts
+# a trial Pod. It never holds back the repair of a member that is down.
 check_restart() {
-  local -a waived=(host images)
+  local -a waived=(host images kubelet)
   # A restore replaces the data and stops all members.
   if [[ ${CONF[OPERATION]} == restore ]]; then
     waived+=(data peers)
   fi
   if [[ ${VERB} != stop ]] && ! is_etcd_restart_needed; then
     record_not_applicable restart "this run does not restart etcd"
-  elif ! is_local_member_healthy; then
-    record_not_applicable restart "this member is not healthy now"
+  elif ! is_local_member_in_service; then
+    record_not_applicable restart "this member is not serving"
   elif find_stop_obstacle outage "${waived[@]}"; then
     fail_check "${STOP_ERROR}" "${STOP_HINT}"
   fi

@@ -7,10 +7,17 @@ ETCD_PIDS=() # the process IDs of this member's etcd
 # manifest results in a new Pod ID, and every restart results in a new container ID.
 ETCD_CONTAINERS=()
 
-# Finds this member's etcd processes by the --name and --data-dir flags on their command lines.
+# Finds this member's etcd processes.
 # Globals: sets ETCD_PIDS and ETCD_CONTAINERS.
 find_etcd_processes() {
-  local proc_dir command_line cgroups container
+  find_named_etcd_processes "${CONF[HOST]}" "${CONF[DATA_DIR]}"
+}
+
+# Finds etcd processes by the flags on their command lines.
+# Arguments: the value of --name; that of --data-dir.
+# Globals: sets ETCD_PIDS and ETCD_CONTAINERS.
+find_named_etcd_processes() {
+  local name=$1 data_dir=$2 proc_dir command_line cgroups container
   local pod_pattern='pod([0-9a-f]{32}|[0-9a-f]{8}([_-][0-9a-f]{4}){3}[_-][0-9a-f]{12})[^/]*/([^/[:space:]]+)'
   local -a argv
   ETCD_PIDS=() ETCD_CONTAINERS=()
@@ -18,8 +25,8 @@ find_etcd_processes() {
     mapfile -d '' -t argv 2> /dev/null < "${proc_dir}/cmdline" || continue
     [[ ${#argv[@]} -gt 1 && ${argv[0]##*/} == etcd ]] || continue
     command_line=" ${argv[*]} "
-    [[ ${command_line} == *" --data-dir=${CONF[DATA_DIR]} "* ]] || continue
-    [[ ${command_line} == *" --name=${CONF[HOST]} "* ]] || continue
+    [[ ${command_line} == *" --data-dir=${data_dir} "* ]] || continue
+    [[ ${command_line} == *" --name=${name} "* ]] || continue
     cgroups=''
     container=/${proc_dir#/proc/}
     read_text "${proc_dir}/cgroup" cgroups 2> /dev/null

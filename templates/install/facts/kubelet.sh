@@ -96,3 +96,33 @@ is_kubelet_upgrade_pending() {
   # The process has another name while a wrapper script runs. Linux appends " (deleted)" to a replaced file's name.
   [[ ${executable##*/} == *kubelet* && ! /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]]
 }
+
+# Tests whether a restart would start a kubelet of another minor version, or might. That one derives another UID from
+# the same manifest, and kills the running Pod as an orphan (kubernetes pkg/kubelet/config/common.go, applyDefaults).
+would_kubelet_restart_stop_etcd() {
+  local running_version running_minor installed_minor
+  is_kubelet_upgrade_pending || return 1
+  # This path also works for a binary that has been deleted.
+  capture_first_line running_version \
+    run_with_time_limit "${VERSION_TIME_LIMIT}" "/proc/$(print_kubelet_service_pid)/exe" --version
+  read_minor_version "${running_version}" running_minor && get_kubelet_minor_version installed_minor || return 0
+  ((running_minor != installed_minor))
+}
+
+# Tests whether kubelet would not start again because of swap, although a running one is not affected by it.
+would_swap_stop_kubelet() {
+  local config=${NEXT_FILES[${CONF[KUBELET_CONFIG]}]-${CONF[KUBELET_CONFIG]}}
+  is_swap_active || return 1
+  # In a rollback, the bundle's setting is not the one that counts.
+  if [[ -f ${config} ]]; then
+    [[ $(read_yaml_field "${config}" failSwapOn) != false ]]
+  else
+    ! is_swap_tolerated
+  fi
+}
+
+# Prints the end of kubelet's log, and how to go on after its failure.
+print_kubelet_failure_hint() {
+  printf 'Last lines of the kubelet log:\n%s\n' "$(kubelet_log 5)"
+  printf 'Nothing can restart etcd until kubelet runs. Repair it, and then run: %s' "${SUDO}systemctl restart kubelet"
+}

@@ -56,13 +56,9 @@ report_new_mount_restriction() {
   done
 }
 
-# Records the verdicts that only --before-reboot needs. Call it after all other checks.
 # Records the "units" verdict: whether systemd has loaded the current units of kubelet and the container runtime, their
 # binaries run, and kubelet has started with its current unit. It appears only with --before-reboot.
-# Records the "peers" verdict: whether new connections reach the other members. It appears only with --before-reboot.
-# Records the "quorum" verdict: whether the other members would keep the quorum during a reboot, and no bundle or
-# maintenance is in progress. It appears only with --before-reboot.
-report_reboot_readiness() {
+report_units() {
   local CURRENT_CHECK=units FAILURE_VERDICT=failed
   report_unit_problems kubelet.service
   report_unit_problems "$(print_runtime_unit)"
@@ -71,7 +67,6 @@ report_reboot_readiness() {
       "Try it while etcd keeps running, and then check again: ${SUDO}systemctl restart kubelet"
   fi
   pass_check_by_default units "the binaries of kubelet and the container runtime run"
-  report_stop_for_reboot
 }
 
 # Fails the running check unless systemd has loaded a unit's current files, and the binary that it starts runs.
@@ -93,17 +88,21 @@ report_unit_problems() {
   fi
 }
 
-# Asks the gate, and whether a bundle or maintenance is in progress.
+# Asks the gate. Call it after all other checks.
+# Records the "peers" verdict: whether new connections reach the other members. It appears only with --before-reboot.
+# Records the "quorum" verdict: whether the other members would keep the quorum during a reboot, and no bundle or
+# maintenance is in progress. It appears only with --before-reboot.
 report_stop_for_reboot() {
   # assess_quorum probes etcd's list of voters, which must not replace the results for the members of the bundle.
   local HEALTH_REASON ETCD_REPORTED_FAULT FAILED_PROBE HEALTHY_MEMBER_COUNT id CURRENT_CHECK=quorum downtime=none
+  local FAILURE_VERDICT=failed
   local -A MEMBER_STATE=()
   local -a VOTERS=()
   if [[ ${DOWNTIME} == yes ]]; then
     downtime=small
   fi
   judge_stop "${downtime}"
-  record_not_applicable peers "this member is not healthy now"
+  record_not_applicable peers "this member is not serving"
   if [[ ${QUORUM_STATE} == none ]] && ! has_check_problem quorum; then
     fail_check "the cluster has no quorum:${UNHEALTHY_VOTERS}"
   elif is_run_in_progress; then

@@ -10,6 +10,7 @@ stopped-for-restore  describe_stop_for_restore         disrupts
 unfinished-install   describe_unfinished_install       disrupts
 unfinished-import    describe_unfinished_import        harmless
 unfinished-rejoin    describe_unfinished_rejoin        disrupts
+unfinished-trial     describe_stale_trial              harmless
 '
 
 # Describes a defragmentation that etcdctl has requested, or that has outlived a canceled bundlegen-maintain.
@@ -34,4 +35,15 @@ describe_unfinished_rejoin() {
   read_rejoin_state || return 1
   printf 'a rejoin has not finished, so this member cannot vote yet\n'
   printf 'To finish it, run: %s' "$(print_verb_command rejoin)"
+}
+
+# Describes the trial Pods of runs that were killed.
+describe_stale_trial() {
+  local name names='' paths=''
+  for name in $(list_stale_trials); do
+    names+=" ${name}" paths+=" $(print_trial_link "${name}") /run/${name}"
+  done
+  [[ -n ${names} ]] || return 1
+  printf 'an interrupted run has left a trial Pod behind, which does not affect the member:%s\n' "${names}"
+  printf 'The next bundle or boot removes it. To do that now, run: %s' "${SUDO}rm -rf${paths}"
 }

@@ -55,7 +55,7 @@ leave_cluster() {
 # Globals: MAY_SEND_CLIENTS_AWAY
 pass_gate_for_removal() {
   is_live_system && is_local_member_serving || return 0
-  if can_stop_member none; then
+  if can_stop_member none kubelet; then
     MAY_SEND_CLIENTS_AWAY=yes
   elif [[ ${STOP_CHECK} != quorum ]]; then
     warn "etcd might not return if the removal fails, so it runs until it is removed, and some requests may fail"

@@ -53,9 +53,11 @@ require_previous_etcd_image() {
 
 # Exits if the rollback stops etcd, and the gate refuses. Call prepare_rollback_wait first.
 # Arguments: the directories of the journals to roll back, newest first.
+# Globals: sets DEFERRED_GATE.
 require_safe_stop_for_rollback() {
-  local downtime=small
+  local downtime=small path
   local -a waived=()
+  local -A NEXT_FILES=()
   load_restart_decision "${!#}"
   would_rollback_stop_etcd || return 0
   # A bundle that finishes the rollback of another one has other files than this host. For lack of a quorum, it exits
@@ -69,8 +71,16 @@ require_safe_stop_for_rollback() {
   if [[ " ${JOURNALED_CHANGES[*]} " == *'-restore '* ]]; then
     waived+=(data peers)
   fi
-  # The present files may be the reason for the rollback. try_restored_kubelet tries the previous ones.
-  if [[ ${RUNTIME_CHANGES} == yes ]] || has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    NEXT_FILES[${path}]=${ORIGINAL_FILES[${path}]}
+  done
+  if [[ ${RUNTIME_CHANGES} == yes ]]; then
+    waived+=(trial)
+  elif has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
+    # The present files may be the reason for the rollback. try_restored_kubelet tries the previous ones.
+    DEFERRED_GATE=("${downtime}" "${waived[@]}" host images data)
+    waived+=(trial)
+  elif [[ ${EXPECTED_RESTART} != pod ]] && ! needs_kubelet_restart; then
     waived+=(kubelet)
   fi
   require_safe_stop "${downtime}" "${waived[@]}"

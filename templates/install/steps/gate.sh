@@ -1,20 +1,35 @@
 # shellcheck shell=bash
-# The passage through the gate (checks/gate.sh), immediately before a planned stop of etcd.
+# The passage through the gate (checks/gate.sh), immediately before a planned stop of etcd:
+#
+#   restart lock, known obstacles, restart of kubelet if the run needs one, trial Pod, peers, handover, quorum
 
-readonly KUBELET_TRIAL_SECONDS=3 # A kubelet that cannot run exits within this time.
+readonly STALE_LOCK_SECONDS=60 # After a trial of this length, too little of the restart lock's lease may be left.
 
-# Tests whether this member may stop now. It takes the restart lock, asks the gate, hands over the leadership, and
-# restarts kubelet while etcd still serves, because only kubelet can start etcd again.
+DEFERRED_GATE=() # The arguments with which a rollback passes the gate again, after it has restored kubelet's files.
+
+# Tests whether this member may stop now. Call it last before the stop, because it ends with the quorum.
 # Arguments: those of judge_stop. `--ignore restart` waives every question but that of the quorum.
-# Globals: those of find_stop_obstacle, assess_quorum and try_kubelet. STOP_CHECK is `trial` if kubelet has failed.
+# Globals: those of find_stop_obstacle, assess_quorum and try_next_start.
 can_stop_member() {
-  local downtime=$1
+  local downtime=$1 started_at now
   local -a waived=("${@:2}")
   if [[ " ${IGNORED_CHECKS[*]-} " == *' restart '* ]]; then
     waived+=(restart)
   fi
   if [[ ${downtime} != outage ]]; then
     take_restart_lock
+  fi
+  if [[ " ${waived[*]} " != *' '@(restart|trial|containers)' '* ]] && is_local_member_in_service; then
+    get_uptime_seconds started_at
+    if find_stop_obstacle "${downtime}" "${waived[@]}" peers || ! try_next_start " ${waived[*]} "; then
+      return 1
+    fi
+    get_uptime_seconds now
+    if [[ ${downtime} != outage ]] && ((now - started_at > STALE_LOCK_SECONDS)); then
+      renew_restart_lock
+    fi
+    # Only the peers and the quorum are left.
+    waived+=(host images kubelet containers disk data)
   fi
   if find_stop_obstacle "${downtime}" "${waived[@]}"; then
     return 1
@@ -24,10 +39,43 @@ can_stop_member() {
     STOP_CHECK=quorum STOP_ERROR=${QUORUM_MESSAGE} STOP_HINT=${QUORUM_HINT}
     return 1
   fi
-  if [[ " ${waived[*]} " == *' '@(kubelet|restart)' '* ]] || ! can_try_kubelet; then
-    return 0
+}
+
+# Does what the next start of etcd will need while etcd still serves: restarts kubelet, and lets it start a trial Pod.
+# Arguments: the questions that do not apply, each surrounded by spaces.
+# Globals: on failure, sets STOP_ERROR, STOP_HINT, and STOP_CHECK to `kubelet-start` or `trial`.
+try_next_start() {
+  local waived_list=$1
+  if [[ ${waived_list} != *' kubelet '* ]]; then
+    if can_restart_kubelet_beside_etcd; then
+      if ! try_kubelet_restart; then
+        STOP_CHECK=kubelet-start STOP_ERROR='kubelet does not keep running, so etcd was not stopped'
+        STOP_HINT=$(print_kubelet_failure_hint)
+        return 1
+      fi
+    elif ! is_kubelet_active; then
+      # This run repairs what keeps kubelet from starting.
+      return 0
+    fi
   fi
-  try_kubelet
+  [[ -f ${NEXT_FILES[${POD_MANIFEST}]-${POD_MANIFEST}} ]] || return 0
+  log_info "  letting kubelet start a trial Pod before etcd stops"
+  if try_next_pod; then
+    return 0
+  elif [[ ${TRIAL_FAULT} == trial ]]; then
+    warn "the next start of etcd could not be tried: ${TRIAL_ERROR}" "${TRIAL_HINT}"
+  elif [[ ${waived_list} != *' etcd '* || (${TRIAL_FAULT} == kubelet && ${TRIAL_ERROR,,} != *image*) ]]; then
+    STOP_CHECK=trial STOP_ERROR="etcd was not stopped, because it would not start again: ${TRIAL_ERROR}"
+    STOP_HINT=${TRIAL_HINT}
+    return 1
+  fi
+}
+
+# Tests whether a restart of kubelet leaves the running etcd alone, and can succeed. Without a manifest, kubelet would
+# end etcd, and the guard blocks kubelet on purpose while the data is unusable.
+can_restart_kubelet_beside_etcd() {
+  [[ -e ${POD_MANIFEST} ]] && ! describe_data_loss > /dev/null && ! has_diverged_data \
+    && ! would_kubelet_restart_stop_etcd
 }
 
 # Exits unless can_stop_member succeeds. Use it only before the first change.
@@ -36,21 +84,23 @@ require_safe_stop() {
   can_stop_member "$@" || refuse_stop
 }
 
-# Exits with the reason why can_stop_member has failed. After a trial of kubelet, the host is no longer unchanged.
+# Exits with the reason why can_stop_member has failed. After a failure of kubelet, the host is no longer unchanged.
 refuse_stop() {
   local override='To stop etcd anyway, run the same command with --ignore restart.'
   case ${STOP_CHECK} in
     quorum) refuse "${STOP_ERROR}" "${STOP_HINT}" ;;
-    trial) fail "${STOP_ERROR}" "${STOP_HINT}" "${override}" ;;
+    kubelet-start) fail "${STOP_ERROR}" "${STOP_HINT}" "${override}" ;;
     *) refuse "${STOP_ERROR}" "${STOP_HINT}" "${override}" ;;
   esac
 }
 
 # The gate as a step of an install. Exits with EXIT_FAILED if this run restarts etcd, and etcd must not stop.
+# Globals: those of can_stop_member, detect_expected_restart and stop_outgoing_kubelet.
 require_safe_restart() {
   local downtime=small
   # Reading the WAL takes seconds, and the preflight has just done it.
   local -a waived=(host images data)
+  local -A NEXT_FILES=()
   is_etcd_restart_needed || return 0
   if [[ ${TASK} == @(trust_now|move) ]]; then
     # The other members already reject this member's certificates or its address.
@@ -60,49 +110,55 @@ require_safe_restart() {
   fi
   load_rollback_state "${JOURNAL_DIR}"
   detect_expected_restart
-  # With another runtime, kubelet would start a second etcd next to the running one.
   if [[ ${RUNTIME_CHANGES} == yes ]]; then
-    waived+=(kubelet)
+    # With another runtime, kubelet would start a second etcd next to the running one.
+    waived+=(trial)
+  elif is_local_member_in_service; then
+    foresee_next_pod
+    if ! needs_kubelet_restart; then
+      waived+=(kubelet)
+    fi
   fi
-  can_stop_member "${downtime}" "${waived[@]}" || fail "${STOP_ERROR}" "${STOP_HINT}"
+  if ! can_stop_member "${downtime}" "${waived[@]}"; then
+    if [[ ${STOP_CHECK} == trial && ${TRIAL_FAULT} == etcd ]]; then
+      note_failure_code etcd-crashed
+    fi
+    fail "${STOP_ERROR}" "${STOP_HINT}"
+  fi
+  if [[ ${WAS_MEMBER_SERVING} == yes && ${RUNTIME_CHANGES} == no ]] && would_kubelet_restart_stop_etcd; then
+    stop_outgoing_kubelet
+  fi
 }
 
-# Tests whether a trial of kubelet is harmless and can prove anything. Without a manifest, kubelet would end the running
-# etcd, and the guard blocks kubelet on purpose while the data is unusable.
-can_try_kubelet() {
-  [[ -e ${POD_MANIFEST} ]] && is_local_member_healthy && ! describe_data_loss > /dev/null && ! has_diverged_data
-}
-
-# Restarts kubelet with its present files, and tests whether it keeps running. etcd is not affected.
-# Globals: those of request_kubelet_restart. On failure, sets STOP_CHECK, STOP_ERROR and STOP_HINT.
-try_kubelet() {
-  if has_unloaded_unit_files kubelet.service; then
-    reload_systemd || true
-  fi
-  if request_kubelet_restart && sleep "${KUBELET_TRIAL_SECONDS}" && is_kubelet_active; then
+# Generates the Pod manifest that this install is about to write.
+# Globals: adds to NEXT_FILES, and sets EXPECTED_RESTART if the Pod changes.
+foresee_next_pod() {
+  if [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] && manifest_is_current; then
     return 0
   fi
-  STOP_CHECK=trial STOP_ERROR='kubelet does not keep running, so etcd was not stopped'
-  STOP_HINT="Last lines of the kubelet log:"$'\n'"$(kubelet_log 5)"$'\n'
-  STOP_HINT+="Nothing can restart etcd until kubelet runs. Repair it, and then run: ${SUDO}systemctl restart kubelet"
-  return 1
+  prepare_pod_manifest
+  NEXT_FILES[${POD_MANIFEST}]=${PREPARED_MANIFEST}
+  if ! is_same_pod "${POD_MANIFEST}" "${PREPARED_MANIFEST}"; then
+    EXPECTED_RESTART=pod
+  fi
 }
 
-# Tries kubelet with the files that `rollback` has restored, if the gate could not try it before they were.
-# Globals: sets KUBELET_STATE_BEFORE.
-# Returns: 1, after printing an error, if kubelet does not keep running.
+# Passes the gate with the files of kubelet that a rollback has restored, if it could not try them before.
+# Globals: sets KUBELET_STATE_BEFORE, and those of can_stop_member.
+# Returns: 1, after printing an error, if etcd must not stop.
 try_restored_kubelet() {
-  if [[ ${VERB} != rollback || ${EXPECTED_RESTART} == no || ${RUNTIME_CHANGES} == yes ]] || ! can_try_kubelet; then
-    return 0
-  fi
-  if [[ ${HAS_RESTARTED_KUBELET} == no && " ${IGNORED_CHECKS[*]-} " != *' restart '* ]]; then
+  local -A NEXT_FILES=()
+  if ((${#DEFERRED_GATE[@]} > 0)) && is_local_member_in_service; then
+    NEXT_FILES[${POD_MANIFEST}]=${ORIGINAL_FILES[${POD_MANIFEST}]-${POD_MANIFEST}}
     # systemd does not notice a restored file that is older than the one that it replaces.
     reload_systemd || true
-    if ! try_kubelet; then
+    if ! can_stop_member "${DEFERRED_GATE[@]}"; then
       report_rollback_error "${STOP_ERROR}" "${STOP_HINT}"
       return 1
     fi
   fi
-  # Keep kubelet running, even if it was stopped before the change, because it must restart etcd.
-  KUBELET_STATE_BEFORE="${KUBELET_STATE_BEFORE% *} active"
+  if [[ ${VERB} == rollback && ${EXPECTED_RESTART} != no && ${WAS_MEMBER_SERVING} == yes ]]; then
+    # Keep kubelet running, even if it was stopped before the change, because it must restart etcd.
+    KUBELET_STATE_BEFORE="${KUBELET_STATE_BEFORE% *} active"
+  fi
 }

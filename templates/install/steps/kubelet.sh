@@ -4,6 +4,7 @@
 KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run last started it.
 HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
 HAS_UPGRADED_KUBELET=no    # Whether that has started another binary than the one that was running.
+IS_REPLACING_KUBELET=no    # Whether this run has stopped kubelet, because the start of the next one stops etcd.
 HAS_RELOADED_UNITS=no      # Whether systemd has loaded the units that this run installed.
 
 # Makes systemd load the units that the etcd Pod depends on, and checks that kubelet will use the bundle's
@@ -88,7 +89,7 @@ start_bundlegen_units() {
 # A running kubelet is restarted only if its configuration changed, or to start a changed or crashed etcd without delay.
 # Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE, and those of detect_expected_restart
 start_kubelet() {
-  local needs_restart=no kubelet_minor=0
+  local needs_restart=no
   is_live_system || return 0
   enable_kubelet
   load_rollback_state "${JOURNAL_DIR}"
@@ -99,15 +100,20 @@ start_kubelet() {
   elif [[ ${RUNTIME_CHANGES} == yes ]]; then
     stop_kubelet_and_etcd \
       || fail "etcd did not stop in the previous container runtime" "Stop the etcd process manually."
+  elif [[ ${IS_REPLACING_KUBELET} == yes ]]; then
+    # etcd keeps serving if the new kubelet does not start.
+    try_kubelet_restart || fail "the new kubelet does not keep running" "Last lines of its log:" "$(kubelet_log 5)"
+    if [[ ${EXPECTED_RESTART} == pod ]]; then
+      wait_for_old_pod_exit
+    fi
   elif [[ ${EXPECTED_RESTART} == pod ]]; then
     wait_for_old_pod_exit
-    # After 1.22, kubelet waits 10 to 15 seconds before it starts the new Pod, unless it is restarted
-    # (pkg/kubelet/pod_workers.go, backOffPeriod).
-    if get_kubelet_minor_version kubelet_minor && ((kubelet_minor > 22)); then
+    if does_kubelet_delay_new_pod && ! would_swap_stop_kubelet; then
       needs_restart=yes
     fi
   fi
-  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && { has_journaled_kubelet_file || is_etcd_in_back_off; }; then
+  if [[ ${HAS_RESTARTED_KUBELET} == no ]] \
+    && { has_journaled_kubelet_file || { is_etcd_in_back_off && ! would_swap_stop_kubelet; }; }; then
     needs_restart=yes
   fi
   if [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
@@ -116,6 +122,41 @@ start_kubelet() {
   if [[ ${HAS_UPGRADED_KUBELET} == yes && ${EXPECTED_RESTART} == no ]]; then
     wait_for_upgraded_kubelet
   fi
+}
+
+# Tests whether an install or a rollback has to start or restart kubelet: because it is down, because its files change,
+# or to spare etcd one of its delays. Call detect_expected_restart first.
+needs_kubelet_restart() {
+  if ! is_kubelet_active || has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
+    return 0
+  fi
+  case ${EXPECTED_RESTART} in
+    pod) does_kubelet_delay_new_pod ;;
+    container) has_etcd_restarted_recently ;;
+    *) return 1 ;;
+  esac
+}
+
+# Tests whether kubelet waits 10 to 15 seconds before it starts a changed Pod, unless it is restarted. It does after
+# 1.22 (pkg/kubelet/pod_workers.go, backOffPeriod).
+does_kubelet_delay_new_pod() {
+  local minor
+  get_kubelet_minor_version minor && ((minor > 22))
+}
+
+# Tests whether kubelet would delay the next start of etcd's container, unless it is restarted. It remembers an exit
+# for twice its longest back-off (client-go util/flowcontrol/backoff.go).
+has_etcd_restarted_recently() {
+  local newest previous
+  find_container_logs etcd newest previous && [[ ${previous%/*} == "${newest%/*}" ]] \
+    && was_modified_within "${previous}" "$((3 * MAX_BACK_OFF_SECONDS))"
+}
+
+# Stops a kubelet that one of another minor version replaces, so that only the new one sees the new Pod manifest.
+# Globals: sets IS_REPLACING_KUBELET and HAS_UPGRADED_KUBELET.
+stop_outgoing_kubelet() {
+  IS_REPLACING_KUBELET=yes HAS_UPGRADED_KUBELET=yes
+  control_unit kubelet.service stop || fail "cannot stop kubelet" "To see why, run: ${SUDO}systemctl stop kubelet"
 }
 
 # Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if the host
@@ -167,19 +208,26 @@ restart_kubelet() {
   request_kubelet_restart || fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
 }
 
+# Restarts kubelet with its present files, and waits until it has come back.
+# Globals: those of request_kubelet_restart
+# Returns: 1 if it has not.
+try_kubelet_restart() {
+  local mark
+  if has_unloaded_unit_files kubelet.service; then
+    reload_systemd || true
+  fi
+  mark=$(print_kubelet_start_mark)
+  request_kubelet_restart && wait_for_kubelet_return "${mark}"
+}
+
 # Restarts kubelet.
 # Globals: HAS_RESTARTED_KUBELET, HAS_UPGRADED_KUBELET, KUBELET_RESTART_BASELINE
 # Returns: 1 if systemd reports a failure.
 request_kubelet_restart() {
-  local -a options=()
-  # In an image of 0.7 or earlier, kubelet is ordered after the first-boot unit, so the two would wait for each other.
-  if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
-    options+=(--job-mode=ignore-dependencies)
-  fi
   if [[ ${HAS_RESTARTED_KUBELET} == no ]] && is_kubelet_upgrade_pending; then
     HAS_UPGRADED_KUBELET=yes
   fi
-  control_unit kubelet.service "${options[@]}" restart || return 1
+  control_unit kubelet.service restart || return 1
   get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
   HAS_RESTARTED_KUBELET=yes
 }
@@ -211,11 +259,14 @@ wait_for_old_pod_exit() {
 
 # Waits up to about 60 seconds until a Pod or a container has no process left.
 # Arguments: its part of a value in ETCD_CONTAINERS. An empty string stands for an etcd outside a Pod.
-# Returns: 1 on timeout.
+# Returns: 1 on timeout, or if the container runtime is stopped.
 wait_for_cgroup_exit() {
   local cgroup_name=$1 polls_left=600
   while [[ -n ${cgroup_name} ]] && grep -qsF -- "${cgroup_name}" /proc/[0-9]*/cgroup; do
-    ((polls_left-- > 0)) || return 1
+    # Asking systemd costs more than a poll, so it is not done at each one.
+    if ((polls_left-- == 0)) || { ((polls_left % 20 == 0)) && is_runtime_stopped; }; then
+      return 1
+    fi
     sleep 0.1
   done
 }
@@ -239,6 +290,9 @@ restore_kubelet_state() {
   if [[ ${was_running} == yes && ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} == no ]]; then
     wait_for_old_pod_exit
   fi
+  if [[ ${was_running} == yes ]] && ! needs_kubelet_restart_after_rollback; then
+    return 0
+  fi
   # Stop kubelet synchronously, so that a run that follows immediately finds its ports free.
   control_unit kubelet.service stop || log_error "cannot stop kubelet" "Run: ${SUDO}systemctl stop kubelet"
   if [[ ${was_running} == no ]]; then
@@ -255,6 +309,22 @@ restore_kubelet_state() {
   get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
   control_unit kubelet.service start --no-block || log_error "cannot start kubelet" \
     "Run: ${SUDO}systemctl start kubelet"
+}
+
+# Tests whether a rollback that has restored the files must restart kubelet. A failed run that has changed neither the
+# Pod nor kubelet's files leaves it alone, because whatever made the run fail may keep kubelet from starting.
+needs_kubelet_restart_after_rollback() {
+  if [[ ${RUNTIME_CHANGES} == yes ]] || ! is_kubelet_active; then
+    return 0
+  elif has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
+    would_swap_stop_kubelet || return 0
+    warn "kubelet was not restarted with its previous files, because it would not start while swap is enabled" \
+      "Turn swap off, and restart kubelet: $(print_as_root 'swapoff -a && systemctl restart kubelet')"
+    return 1
+  elif would_swap_stop_kubelet; then
+    return 1
+  fi
+  [[ ${EXPECTED_RESTART} == pod ]] || { [[ -z $(list_etcd_pids) ]] && has_etcd_restarted_recently; }
 }
 
 # Waits up to about 5 seconds until this member's etcd process is running.

@@ -3,11 +3,12 @@
 
 readonly START_TURN_SECONDS=4 # How long a member waits for its turn to start, for each member that precedes it.
 
+PREPARED_MANIFEST='' # The file to which prepare_pod_manifest has written the manifest to install.
+
 # Installs the static Pod manifest, unless it is already up to date. Exits on failure.
 # A new member first creates its WAL with the bootstrap manifest. The installed manifest is the variant for restarts.
 # Globals: DESIRED_FILES
 install_pod_manifest() {
-  local bootstrap_manifest restart_manifest text output
   create_directory "${POD_MANIFEST%/*}"
   if ! is_live_system && [[ ${CONF[MANIFEST_MODE]} == kubeadm ]]; then
     log_info "  skipped ${POD_MANIFEST}: kubeadm can generate it only on the running host"
@@ -25,25 +26,34 @@ install_pod_manifest() {
   if has_wal && ! has_missing_files && manifest_is_current; then
     return 0
   fi
+  prepare_pod_manifest
+  if is_live_system; then
+    bootstrap_wal "$(generated_manifest_path)"
+  fi
+  if [[ ${TASK} == restore ]] && is_live_system; then
+    wait_for_turn_to_start
+  fi
+  install_with_manifest_record "${PREPARED_MANIFEST}" "${POD_MANIFEST}" 0600 root:root "${PREPARED_MANIFEST}"
+}
+
+# Writes the bootstrap manifest and its variant for restarts to the private directory, unless the gate has already done
+# that for its trial. Exits on failure.
+# Globals: sets PREPARED_MANIFEST.
+prepare_pod_manifest() {
+  local bootstrap_manifest text output
+  [[ -z ${PREPARED_MANIFEST} ]] || return 0
   create_private_dir
   bootstrap_manifest=$(generated_manifest_path)
-  restart_manifest=${PRIVATE_TMP_DIR}/manifest
   output=$(generate_pod_manifest) || fail "kubeadm init phase etcd local failed: ${output}"
   read_text "${bootstrap_manifest}" text
   if [[ ${text} != *"--initial-cluster=${CONF[INITIAL_CLUSTER]}"* ]]; then
     fail "the static Pod manifest does not list every member, so etcd would start a separate cluster (kubeadm#1045)"
   fi
-  if is_live_system; then
-    bootstrap_wal "${bootstrap_manifest}"
-  fi
-  if ! write_private_file "${restart_manifest##*/}" render_restart_manifest "${bootstrap_manifest}"; then
+  if ! write_private_file manifest render_restart_manifest "${bootstrap_manifest}"; then
     fail "the static Pod manifest has unexpected cluster flags" \
       "It must have exactly one --initial-cluster flag that lists ${CONF[HOST]}, and one --initial-cluster-state flag."
   fi
-  if [[ ${TASK} == restore ]] && is_live_system; then
-    wait_for_turn_to_start
-  fi
-  install_with_manifest_record "${restart_manifest}" "${POD_MANIFEST}" 0600 root:root "${restart_manifest}"
+  PREPARED_MANIFEST=${PRIVATE_TMP_DIR}/manifest
 }
 
 # Waits briefly until the preceding member has started, so that members which restore at the same time start in turn.

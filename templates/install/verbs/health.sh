@@ -60,7 +60,9 @@ run_health_checks() {
     fi
   fi
   if [[ ${NEXT_START_VERDICT} == failed ]]; then
-    report_reboot_readiness
+    report_units
+    EFFECT_ROW=before-reboot report_trial_pod
+    report_stop_for_reboot
   fi
   withdraw_unfounded_passes
   point_to_unfinished_work

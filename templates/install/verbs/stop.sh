@@ -73,6 +73,7 @@ require_safe_local_stop() {
 # Globals: sets TRANSACTION_STATE.
 stop_for_restore() {
   local rollback_command
+  local -a waived=(host images etcd data peers)
   rollback_command=$(print_bundle_command rollback)
   if is_moving_in; then
     die_usage "this bundle starts a new cluster, so there is no member to stop"
@@ -102,7 +103,10 @@ stop_for_restore() {
       fi
     fi
     keep_open_database
-    require_safe_stop outage host images data peers
+    if is_runtime_restored_by_run; then
+      waived+=(containers)
+    fi
+    require_safe_stop outage "${waived[@]}"
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     remember_unlock_code

@@ -3,11 +3,12 @@
 
 CACHED_POD_TEXT=''   # The text of the manifest that cache_pod_mounts has parsed.
 CACHED_POD_MOUNTS='' # The volumes in that text.
+KEEPS_YAML_QUOTES=no # Whether flatten_yaml prints each scalar as it is written. A caller can override it.
 
 # Prints each scalar of the block-style YAML on standard input as its dotted path, a tab, and its value. In a path, a
 # list item is represented by its line number. Empty values are left out.
 flatten_yaml() {
-  awk -v quote="'" '
+  awk -v quote="'" -v keeps_quotes="${KEEPS_YAML_QUOTES}" '
     function flush(first) {
       first = substr(value, 1, 1)
       if (first == quote || first == "\"") {
@@ -16,6 +17,7 @@ flatten_yaml() {
         if (first == quote) match(value, /^([^\047]|\047\047)*/)
         else match(value, /^([^"\\]|\\.)*/)
         value = substr(value, 1, RLENGTH)
+        if (keeps_quotes == "yes") value = first value first
       } else {
         sub(/ +#.*/, "", value)
       }
