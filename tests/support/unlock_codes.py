@@ -39,7 +39,7 @@ def choose_input(host: str, argv: Sequence[object]) -> str | None:
     """Return the codes if ``argv`` may run a bundle, those of ``host`` first. A machine may run another's bundle."""
     if not any(_RUNS_BUNDLE.search(str(word)) for word in argv):
         return None
-    files = [file for root in _pki_roots for file in sorted(root.glob("*/unlock/[!.]*"), reverse=True)]
+    files = [file for root in _pki_roots.copy() for file in sorted(root.glob("*/unlock/[!.]*"), reverse=True)]
     files.sort(key=lambda file: file.name.partition("@")[0] != host)
     return "".join(f"{file.name.partition('@')[0]} {file.read_text()}" for file in files) or None
 

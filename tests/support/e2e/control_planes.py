@@ -209,8 +209,8 @@ def post_install_commands(cluster: BuiltCluster) -> list[PrintedCommand]:
         for command in read_record_commands(cluster)
         if command.host in CONTROL_PLANE_ADDRESSES
         and (
-            re.search(r"\.run -- (link|apply-config)", command.text)
-            or not any(word in command.text for word in (".run", "install.sh rollback", SIGNED_RUNNER))
+            re.search(r"(\.run --|apply \.) (link|apply-config)", command.text)
+            or not any(word in command.text for word in (".run", "install.sh rollback", "apply . ", SIGNED_RUNNER))
         )
     ]
 

@@ -391,7 +391,7 @@ def database_full(model, _):
 def member_cloned(model, host):
     if (machine := find(model, host)) and machine.address == model.spec[host] and machine.data and machine.installed:
         clone = copy.copy(machine)
-        clone.keys, clone.files = set(machine.keys), {}
+        clone.keys, clone.codes, clone.files = set(machine.keys), set(machine.codes), {}
         clone.data, clone.snapshots, clone.failed_runs = replace(machine.data), {}, []
         clone.address = f"10.0.8.{int(model.new_id(), 16) % 250}"
         model.machines.append(clone)

@@ -240,7 +240,7 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
         machine.is_started = True
     elif f"mv {PEER_KEY} " in command:
         assert machine.has_foreign_key or "grep" in command, "an intact key was moved aside"
-        assert not (machine.has_old_installer and "grep" in command), "its health check has another output"
+        require(not (machine.has_old_installer and "grep" in command), "its health check has another output")
         require(machine.has_foreign_key, "the key is not modified")
         machine.is_damaged, machine.has_foreign_key = True, False
     elif command.startswith("mount "):
