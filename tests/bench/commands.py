@@ -116,7 +116,7 @@ def time_commands(
     yield from run(AUDIT_ALL, "audit archive")
     members = files.describe_members(site) if not wanted or "diagnose" in wanted else []
     files.write_receipts(site, "create")
-    yield from run("", f"reconcile {first} receipts", is_needed=True)
+    yield from run("", f"reconcile {first} receipts --pki pki", is_needed=True)
 
     change = layout.change_name(files.lengthen_history(site, shape), "configure")
     files.edit_setting(site, 20_000)
@@ -124,7 +124,7 @@ def time_commands(
     yield from run(LATER_BUILD, f"build cluster.yaml {options}", is_needed=True)
     yield from run("diff", f"diff {first} out/prod/{change}", statuses=(0, 1))
     files.write_receipts(site, change)
-    yield from run("reconcile", f"reconcile out/prod/{change} receipts", is_needed=True)
+    yield from run("reconcile", f"reconcile out/prod/{change} receipts --pki pki", is_needed=True)
     yield from run("status", "status")
     files.write_reports(site, members, change)
     yield from run("diagnose", "diagnose cluster.yaml reports")

@@ -165,6 +165,7 @@ def lengthen_history(site: Path, shape: Shape) -> int:
     entries = [json.loads(line) for line in path.read_text().splitlines()]
     (first,) = (entry for entry in entries if entry["entry"] == "change")
     receipts = [entry for entry in entries if entry["entry"] == "receipt"]
+    assert receipts, "reconcile has imported no receipt"
     members = [{"name": host["name"], "address": host["address"]} for host in first["spec"]["hosts"]]
     parent = first["id"]
     with path.open("a") as history:
