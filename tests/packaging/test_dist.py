@@ -19,6 +19,7 @@ import pytest
 from PyInstaller.archive.readers import CArchiveReader  # type: ignore[import-untyped]
 
 from tests.lint.tree import ROOT
+from tests.support import image_archives
 from tests.support.builds import STANDALONE_BINARY
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
@@ -173,7 +174,8 @@ def test_executable_contains_the_manual_and_its_files(program: Path, tmp_path: P
 
 
 def test_executable_builds_the_same_bytes_as_the_checkout(program: Path, tmp_path: Path) -> None:
-    shutil.copy(ROOT / "examples/three-hosts.yaml", tmp_path / "cluster.yaml")
+    (tmp_path / "cluster.yaml").write_text((ROOT / "examples/three-hosts.yaml").read_text() + "images: [etcd.tar]\n")
+    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
     result = run(program, tmp_path, "build", "cluster.yaml", "--output", "one")
     assert result.returncode == 0, result.stderr
     subprocess.run(
