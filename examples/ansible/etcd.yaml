@@ -236,7 +236,6 @@
     transfer_files: >-
       {{ [host.bundle, 'SHA256SUMS']
          + (['SHA256SUMS.sig'] if record.signed else [])
-         + ([record.images.file] if record.images | default(none) else [])
          + ([record.payload.file] if needs_payload | bool else []) }}
     # If the change directory lacks the file, the bundle looks for it on the host.
     needs_payload: >-
