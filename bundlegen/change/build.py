@@ -137,7 +137,7 @@ def build_change(
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     with correction.suggest_new_store():
-        loaded = preparation.load_spec_and_check_store(spec, request, settings)
+        loaded, store_warnings = legacy_store.load_spec_and_migrate_store(spec, request, settings)
     downloads = preparation.load_downloads(loaded, request, settings)
     loaded = downloads.spec
     stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name)
@@ -148,7 +148,6 @@ def build_change(
         open_store = partial(Store.open, settings.pki, loaded.cluster.name)
         store = stack.enter_context(open_store()) if os.path.lexists(store_path) else None
         history = History() if store is None else store.load_history()
-        history, store_warnings = legacy_store.migrate_if_legacy(loaded, request, settings, history, now)
         store_warnings += tuple(list_ledger_warnings(store_path, history))
         plan, amendment = preparation.plan_build(downloads, request, settings, history, now)
         history = amendment.history
@@ -174,7 +173,6 @@ def build_change(
             store = stack.enter_context(open_store())
             _require_unused_store(store)
         remove_unfinished_changes(settings.output / loaded.cluster.name)
-        legacy_store.save_migration(store, history)
         build = _Build(
             plan=plan,
             store=store,

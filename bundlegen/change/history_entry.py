@@ -46,8 +46,8 @@ def make_history_entry(
         further_steps=list_further_steps(record),
         snapshot_summary=plan.snapshot_summary,
         sealed_snapshot=plan.sealed_snapshot,
-        # The hosts may have run the original build, whose installer may not remember a code.
         codes=choose_code_numbers(plan) if existing is None else existing.codes,
+        forgets_codes=existing is not None and existing.forgets_codes,
     )
 
 

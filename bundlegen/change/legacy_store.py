@@ -7,7 +7,8 @@ it was the current specification, unless the certificates in the store or the ch
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,23 +16,22 @@ from bundlegen import layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.history_entry import make_history_entry
+from bundlegen.change.preparation import load_spec_and_check_store
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.pki.catalog import RequiredCertificates
-from bundlegen.plan.decision import FieldLocator
 from bundlegen.plan.defaults import apply_first_release_defaults
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
-from bundlegen.spec.load import LoadedSpec
-from bundlegen.spec.model import Cluster
-from bundlegen.store.entries import Request
+from bundlegen.spec.load import LoadedSpec, load_spec
+from bundlegen.store.entries import HistoryEntry, HistoryHeader, Request
 from bundlegen.store.history import History
+from bundlegen.store.history_file import HISTORY_FILE, UnmigratedStoreError, append_history
 from bundlegen.store.ledger import IssuanceMessage
-from bundlegen.store.legacy import is_legacy_store
-from bundlegen.store.store import Store, preview_issuance
+from bundlegen.store.store import Store, load_recorded_specs, preview_issuance
 from bundlegen.system import clock
 from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import SPEC, Command
@@ -43,67 +43,62 @@ _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "m
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
 
 
-def migrate_if_legacy(
-    loaded: LoadedSpec, request: Request, settings: BuildSettings, history: History, now: datetime
-) -> tuple[History, tuple[str, ...]]:
-    """Return the history to plan from, and any warnings. It differs from ``history`` for a store of bundlegen 0.1.
+def load_spec_and_migrate_store(
+    spec: Path, request: Request, settings: BuildSettings
+) -> tuple[LoadedSpec, tuple[str, ...]]:
+    """Like ``load_spec_and_check_store``, but first add the history if the store has none. Also return any warnings.
 
     Raises:
-        ConflictError: That store cannot be migrated with this specification, or the request needs an empty store.
+        ConflictError: The store cannot be migrated with this specification, or the request needs an empty store.
     """
+    with suppress(UnmigratedStoreError):
+        return load_spec_and_check_store(spec, request, settings), ()
+    warnings = _add_history(spec, request, settings)
+    return load_spec_and_check_store(spec, request, settings), warnings
+
+
+def _add_history(spec: Path, request: Request, settings: BuildSettings) -> tuple[str, ...]:
+    loaded = load_spec(spec, recorded=partial(load_recorded_specs, settings.pki), defer_download_problems=True)
     name = loaded.cluster.name
-    if not is_legacy_store(settings.pki / name):
-        return history, ()
     if get_operation(request.operation).adopts_cluster:
         raise ConflictError(
             f"the store for {name} already has a history: its latest change is {layout.FIRST_CHANGE}",
             hint=f"adopt needs an empty store; to build the next change, run: {Command('build', SPEC)}",
         )
-    return _migrate_history(apply_first_release_defaults(loaded.cluster), loaded.locate_field, request, settings, now)
+    with Store.open(settings.pki, name) as store:
+        if (store.path / HISTORY_FILE).exists():
+            return ()  # Another build has just added it.
+        line, warnings = _describe_first_change(store, loaded, request, settings)
+        append_history(store.path, [line])
+    return warnings
 
 
-def migrate_for_preview(
-    loaded: LoadedSpec, request: Request, settings: BuildSettings, history: History, now: datetime
-) -> tuple[History, tuple[str, ...]]:
-    """Like :func:`migrate_if_legacy`, but a plain ``plan`` only warns, because in 0.1 it succeeded with any store."""
-    try:
-        return migrate_if_legacy(loaded, request, settings, history, now)
-    except ConflictError as error:
-        if request.operation:
-            raise
-        return history, tuple(f"the build would fail: {line}" for line in error.lines())
+def _describe_first_change(
+    store: Store, loaded: LoadedSpec, request: Request, settings: BuildSettings
+) -> tuple[HistoryEntry | HistoryHeader, tuple[str, ...]]:
+    """Return the line with which the history should start, and any warnings.
 
-
-def save_migration(store: Store, history: History) -> None:
-    """Record the first change that :func:`migrate_if_legacy` reconstructed, if it did."""
-    if history.latest is not None and is_legacy_store(store.path):
-        store.append_history(history.latest)
-
-
-def _migrate_history(
-    cluster: Cluster, locate: FieldLocator, request: Request, settings: BuildSettings, now: datetime
-) -> tuple[History, tuple[str, ...]]:
-    """Return the history that a store of bundlegen 0.1 should have, and any warnings. Nothing is written.
-
-    The history is empty if the change directory is gone and the user vouches for the specification with ``--change
+    It is only a header if the change directory is gone and the user vouches for the specification with ``--change
     create``. The next change is then ``create`` again, with the certificates that are in the store.
 
     Raises:
         ConflictError: The first change was built from another specification, or nothing shows that it was not.
     """
-    store, directory = Store(settings.pki / cluster.name), settings.output / cluster.name / layout.FIRST_CHANGE
+    cluster = apply_first_release_defaults(loaded.cluster)
+    directory = settings.output / cluster.name / layout.FIRST_CHANGE
+    now = clock.issuing_time(allow_skew=settings.source_date)
     record = _load_first_record(directory, cluster.name)
     issuance = preview_issuance(settings.pki, RequiredCertificates(cluster), now, clock.now(), expired=True)
     is_confirmed = settings.change == layout.FIRST_CHANGE
     _require_original_spec(store.path, issuance.issuance_messages, record, is_confirmed=is_confirmed)
     if record is None:
-        return History(), ()
-    plan = plan_change(cluster, Request(), History(), locate=locate, now=now, random_token="")
+        return HistoryHeader(inherited=True), ()
+    plan = plan_change(cluster, Request(), History(), locate=loaded.locate_field, now=now, random_token="")
     issued = store.load_issued(plan.required_certificates, plan.name, now)
     warnings = _require_matching_bundles(directory, record, render_bundles(plan, issued, BundleExtras()))
     checksums_digest = file_sha256(directory / layout.CHECKSUMS_FILE)
     entry = make_history_entry(plan, _recover_request(record, request.split), issued, record, checksums_digest, now)
-    return History((entry,)), issued.warnings + warnings
+    return entry, issued.warnings + warnings
 
 
 def _load_first_record(directory: Path, cluster: str) -> ChangeRecord | None:

@@ -44,7 +44,6 @@ from bundlegen.status import contradictions
 from bundlegen.store import history_file
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
-from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
@@ -104,10 +103,8 @@ def plan_build(
         if settings.change is not None:
             raise UsageError("--change rebuilds a change as it was, but --amend corrects it", hint="remove one of them")
         amendment = plan_amendment(history, settings.amend, cluster, request, now)
-    # The history of a migrated store does not show how long its cluster has been running.
-    known_history = History() if is_legacy_store(store) else amendment.history
     try:
-        with correction.suggest_withdrawal(known_history, cluster, request, store, now):
+        with correction.suggest_withdrawal(amendment.history, cluster, request, store, now):
             plan = prepare_plan(downloads, amendment.request, settings, amendment.history, now)
     except NothingDueError as reason:
         reason.warnings = tuple(contradictions.list_clock_warnings(history, now))
@@ -129,14 +126,11 @@ def prepare_plan(
     """
     loaded = downloads.spec
     store = settings.pki / loaded.cluster.name
-    was_legacy_store = is_legacy_store(store)
-    if not was_legacy_store:
-        leftovers.require_reusable_first_ca(store, loaded.cluster, history)
     cluster, locate = loaded.cluster, loaded.locate_field
-    # If the migration found no change to record, "--change create" has only vouched for the specification.
-    recreates_first_change = was_legacy_store and history.latest is None
-    if recreates_first_change:
+    if history.is_inherited:
         cluster = apply_first_release_defaults(cluster)
+    else:
+        leftovers.require_reusable_first_ca(store, cluster, history)
     cluster_output = settings.output / cluster.name
     excused = _list_excused_directories(history, request, settings, cluster_output)
     _refuse(contradictions.find_output_contradiction(store, history, cluster_output, excused))
@@ -157,7 +151,7 @@ def prepare_plan(
         now=now,
         random_token=entropy.generate_token(),
         facts=facts,
-        rebuild=None if recreates_first_change else settings.change,
+        rebuild=None if history.is_inherited else settings.change,
     )
     require_preconditions(plan)
     key = settings.sign_key
@@ -174,7 +168,7 @@ def prepare_plan(
     if excused and settings.change is None and not plan.operation.adopts_cluster:
         reproducible = [plan.name] if _can_reproduce(plan, cluster_output / plan.name) else []
         _refuse(contradictions.find_output_contradiction(store, history, cluster_output, reproducible))
-    if not was_legacy_store:
+    if not history.is_inherited:
         leftovers.require_unexpired_leftovers(store, plan, history, now)
     if plan.outcome.may_issue:
         return plan

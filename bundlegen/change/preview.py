@@ -12,7 +12,7 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import ca_keys, correction, legacy_store, preparation, protections, regeneration
+from bundlegen.change import ca_keys, correction, preparation, protections, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
@@ -70,13 +70,11 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     if os.path.lexists(store):
         require_private_dir(store)
     history = history_file.load_history(store)
-    history, store_warnings = legacy_store.migrate_for_preview(loaded, request, settings, history, now)
     plan, amendment = preparation.plan_build(downloads, request, settings, history, now)
     request, history = amendment.request, amendment.history
     ca_keys.require_encryptable_ca(plan, loaded.cluster, store)
     payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
-    issuance_messages, certificate_warnings = _preview_certificates(plan, settings, store, now)
-    store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))
+    issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
     if plan.outcome.name == "regenerate" and plan.existing_entry is not None:
         store_warnings += (regeneration.format_regeneration_warning(plan.existing_entry),)
     snapshot = review_snapshot(plan, history, settings, store)

@@ -96,7 +96,7 @@ def _find_source(plan: Plan, history: History, settings: BuildSettings) -> _Sour
         if build.request.snapshot != plan.request.snapshot or build.sealed_snapshot is None:
             continue
         path = settings.output / plan.cluster.name / build.name / layout.SEALED_SNAPSHOT_FILE
-        numbers = {member.name: build.code_numbers[member.name] for member in build.members}
+        numbers = {member.name: build.codes[member.name] for member in build.members}
         codes = unlock_codes.read_unlock_codes(settings.pki / plan.cluster.name, numbers)
         if codes and file_sha256(path) == build.sealed_snapshot.sha256:
             host = min(codes)

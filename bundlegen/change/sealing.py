@@ -23,9 +23,9 @@ def add_lost_codes(plan: Plan, store: Path) -> Plan:
     if not os.path.lexists(store / STORE_JSON):
         # A preview may have only a copy of the history, which says nothing about the codes in the real store.
         return plan
-    recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
+    recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
     numbers = {host: number for host, number in choose_code_numbers(plan).items() if host not in recorded}
-    used = {code for build in plan.prior_history.builds for code in build.code_numbers.items()}
+    used = {code for build in plan.prior_history.builds for code in build.codes.items()}
     lost = (
         host
         for host in numbers.keys() - unlock_codes.read_unlock_codes(store, numbers).keys()
@@ -36,7 +36,7 @@ def add_lost_codes(plan: Plan, store: Path) -> Plan:
 
 def require_original_codes(plan: Plan, history: History, store: Path) -> None:
     """Raise StoreError if the build seals an existing change again, and the store lacks one of its codes."""
-    recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
+    recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
     numbers = {host: number for host, number in choose_code_numbers(plan).items() if recorded.get(host) == number}
     codes = unlock_codes.read_unlock_codes(store, numbers)
     if hosts := [host for host in numbers if host not in codes]:

@@ -24,7 +24,6 @@ from bundlegen.store import history_file
 from bundlegen.store.entries import HostKeysEntry, StolenKeysEntry
 from bundlegen.store.history import History
 from bundlegen.store.known_keys import KnownKeys
-from bundlegen.store.legacy import require_history
 from bundlegen.store.store import Store
 from bundlegen.system import clock
 from bundlegen.system.invocation import SPEC, Command, get_invocation
@@ -140,7 +139,6 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[HostFile]) -
 
     with Store.open(pki, cluster.name) as store:
         history = store.load_history()
-        require_history(store.path)
         results = tuple(
             offer._replace(is_new=not _is_current_enrollment(offer, history))
             for offer in (offers[name] for name in hosts if name in offers)

@@ -24,7 +24,7 @@ def list_hosts_with_code(plan: Plan) -> tuple[str, ...]:
 
 def choose_code_numbers(plan: Plan) -> dict[str, int]:
     """Return the number of the code of each host that has one in the change. A rebuild keeps the recorded numbers."""
-    recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
+    recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
     numbers = {}
     for host in list_hosts_with_code(plan):
         number = recorded[host] if host in recorded else _find_reusable_code(plan, host)
@@ -46,17 +46,15 @@ def _is_unusable(plan: Plan, host: str, number: int) -> bool:
 def _find_reusable_code(plan: Plan, host: str) -> int | None:
     """Return the number of the code that ``host`` keeps, or None if it gets a new one."""
     history = plan.prior_history
-    last_use = next(
-        (change for change in reversed(history.list_changes_for(host)) if host in change.code_numbers), None
-    )
+    last_use = next((change for change in reversed(history.list_changes_for(host)) if host in change.codes), None)
     if last_use is None:
         # A former host of this name, or one that ran a withdrawn change, may know the first code.
-        return None if any(host in build.code_numbers for build in history.builds) else FIRST_CODE
+        return None if any(host in build.codes for build in history.builds) else FIRST_CODE
     is_replaced = plan.host_plans[host].position.replaced == host or _is_other_machine(plan, host, last_use)
     has_new_ca_key = plan.ca_round in ("1", "now") and len(plan.previous_cas) == 1
     if is_replaced or has_new_ca_key or _was_retired_after(history, host, last_use):
         return None
-    return last_use.code_numbers[host]
+    return last_use.codes[host]
 
 
 def _is_other_machine(plan: Plan, name: str, change: HistoryEntry) -> bool:
@@ -82,18 +80,17 @@ def _remembers(plan: Plan, host: str, number: int) -> bool:
     """Return whether ``host`` is expected to have run an earlier bundle with this code.
 
     A receipt shows that, and so does a change without which the new bundle refuses to run. A site that imports no
-    receipts is taken to have run its changes. The installers of 0.10 and earlier remember nothing, and their changes
-    record no ``codes``.
+    receipts is taken to have run its changes.
     """
     history = plan.prior_history
     required = history.find_by_name(plan.host_plans[host].position.required)
     for change in history.list_changes_for(host):
         # A code that only sealed a snapshot was not needed if the host got the plain one.
-        if change.codes.get(host) != number or not change.request.seal:
+        if change.remembered_codes.get(host) != number or not change.request.seal:
             continue
         if host in history.find_last_receipts(change):
             if host in history.hosts_that_completed(change):
                 return True
-        elif not history.has_receipts or (required is not None and required.codes.get(host) == number):
+        elif not history.has_receipts or (required is not None and required.remembered_codes.get(host) == number):
             return True
     return False

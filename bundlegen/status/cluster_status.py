@@ -33,7 +33,6 @@ from bundlegen.store import authorities, generated_ca, history_file, key_pairs, 
 from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
-from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.lineage import ChangeGraph
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.restore_proofs import load_last_restore_proof
@@ -69,7 +68,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
     if not os.path.lexists(store):
         raise StoreError(f"there is no store in {store}", hint="use --pki to select the directory that contains it")
     require_private_dir(store)
-    history = history_file.load_history(store)
+    history = history_file.load_history_or_inherit(store)
     if not is_store(store):
         if has_enrollments(store):
             return ClusterStatus(name, first_change_command=ANY_FIRST_COMMAND)
@@ -111,7 +110,7 @@ def _summarize_history(store: Path, name: str, info: StoreInfo, history: History
     ca_expiry = min((_read_ca_expiry(path) for path in ca_paths if path is not None), default=None)
     if latest is None:
         withdrawn = history.last_withdrawn
-        first_command = "" if is_legacy_store(store) else ANY_FIRST_COMMAND
+        first_command = "" if history.is_inherited else ANY_FIRST_COMMAND
         if withdrawn is not None:
             first_command = withdrawn.request.operation or "build"
         hosts = tuple(_read_ledger_statuses(store))

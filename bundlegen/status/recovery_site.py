@@ -28,7 +28,6 @@ from bundlegen.status.cluster_status import find_first_expiry
 from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
-from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
@@ -48,7 +47,6 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     if has_store:
         require_private_dir(store)
     history = history_file.load_history(store)
-    require_history(store)
     external, ca_problem = _load_external_ca(cluster, store)
     wants_encryption = cluster.pki.encrypt_ca_key
     site = Site(

@@ -14,7 +14,6 @@ from bundlegen.store.authorities import EXTERNAL_CA_FILE
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.generated_ca import KEY_FILE
 from bundlegen.store.history_file import load_history, record_encrypted_ca_key
-from bundlegen.store.legacy import require_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, replace_private_file
 from bundlegen.store.store import Store
@@ -56,7 +55,6 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
         )
     with Store.open(pki, name) as store:
         history = load_history(store.path)
-        require_history(store.path)
         cas = _load_generated_cas(store.path)
         keys = {
             directory: ca.key

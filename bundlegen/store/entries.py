@@ -150,9 +150,14 @@ class _Line(JsonModel):
 
 
 class HistoryHeader(_Line):
-    """The first line of a history. It ensures that an empty file always means a lost history."""
+    """The first line of a history. It ensures that an empty file always means a lost history.
+
+    Attributes:
+        inherited: Whether the hosts already have a first change, which no history or change directory describes.
+    """
 
     entry: Literal["begun"] = "begun"
+    inherited: bool = False
 
 
 class FeatureEntry(_Line):
@@ -204,6 +209,7 @@ class HistoryEntry(_Line):
         snapshot_summary: What the snapshot of a restore contains. None if no build had the file.
         sealed_snapshot: The sealed copy of that snapshot. None if it travels in the clear.
         codes: The number of each host's unlock code. Empty if nothing is sealed.
+        forgets_codes: Whether the hosts may have run a build whose installer does not remember a code.
         quirks: What follows from the release that built it. This is never recorded.
     """
 
@@ -238,12 +244,13 @@ class HistoryEntry(_Line):
     snapshot_summary: RestoredSnapshot | None = None
     sealed_snapshot: SealedSnapshot | None = None
     codes: dict[HostName, Annotated[int, Field(ge=FIRST_CODE, le=1_000_000)]] = Field(default_factory=dict)
+    forgets_codes: bool = False
     quirks: SkipJsonSchema[frozenset[Quirk]] = Field(default=frozenset(), exclude=True)
 
     @property
-    def code_numbers(self) -> Mapping[str, int]:
-        """The number of the unlock code of each host that has one. Before 0.11, a host had only its first code."""
-        return self.codes or dict.fromkeys(self.hosts if self.request.seal else (), FIRST_CODE)
+    def remembered_codes(self) -> Mapping[str, int]:
+        """The items of ``codes`` that the hosts still have after they have run the change."""
+        return {} if self.forgets_codes else self.codes
 
     @property
     def control_planes(self) -> frozenset[str]:

@@ -22,7 +22,7 @@ from bundlegen.pki.catalog import CertRequest
 from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension
 from bundlegen.pki.name_constraints import list_violations
 from bundlegen.store import ca_copies, key_pairs
-from bundlegen.store.history_file import load_history
+from bundlegen.store.history_file import load_history_or_inherit
 from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.store.private_files import require_no_hard_links, require_private_secret, translate_os_errors
 from bundlegen.system.archives import ArchiveMember, unpack
@@ -287,7 +287,9 @@ def _find_ambiguity(
 
 def _is_in_use(store: Path, certificate: x509.Certificate) -> bool:
     """Return whether a change of the cluster uses this CA."""
-    return any(fingerprint(certificate) in change.cas for change in load_history(store).changes)
+    history = load_history_or_inherit(store)
+    # An inherited cluster has had only one CA, which store.json pins.
+    return history.is_inherited or any(fingerprint(certificate) in change.cas for change in history.changes)
 
 
 def _require_usable_certificate(path: Path, certificate: x509.Certificate) -> None:

@@ -39,6 +39,7 @@ class History:
         superseded_number: If the store was rebuilt, the highest number of a change that the hosts had at that time.
             The store supersedes all changes up to it, and continues their numbering. Otherwise 0.
         encrypted_ca: The fingerprint of the CA that was signing when the store first had an encrypted CA key, if any.
+        is_inherited: Whether the hosts already have a first change, which the next build must record again.
     """
 
     entries: tuple[HistoryLine, ...] = ()
@@ -48,6 +49,7 @@ class History:
     thefts: Mapping[str, int] = field(default_factory=dict)
     superseded_number: int = 0
     encrypted_ca: str = ""
+    is_inherited: bool = False
 
     @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:

@@ -36,10 +36,15 @@ from bundlegen.store.private_files import (
 from bundlegen.store.storage_states import normalize_text
 from bundlegen.system import git
 from bundlegen.system.files import FileTooLargeError, read_small_file
+from bundlegen.system.invocation import SPEC, Command
 
 HISTORY_FILE: Final = "changes.jsonl"
 _IGNORE_RULES: Final = b"# The files that a killed bundlegen leaves behind.\n.lock\n.new/\n.*.new\n"
 _RESTORE_HINT: Final = "restore it from a backup"
+
+
+class UnmigratedStoreError(StoreError):
+    """The store has certificates, but has never had a history. Only :mod:`bundlegen.change.legacy_store` adds it."""
 
 
 class _ParsedHistory(NamedTuple):
@@ -57,7 +62,8 @@ def load_history(store: Path) -> History:
     """Load a store's history, ignoring an incomplete last line left by a crash.
 
     Raises:
-        StoreError: The history is newer, damaged or lost. Treating it as empty could bootstrap the cluster again.
+        StoreError: The history is newer, damaged, lost or yet to be added. Treating it as empty could bootstrap the
+            cluster again.
     """
     path = store / HISTORY_FILE
     try:
@@ -68,11 +74,25 @@ def load_history(store: Path) -> History:
             raise StoreError(
                 f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
             ) from None
+        if key_pairs.has_leaf_certificates(store):
+            raise UnmigratedStoreError(
+                f"{store} was created by bundlegen 0.1, which kept no history",
+                hint="to add the history without changing any bundle, build once with the specification that created "
+                f"the cluster: {Command('build', SPEC)}",
+            ) from None
         return History(superseded_number=_read_superseded_number(store))
     lines, history = _parse_history(path, content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
     return history if history.builds else replace(history, superseded_number=_read_superseded_number(store))
+
+
+def load_history_or_inherit(store: Path) -> History:
+    """Like :func:`load_history`, but return an inherited history for a store that has yet to be migrated."""
+    try:
+        return load_history(store)
+    except UnmigratedStoreError:
+        return History(is_inherited=True)
 
 
 def _parse_history(path: Path, content: bytes) -> tuple[Sequence[HistoryLine | HistoryNote], History]:
@@ -91,7 +111,7 @@ def _parse_history(path: Path, content: bytes) -> tuple[Sequence[HistoryLine | H
     return last.lines, last.history
 
 
-def _assemble_history(lines: Iterable[HistoryLine | HistoryNote]) -> History:
+def _assemble_history(lines: Sequence[HistoryLine | HistoryNote]) -> History:
     entries: list[HistoryLine] = []
     key_offers: list[HostKeysEntry] = []
     thefts: dict[str, int] = {}
@@ -118,6 +138,7 @@ def _assemble_history(lines: Iterable[HistoryLine | HistoryNote]) -> History:
         thefts=thefts,
         superseded_number=builds[0].supersedes if builds else 0,
         encrypted_ca=encrypted_ca,
+        is_inherited=not builds and HistoryHeader(inherited=True) in lines,
     )
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Any, Final
 
-from bundlegen.store.entries import FurtherStep, HistoryEntry, HistoryLine, Quirk, WithdrawalEntry
+from bundlegen.store.entries import FIRST_CODE, FurtherStep, HistoryEntry, HistoryLine, Quirk, WithdrawalEntry
 from bundlegen.store.formats import parse_release
 from bundlegen.store.history import History
 from bundlegen.store.lineage import compute_change_id, list_payload_digests
@@ -62,6 +62,9 @@ def _derive_fields(build: HistoryEntry) -> dict[str, Any]:
     may_have_steps = build.operation != "create" or build.control_planes
     if parse_release(build.bundlegen) < _FIRST_RELEASE_WITH_STEPS and may_have_steps:
         fields["further_steps"] = (UNRECORDED_STEPS,)
+    if build.request.seal and not build.codes:
+        # Up to 0.10, a host had only its first code, and asked for it every time.
+        fields |= {"codes": dict.fromkeys(build.hosts, FIRST_CODE), "forgets_codes": True}
     return fields
 
 

@@ -7,9 +7,9 @@ from typing import Annotated, TypeAlias
 from pydantic import Field
 
 from bundlegen.layout import Compressor
+from bundlegen.store.field_types import Sha256
 from bundlegen.system.json_model import JsonModel
 
-_Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 _FileName: TypeAlias = Annotated[str, Field(pattern=r"^[A-Za-z0-9._+@-]+$")]
 
 
@@ -26,7 +26,7 @@ class StoredArchive(JsonModel):
 
     name: _FileName
     size: int
-    sha256: _Sha256
+    sha256: Sha256
     images: tuple[StoredImage, ...]
 
 
@@ -39,7 +39,7 @@ class StoredFile(JsonModel):
     """
 
     size: int
-    sha256: _Sha256
+    sha256: Sha256
     compressor: Compressor = "zlib"
 
 

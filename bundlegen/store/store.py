@@ -27,7 +27,6 @@ from bundlegen.store.entries import HistoryLine
 from bundlegen.store.history import History
 from bundlegen.store.issuer import CertificateIssuer, IssuanceProgress, find_missing_certificates
 from bundlegen.store.ledger import LedgerUpdate, append_json_lines
-from bundlegen.store.legacy import is_legacy_store
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import (
     LEDGER_FILE,
@@ -182,7 +181,7 @@ class Store:
     def load_history(self) -> History:
         """Load the history, starting one in a new store. Raise StoreError if it is damaged or lost."""
         history = history_file.load_history(self.path)
-        if not history.entries and not is_legacy_store(self.path):
+        if not history.entries:
             history_file.begin_history(self.path)
         return history
 
@@ -213,11 +212,10 @@ class IssuancePreview(NamedTuple):
 def load_recorded_specs(pki_root: Path, cluster: Cluster, amended: str | None = None) -> list[Mapping[str, Any]]:
     """Return the specification of each of the cluster's changes, oldest first, up to but without ``amended``.
 
-    bundlegen 0.1 did not record the specification. For its stores, ``cluster`` is returned and is compared with the
-    existing bundles later.
+    For an inherited cluster, that is ``cluster``. A build compares it with the existing bundles.
     """
-    history = history_file.load_history(pki_root / cluster.name)
-    if is_legacy_store(pki_root / cluster.name):
+    history = history_file.load_history_or_inherit(pki_root / cluster.name)
+    if history.is_inherited:
         return [canonical.spec_to_dict(cluster)]
     return [change.spec for change in takewhile(lambda change: change.name != amended, history.changes)]
 

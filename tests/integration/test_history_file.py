@@ -48,7 +48,7 @@ def test_begin_history_is_idempotent_and_repairs_partial_header(store: Path) -> 
     (store / history_file.HISTORY_FILE).chmod(0o600)
     for _ in range(2):
         history_file.begin_history(store)
-        assert (store / history_file.HISTORY_FILE).read_bytes() == b'{"entry":"begun","format":10}\n'
+        assert (store / history_file.HISTORY_FILE).read_bytes() == b'{"entry":"begun","format":10,"inherited":false}\n'
     assert history_file.load_history(store) == History()
 
 

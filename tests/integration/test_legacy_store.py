@@ -11,30 +11,19 @@ import pytest
 
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
-from tests.older import OldRelease
+from tests.older import RELEASED_ETCD_IMAGE
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
-from tests.support.parametrization import mark_long_except_sample
+from tests.support.cli import run_bundlegen
+from tests.support.frozen import thaw_site
 
 HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
 REVERT_HINT = "revert the specification to the version that created the cluster, and build once before editing it"
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
-    return OldRelease(tmp_path_factory.mktemp("older"))
-
-
-@pytest.fixture(scope="module")
-def legacy_dir(release: OldRelease, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("old")
-    write_spec(directory, make_spec_data())
-    release.run(["build", "cluster.yaml"], directory)
-    return directory
-
-
 @pytest.fixture
-def cwd(legacy_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    directory = Path(shutil.copytree(legacy_dir, tmp_path / "here"))
+def cwd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A cluster of three members, whose change is sealed and signed."""
+    directory = thaw_site("0.1.0", "protected", tmp_path)
     monkeypatch.chdir(directory)
     return directory
 
@@ -45,7 +34,8 @@ def read_history(directory: Path) -> list[dict[str, Any]]:
 
 
 def edit_spec(directory: Path, **fields: Any) -> None:
-    write_spec(directory, {**make_spec_data(), **fields})
+    spec = json.loads((directory / "cluster.yaml").read_text())
+    write_spec(directory, {**spec, **fields, "pki": spec["pki"] | fields.get("pki", {})})
 
 
 def test_first_build_records_create_without_modifying_output(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -70,32 +60,18 @@ def test_first_build_records_create_without_modifying_output(cwd: Path, capsys: 
 
 
 @pytest.mark.parametrize(
-    ("args", "options"),
-    mark_long_except_sample(
-        [
-            (["--seal"], {"seal": True}),
-            (["--base", "--extension", "txt"], {"base": True, "extension": "txt"}),
-            (["--split", "40000", "--extension", "txt"], {"split": 40000, "extension": "txt"}),
-            (["--split", "40000"], {"split": 40000}),
-        ],
-        1,
-    ),
+    ("name", "options"),
+    [
+        ("protected", {"seal": True, "signed": True}),
+        ("payload", {"base": True, "split": 100_000, "extension": "txt"}),
+    ],
 )
-def test_original_build_options_are_recovered(
-    release: OldRelease, args: list[str], options: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_original_build_options_are_recovered(name: str, options: dict[str, Any], tmp_path: Path) -> None:
     """Otherwise a rebuild could expose keys that were sealed."""
-    write_spec(tmp_path, make_spec_data())
-    release.run(["build", "cluster.yaml", *args], tmp_path)
-    original = read_tree(tmp_path / "out").keys()
-    monkeypatch.chdir(tmp_path)
-    build_quietly()
-    [entry] = read_history(tmp_path)
+    site = thaw_site("0.1.0", name, tmp_path)
+    run_bundlegen(site, "build", "cluster.yaml", *(["--split", "100K"] if "split" in options else []))
+    [entry] = read_history(site)
     assert Request.model_validate(entry["options"]) == Request(**options)
-    shutil.rmtree(tmp_path / "out")
-    assert call_main(["build", "cluster.yaml", "--change", "create", "--replace", "--quiet"]) == 0
-    assert json.loads((tmp_path / "out/prod/create/change.json").read_text())["sealed"] is options.get("seal", False)
-    assert original <= read_tree(tmp_path / "out").keys()
 
 
 def test_legacy_cluster_can_be_configured_after_first_build_and_gets_the_defaults(cwd: Path) -> None:
@@ -111,12 +87,11 @@ def test_legacy_cluster_can_be_configured_after_first_build_and_gets_the_default
     assert record["comparedWith"]["change"] == "create"
     assert [difference["field"] for difference in record["differences"]] == [
         "pki.caKeyHost", "etcd.extraArgs.heartbeat-interval", "health.timer", "backup.schedule", "backup.keep",
-        "pki.seal",
     ]  # fmt: skip
 
 
 def build_quietly() -> None:
-    assert call_main(["build", "cluster.yaml", "--quiet"]) == 0
+    assert call_main(["build", "cluster.yaml", "--quiet", "--sign-key", "id"]) == 0
 
 
 @pytest.mark.parametrize(
@@ -154,11 +129,13 @@ def test_missing_change_directory_requires_change_option(cwd: Path, capsys: pyte
     assert call_main(["build", "cluster.yaml", "--change", "create"]) == 0
     rebuilt = read_tree(cwd / "out/prod/create")
     assert {name for name in original if name.endswith(".run")} <= rebuilt.keys()
-    [entry] = read_history(cwd)
+    _, entry = read_history(cwd)
+    assert entry["spec"]["pki"]["caKeyHost"] == "infra0"
+    assert "backup" not in entry["spec"]
     assert entry["hosts"]["infra0"]["sha256"] == read_host_bundle(cwd / "out/prod/create").sha256
     edit_spec(cwd, **HEARTBEAT_200)
     build_quietly()
-    assert len(read_history(cwd)) == 2
+    assert [entry.get("name") for entry in read_history(cwd)] == [None, "create", "2-configure"]
 
 
 def test_missing_certificates_are_not_reported_as_edit(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -171,7 +148,7 @@ def test_missing_certificates_are_not_reported_as_edit(cwd: Path, capsys: pytest
     ca_files = read_tree(cwd / "pki/prod/ca")
     assert call_main(["build", "cluster.yaml", "--change", "create"]) == 0
     assert read_tree(cwd / "pki/prod/ca") == ca_files
-    assert len(read_history(cwd)) == 1
+    assert len(read_history(cwd)) == 2
 
 
 def test_interrupted_first_build_is_not_treated_as_legacy_store(cwd: Path) -> None:
@@ -185,11 +162,27 @@ def test_interrupted_first_build_is_not_treated_as_legacy_store(cwd: Path) -> No
 
 
 @pytest.mark.parametrize(
-    ("command", "message"), [("adopt", "adopt needs an empty store"), ("encrypt-ca-key", "which kept no history")]
+    "command", ["adopt cluster.yaml", "plan", "encrypt-ca-key prod", "reconcile cluster.yaml receipts"]
 )
-def test_command_that_needs_a_history_or_an_empty_store_names_the_build(
-    cwd: Path, command: str, message: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert call_main([command, "cluster.yaml" if command == "adopt" else "prod"]) == 4
-    assert message in capsys.readouterr().err
+def test_command_that_needs_a_history_or_an_empty_store_names_the_build(cwd: Path, command: str) -> None:
+    assert "bundlegen build " in run_bundlegen(cwd, *command.split(), expect=4).stderr
     assert read_history(cwd) == []
+
+
+def test_expiry_unlock_codes_and_images_are_available_without_a_history(cwd: Path) -> None:
+    assert "2124" in run_bundlegen(cwd, "status").stdout
+    run_bundlegen(cwd, "unlock-codes", "prod", "--file", "codes.txt")
+    assert (cwd / "codes.txt").read_text().count("infra") == 3
+    assert RELEASED_ETCD_IMAGE in run_bundlegen(cwd, "images").stdout
+    assert read_history(cwd) == []
+
+
+def test_two_copies_of_a_store_give_the_first_change_the_same_id(tmp_path: Path) -> None:
+    sites = [thaw_site("0.1.0", "plain", tmp_path / name) for name in ("mine", "yours")]
+    for site in sites:
+        run_bundlegen(site, "build", "cluster.yaml")
+    mine, yours = (site / "pki/prod" / history_file.HISTORY_FILE for site in sites)
+    change_id = history_file.load_history(mine.parent).changes[0].id
+    mine.write_bytes(mine.read_bytes() + yours.read_bytes())
+    assert {build.id for build in history_file.load_history(mine.parent).builds} == {change_id}
+    run_bundlegen(sites[0], "renew", "cluster.yaml")

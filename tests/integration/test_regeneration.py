@@ -150,16 +150,6 @@ def test_every_change_of_a_history_is_regenerated(tmp_path, version):
         assert run_json(tmp_path, f"build cluster.yaml --change {name}")["written"] is False
 
 
-@pytest.mark.long("stores of version 0.1 are rare")
-def test_plan_warns_that_build_refuses_a_v0_1_store_without_its_change(tmp_path):
-    write_spec(tmp_path, make_spec_data(1))
-    OldRelease(tmp_path / "old").run(["build", "cluster.yaml"], tmp_path)
-    shutil.rmtree(tmp_path / "out")
-    remedy = "bundlegen build cluster.yaml --change create"
-    assert remedy in run(tmp_path, "plan cluster.yaml").stderr
-    assert remedy in run(tmp_path, "build cluster.yaml", 4).stderr
-
-
 @pytest.mark.parametrize(
     "version", ["0.3.0", *(pytest.param(v, marks=ONE_RELEASE) for v in RELEASE_COMMITS if v != "0.3.0")]
 )

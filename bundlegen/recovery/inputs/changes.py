@@ -35,9 +35,9 @@ def summarize_changes(
             hosts=frozenset(entry.hosts),
             members={member.name: member.address for member in entry.members},
             load_details=partial(load_details, entry),
-            codes=entry.code_numbers,
+            codes=entry.codes,
             # The hosts may have run a build by an earlier release, which has recorded no codes.
-            remembers_codes=bool(entry.codes),
+            remembers_codes=bool(entry.remembered_codes),
             cluster_id=cluster_id,
             joining=_list_joining_members(entry),
             confirmed_hosts=frozenset(history.hosts_that_completed(entry)),
