@@ -19,7 +19,7 @@ from bundlegen.change.signing_key import find_accepted_key
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import list_new_store_warnings, require_expected_store
 from bundlegen.change.workstation_keys import load_workstation_keys
-from bundlegen.errors import Problem, SpecError, UsageError, VerificationError
+from bundlegen.errors import ConflictError, Problem, SpecError, UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since, require_output_outside_store
 from bundlegen.payload.change_payload import ChangePayload, list_payload_warnings
 from bundlegen.payload.downloads import Downloads, read_downloads
@@ -47,7 +47,7 @@ from bundlegen.store.history import History
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
-from bundlegen.system.invocation import get_invocation
+from bundlegen.system.invocation import SPEC, Command, get_invocation
 from bundlegen.system.prose import mark_command
 from bundlegen.verify import signature
 
@@ -128,6 +128,12 @@ def prepare_plan(
     store = settings.pki / loaded.cluster.name
     cluster, locate = loaded.cluster, loaded.locate_field
     if history.is_inherited:
+        if settings.change != layout.FIRST_CHANGE:
+            raise ConflictError(
+                f"the history of {store} still lacks the change that the hosts have",
+                hint="with the specification that created the cluster, run: "
+                f"{Command('build', SPEC, '--change', layout.FIRST_CHANGE)}",
+            )
         cluster = apply_first_release_defaults(cluster)
     else:
         leftovers.require_reusable_first_ca(store, cluster, history)

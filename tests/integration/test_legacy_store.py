@@ -138,6 +138,15 @@ def test_missing_change_directory_requires_change_option(cwd: Path, capsys: pyte
     assert [entry.get("name") for entry in read_history(cwd)] == [None, "create", "2-configure"]
 
 
+def test_failed_rebuild_of_the_first_change_must_be_repeated_before_any_other_build(cwd: Path) -> None:
+    shutil.rmtree(cwd / "out")
+    run_bundlegen(cwd, "build", "cluster.yaml", "--change", "create", "--sign-key", "missing", expect=2)
+    assert history_file.load_history(cwd / "pki/prod").is_inherited
+    for command in ("build", "adopt", "restore"):
+        assert "--change create" in run_bundlegen(cwd, command, "cluster.yaml", expect=4).stderr
+    run_bundlegen(cwd, "build", "cluster.yaml", "--change", "create")
+
+
 def test_missing_certificates_are_not_reported_as_edit(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Release 0.1 may have been killed, or the user may have deleted a key pair to have it reissued."""
     shutil.rmtree(next((cwd / "pki/prod/hosts/infra1").glob("etcd-peer-*")))

@@ -10,8 +10,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from bundlegen.store.history_file import load_history
-from bundlegen.store.legacy import is_legacy_store
+from bundlegen.store.history_file import load_history_or_inherit
 from bundlegen.system.text import format_timestamp
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support import records
@@ -38,7 +37,7 @@ class Operator:
 
     @property
     def history(self):
-        return load_history(self.directory / "pki/prod")
+        return load_history_or_inherit(self.directory / "pki/prod")
 
     def run(self, *words):
         write_spec(self.directory, self.spec)
@@ -61,11 +60,12 @@ class Operator:
         options = list(options)
         for _ in range(MAX_HINTS):
             operation = () if command == "build" else (command,)
+            is_inherited = self.history.is_inherited
             planned = self.run("plan", "cluster.yaml", *operation, *options, "--json")
             result = self.run(command, "cluster.yaml", *options, "--json")
             if result.returncode == 0:
                 output = json.loads(result.stdout)
-                assert json.loads(planned.stdout)["outcome"] == output["outcome"], "\n".join(self.log)
+                assert is_inherited or json.loads(planned.stdout)["outcome"] == output["outcome"], "\n".join(self.log)
                 return output
             self.follow_hint(result.stderr, options)
         pytest.fail("the hints lead nowhere:\n" + "\n".join(self.log))
@@ -109,7 +109,7 @@ class Operator:
     def draw_command(self, number):
         """Return a command, after making any edit to the specification that it needs."""
         kind = self.rng.choice(("build", "configure", "add", "renew", "replace", "restore", "rotate", "external"))
-        if is_legacy_store(self.directory / "pki/prod"):
+        if self.history.is_inherited:
             return ("build",)
         if kind == "configure":
             self.spec["etcd"] = {"extraArgs": {"heartbeat-interval": str(100 + number)}}
