@@ -148,7 +148,6 @@ def test_lost_archive_that_a_pattern_matched_stays_in_the_renewal(site: Path) ->
     assert {item.name for item in read_bundle(build(site, "renew") / "infra0.run").items} == MEMBER_ITEMS
 
 
-@pytest.mark.long("test_release_manuals.py restores without an image")
 @pytest.mark.parametrize("options", [[], ["--thin"]], ids=["default", "thin"])
 def test_missing_image_does_not_block_a_restore_onto_the_existing_hosts(site: Path, options: list[str]) -> None:
     pause = (site / "downloads/pause.tar").rename(site / "pause")

@@ -106,12 +106,15 @@ def test_cluster_is_renewed_with_its_ca_and_without_restarts(version: str, tmp_p
         # The drop-in of 0.1 did not run the guard.
         expected = {layout.KUBELET_DROPIN} if version == "0.1.0" else set()
         assert {file["path"] for file in files if file["effect"] != "none"} == expected
+        # No earlier installer has remembered a code.
+        assert {host["unlockCode"] for host in result["change"]["hosts"]} == {"needed"}
         renewal = load_history(site / "pki/prod").changes[-1]
         assert (renewal.operation, renewal.cas, renewal.parent) == ("renew", previous.cas, ids[previous.name])
         assert load_ids(site) == ids | {renewal.name: renewal.id}
         # Only a history that is appended to can be merged with another copy.
         assert (site / "pki/prod/changes.jsonl").read_bytes().startswith(lines)
         assert codes.items() <= read_tree(site / "pki/prod/unlock").items()
+        assert previous.codes.get("infra0", 0) == renewal.codes["infra0"] == 0
         comparison = run_cli_in_process(site, "diff", f"out/prod/{previous.name}", result["folder"])
         assert (comparison.returncode, "server.crt" in comparison.stdout) == (1, True), comparison.stderr
 

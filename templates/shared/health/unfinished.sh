@@ -94,9 +94,9 @@ describe_unfinished_import() {
   printf 'To finish it, run: %s' "$(print_bundle_command)"
 }
 
-# Prints the name of the change whose transaction is open. Release 0.1 had only one change, and did not record it.
+# Prints the name of the change whose transaction is open.
 print_unfinished_change() {
   local change
   read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
-  printf '%s' "${change:-create}"
+  printf '%s' "${change}"
 }
