@@ -33,6 +33,7 @@ EFFECT_GROUPS: Final[Mapping[str, str]] = {
     "members": "change the member list",
     "alarms": "clear alarms",
     "defragment": "ask etcd to compact its history and to defragment",
+    "suspend-kubelet": "suspend kubelet during a defragmentation",
     "snapshots": "save snapshots",
     "backups": "delete old scheduled snapshots, and run backup.afterSnapshot",
     "etcdctl": "run etcdctl",

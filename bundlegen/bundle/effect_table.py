@@ -41,7 +41,8 @@ _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
 MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     **_SHARED_ROWS,
     "before-reboot": EffectRow("The part that health --before-reboot adds, which no timer runs", "trial-pod"),
-    "maintain": EffectRow("The verb, and the defragmentation timer", "leadership alarms defragment"),
+    "maintain": EffectRow("The verb", "leadership alarms defragment snapshots etcdctl suspend-kubelet"),
+    "scheduled-maintain": EffectRow("The defragmentation timer", "leadership alarms defragment snapshots etcdctl"),
     "scheduled-snapshot": EffectRow("The snapshot timer", "lock leftovers records snapshots backups etcdctl"),
     "snapshot": EffectRow("The verb", "lock leftovers records pause-etcd snapshots etcdctl temporary-etcd"),
     "etcdctl": EffectRow("The verb, which runs any command that the operator gives it", "etcdctl"),

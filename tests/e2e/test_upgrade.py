@@ -98,11 +98,11 @@ def _import_new_image(host: Host, programs: Binaries, step: Step) -> None:
     host.exec(["ctr", "--namespace", "k8s.io", "images", "import", remote_path])
 
 
-def test_timer_does_not_defragment_an_etcd_that_can_corrupt_its_database(running: RunningCluster, step: Step) -> None:
+def test_etcd_that_can_corrupt_its_database_is_saved_before_a_defragmentation(running: RunningCluster) -> None:
     """This test is the first, because it needs the old version."""
-    result = running.run_installed_script("infra0", "maintain", "--scheduled")
-    assert f"a defragmentation corrupts the database of etcd {step.old}" in result.stderr
-    assert "Skipped the scheduled run" in result.stdout
+    output = running.run_installed_script("infra0", "maintain").stdout
+    assert output.index("-before-defragmentation.db") < output.index("defragmented the database")
+    running.hosts["infra0"].exec(["sh", "-c", "rm /var/lib/bundlegen/*/snapshots/*-before-defragmentation.db"])
 
 
 def test_rolling_upgrade_loses_no_writes(running: RunningCluster, programs: Binaries, step: Step) -> None:

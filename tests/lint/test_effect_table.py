@@ -83,7 +83,7 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
 }
 """The calls that the code under some rows cannot make. Read the path before you add one."""
 
-UNATTENDED_ROWS = ("checks", "preflight", "plan", "health", "report", "maintain", "scheduled-snapshot")
+UNATTENDED_ROWS = ("checks", "preflight", "plan", "health", "report", "scheduled-maintain", "scheduled-snapshot")
 HARMLESS_GROUPS = "lock leftovers unpack records journal drive report keys verifier"
 HARMLESS_ETCD_GROUPS = "leadership alarms defragment snapshots backups etcdctl"
 
@@ -231,7 +231,7 @@ def test_only_known_tables_name_functions_that_have_effects(installer: Installer
 
 def test_unattended_and_reading_verbs_neither_stop_a_process_nor_change_the_data(installer: Installer) -> None:
     for row in installer.rows.keys() & UNATTENDED_ROWS:
-        allowed = HARMLESS_GROUPS + (f" {HARMLESS_ETCD_GROUPS}" if row in ("maintain", "scheduled-snapshot") else "")
+        allowed = HARMLESS_GROUPS + (f" {HARMLESS_ETCD_GROUPS}" if row.startswith("scheduled-") else "")
         assert set(installer.rows[row].groups.split()) <= set(allowed.split()), row
 
 

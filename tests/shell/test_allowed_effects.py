@@ -18,7 +18,7 @@ WRITE_FILE = 'write_state_file "${HOST_STATE_DIR}/planted" text'
 @pytest.mark.parametrize(
     ("verb", "function", "call", "row"),
     [
-        ("maintain --scheduled", "do_maintain", STOP_ETCD, "maintain"),
+        ("maintain", "do_maintain", STOP_ETCD, "maintain"),
         ("snapshot --scheduled", "require_target_host", MOVE_DATA, "scheduled-snapshot"),
         ("health", "run_health_checks", "control_unit kubelet.service stop", "health"),
         ("preflight", "do_preflight", WRITE_FILE, "preflight"),

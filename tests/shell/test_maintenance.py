@@ -1,7 +1,10 @@
 """The lock and the thresholds of `bundlegen-maintain`. tests/e2e/test_maintain.py runs it against real members."""
 
+import re
+import signal
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -31,14 +34,19 @@ etcd_write_json() {
   esac
 }
 etcd_post_json() { etcd_write_json "$@"; }
+print_defragmentation_note_path() { echo note; }
+print_kubelet_pid() { cat kubelet.pid 2> /dev/null; }
+is_defragmenting() { [[ -e defragmenting ]]; }
 shopt -s nullglob
 """
 MIB = 1 << 20
 MEMBER = f"""
-    CONF[HOST]=infra0 MEASURED_QUOTA_BYTES={2048 * MIB}
+    CONF+=([HOST]=infra0 [CLUSTER]=test) HOST_STATE_DIR=. POD_MANIFEST=manifests/etcd.yaml
+    MEASURED_QUOTA_BYTES={2048 * MIB}
     require_maintainable_member() {{ printf -v "$1" 1; }}
     take_restart_lock() {{ :; }}
     assess_quorum() {{ :; }}
+    take_snapshot() {{ echo saving; touch "$1"; }}
     defragment_local_member() {{ echo defragmenting; }}
 """
 
@@ -84,7 +92,7 @@ def test_claim_expires_after_an_hour(start, tmp_path, age, status):
 
 
 @pytest.mark.parametrize("version", ["3.5.30", "3.5.16"])
-def test_timer_releases_its_own_claim_and_dates_one_of_version_0_4(start, tmp_path, version):
+def test_timer_releases_its_own_claim_and_dates_one_that_has_no_date(start, tmp_path, version):
     for name in ("1", f"1-{int(time.time())}", "3"):
         (tmp_path / f"bundlegen-maintain-{name}").touch()
     assert finish(start(f"{MEMBER} SCHEDULED=yes MEASURED_VERSION={version}; do_maintain"))[0] == 0
@@ -92,16 +100,66 @@ def test_timer_releases_its_own_claim_and_dates_one_of_version_0_4(start, tmp_pa
     assert (claim, date[:-10]) == ("bundlegen-maintain-3", "bundlegen-maintain-3-")
 
 
-@pytest.mark.parametrize(
-    ("version", "is_risky"),
-    [("3.4.37", True), ("3.5.9", True), ("3.5.22", True), ("3.5.23", False), ("3.6.4", True), ("3.6.14", False)],
-)
-def test_etcd_that_can_corrupt_its_database_is_defragmented_only_by_hand(start, version, is_risky):
-    script = f"{MEMBER} MEASURED_VERSION={version} MEASURED_FILE_BYTES={400 * MIB}; do_maintain"
-    for scheduled in ("yes", "no"):
-        status, output = finish(start(f"SCHEDULED={scheduled}; {script}"))
-        assert (status, "warning: " in output) == (0, is_risky)
-        assert ("defragmenting" in output) == (scheduled == "no" or not is_risky)
+@pytest.mark.parametrize("options", ["SCHEDULED=yes", "SCHEDULED=no"])
+def test_etcd_that_can_corrupt_its_database_is_saved_first_and_only_the_newest_copy_is_kept(start, tmp_path, options):
+    (tmp_path / "snapshots").mkdir()
+    earlier, manual = (tmp_path / f"snapshots/test-infra0-2020{end}.db" for end in ("-before-defragmentation", ""))
+    earlier.touch()
+    manual.touch()
+    script = f"{MEMBER} {options} MEASURED_VERSION=3.5.22 MEASURED_FILE_BYTES={400 * MIB}\n"
+    status, output = finish(start(script + "take_snapshot() { exit 11; }; do_maintain"))
+    assert (status, "defragmenting" in output, earlier.exists()) == (11, False, True)
+    status, output = finish(start(script + "do_maintain"))
+    assert (status, re.findall(r"^(saving|defragmenting|warning)", output, re.MULTILINE)) == (
+        0,
+        ["saving", "defragmenting"],
+    )
+    assert (earlier.exists(), manual.exists(), len(list(tmp_path.glob("snapshots/*")))) == (False, True, 2)
+
+
+@pytest.fixture
+def is_kubelet_suspended(tmp_path):
+    """Start a process that stands for kubelet, and yield a function that tests whether it is suspended."""
+    with subprocess.Popen(["sleep", "100"]) as kubelet:
+        (tmp_path / "kubelet.pid").write_text(str(kubelet.pid))
+        yield lambda: "State:\tT" in Path(f"/proc/{kubelet.pid}/status").read_text()
+        kubelet.kill()
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 30
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+@pytest.mark.parametrize("ending", ["finished", signal.SIGTERM, signal.SIGKILL])
+def test_kubelet_is_suspended_until_etcd_has_finished_however_the_run_ends(
+    start, tmp_path, is_kubelet_suspended, ending
+):
+    script = f"""{MEMBER} install_traps
+        defragment_local_member() {{ : > defragmenting; while is_defragmenting; do sleep; done; }}
+        do_maintain"""
+    process = start(script)
+    wait_until(lambda: (tmp_path / "defragmenting").exists() and is_kubelet_suspended())
+    if ending != "finished":
+        process.send_signal(ending)
+        finish(process)
+        time.sleep(0.3)
+        assert is_kubelet_suspended()
+    (tmp_path / "defragmenting").unlink()
+    if ending == "finished":
+        assert (finish(process)[0], is_kubelet_suspended()) == (0, False)
+    wait_until(lambda: not is_kubelet_suspended())
+
+
+def test_timer_does_not_repeat_a_defragmentation_that_did_not_finish(start):
+    script = f"{MEMBER} MEASURED_FILE_BYTES={400 * MIB} SCHEDULED=yes; "
+    assert finish(start(script + "defragment_database 1"))[0] == 1
+    status, output = finish(start(script + "do_maintain"))
+    assert (status, "defragmenting" in output) == (11, False)
+    assert finish(start(script + "etcd_write_json() { :; }; defragment_database 1"))[0] == 0
+    assert "defragmenting" in finish(start(script + "do_maintain"))[1]
 
 
 def test_nospace_stays_active_while_a_member_does_not_respond(start):
@@ -157,7 +215,7 @@ def test_leadership_goes_to_the_voter_with_the_longest_log(start):
 
 
 def test_lock_is_released_although_the_defragmentation_gets_no_response(start, tmp_path):
-    script = "trap on_exit EXIT; wait_for_maintenance_lock 2; ls bundlegen-*; defragment_database"
+    script = "trap on_exit EXIT; wait_for_maintenance_lock 2; ls bundlegen-*; defragment_database 1"
     status, output = finish(start(f"TRANSACTION_STATE=none; {script} && exit 1 || exit 14"))
     assert (status, "bundlegen-maintain-2" in output, [*tmp_path.glob("bundlegen-*")]) == (14, True, [])
 

@@ -5,24 +5,45 @@ from tests.support.shell.decision_tables import assert_decisions
 
 def test_maintenance_checks_the_member_and_the_quorum_while_it_holds_both_locks():
     setup = """
-    isolate do_maintain; spy compact_history defragment_local_member; stub die_maintenance_failed 'fail stub'
+    isolate do_maintain maintain_on_schedule begin_maintenance compact_if_needed finish_maintenance
+    spy compact_history defragment_local_member; stub die_maintenance_failed 'fail stub'
     stub require_maintainable_member 'printf -v "$1" 1; show member'
-    stub require_quorum_during_defragmentation 'show quorum'
-    spy wait_for_maintenance_lock take_restart_lock renew_restart_lock
+    stub require_quorum_during_defragmentation 'show quorum'; stub require_time_for_defragmentation 'show time'
+    stub take_defragmentation_snapshot 'show snapshot'
+    spy wait_for_maintenance_lock take_restart_lock renew_restart_lock suspend_kubelet resume_kubelet
     """
-    guards = "member wait_for_maintenance_lock take_restart_lock member quorum"
-    compacted = f"{guards} compact_history renew_restart_lock quorum"
+    locked = "wait_for_maintenance_lock take_restart_lock member quorum"
+    compacted = "compact_history renew_restart_lock quorum"
+    defragmented = "defragment_local_member resume_kubelet"
+    scheduled = "SCHEDULED=yes; given is_defragmentation_worthwhile"
     table = {
-        "": f"{guards} defragment_local_member",
-        "given needs_compaction": f"{compacted} defragment_local_member",
-        "given needs_compaction; without compact_history": f"{guards} failed",
-        "given needs_compaction; without measure_database": f"{compacted} failed",
-        "SCHEDULED=yes": "member",
-        "SCHEDULED=yes; given is_defragmentation_worthwhile": f"{guards} defragment_local_member",
-        "SCHEDULED=yes; given is_defragmentation_worthwhile is_defragmentation_risky": "member warning",
+        "": f"member {locked} suspend_kubelet {defragmented}",
+        "given needs_compaction": f"member {locked} suspend_kubelet {compacted} {defragmented}",
+        "given needs_compaction; without compact_history": f"member {locked} suspend_kubelet failed",
+        "given needs_compaction; without measure_database": f"member {locked} suspend_kubelet {compacted} failed",
+        "given is_defragmentation_risky": f"member quorum snapshot {locked} suspend_kubelet {defragmented}",
+        "given is_defragmentation_risky; TAKE_SNAPSHOT=no": f"member {locked} suspend_kubelet {defragmented}",
+        "SCHEDULED=yes; given is_defragmentation_risky": "member",
+        scheduled: f"member time {locked} time defragment_local_member",
+        f"{scheduled} is_defragmentation_risky": f"member time quorum snapshot {locked} time defragment_local_member",
+        f"{scheduled} needs_compaction; refusing require_time_for_defragmentation": (
+            f"member {locked} {compacted} refused"
+        ),
         "SCHEDULED=yes; given needs_compaction; refusing wait_for_maintenance_lock": "member refused",
     }
     assert_decisions("do_maintain", setup, table)
+
+
+def test_timer_begins_only_what_fits_the_liveness_probe_and_its_own_limit():
+    setup = "prints print_defragmentation_note_path note; size() { MEASURED_USED_BYTES=$(($1 << 20)); }"
+    table = {
+        "prints print_liveness_limit 70; size 700": "ok",
+        "prints print_liveness_limit 70; size 701": "refused",
+        "prints print_liveness_limit 990; size 8192": "ok",
+        "prints print_liveness_limit 990; size 9001": "refused",
+        "prints print_liveness_limit ''; size 8192": "ok",
+    }
+    assert_decisions("require_time_for_defragmentation", setup, table)
 
 
 def test_versions_that_can_corrupt_data_in_a_defragmentation_are_known():
@@ -69,7 +90,7 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
         "without etcd_post_json": "defragment_database unhealthy",
         "without measure_database": "defragment_database unhealthy",
     }
-    assert_decisions("require_quorum_during_defragmentation; defragment_local_member", setup, table)
+    assert_decisions("require_quorum_during_defragmentation; defragment_local_member 1", setup, table)
 
 
 def test_snapshot_counts_as_being_sent_until_its_stream_has_ended():

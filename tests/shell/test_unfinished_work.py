@@ -42,7 +42,7 @@ def follow_first_advice(host, code, payload):
         assert command[1] in (f"{drive}/{host.name}.run", f"{host.name}.run")
         result = host.install(payload, *command[3:], env={"USER_PWD": "/media/stick"})
     else:
-        result = host.execute("/usr/bin/env", *command)
+        result = host.execute("/bin/bash", "-c", shlex.join(command))
     assert result.returncode == 0, result.stdout + result.stderr
     exit_code, checks = read_checks(host)
     assert (exit_code, checks[0]["verdict"]) == (0, "ok"), checks
@@ -98,7 +98,12 @@ def kill_trial(host):
     kill(host, COPY_DIR, "stop", "--local", at="rm -rf -- /etc/kubernetes/manifests/bundlegen-trial-pod")
 
 
+def kill_maintenance_and_its_child(host):
+    assert host.execute("/bin/sh", "-c", "kill -STOP $(cat /var/stub/pid)").returncode == 0
+
+
 MEMBER_CASES = [
+    ("suspended-kubelet", kill_maintenance_and_its_child),
     ("unfinished-install", kill_install),
     ("unfinished-install", kill_committed_install),
     ("unfinished-rollback", kill_rollback),

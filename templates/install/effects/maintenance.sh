@@ -4,7 +4,7 @@
 # facts/maintenance.sh describes the claims to the lock. A member holds the lock once the role list contains its own
 # claim and no other. If claims collide, the member with the greater ID withdraws.
 
-readonly MAINTENANCE_TIMEOUT_SECONDS=900 # The limit for one compaction or defragmentation.
+readonly MAINTENANCE_TIMEOUT_SECONDS=900 # The limit for a compaction, and for a scheduled defragmentation.
 readonly MAINTENANCE_RELEASE_SECONDS=45  # systemd gives a canceled unit 90 seconds to exit.
 
 MAINTENANCE_CLAIMANT='' # The local member's ID, while this run may have a claim.
@@ -72,7 +72,7 @@ release_abandoned_claims() {
 }
 
 # Deletes the fetched claim of another member if it has expired, or if that member has left the cluster.
-# A claim of bundlegen 0.4 has no date, so it gets the current time and expires like any other.
+# A claim without a date gets the current time and expires like any other.
 # Arguments: the member's ID.
 # Returns: 1 if the claim still counts.
 release_abandoned_claim() {
@@ -184,9 +184,18 @@ compact_history() {
 
 # Rewrites the local member's database without its unused pages. The member serves no requests until it has finished,
 # even if this run ends earlier.
+# Arguments: how many seconds to wait for that.
 # Returns: 1 if etcd did not confirm the request.
 defragment_database() {
   require_effect defragment
-  local REQUEST_TIMEOUT_SECONDS=${MAINTENANCE_TIMEOUT_SECONDS}
-  etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}'
+  local REQUEST_TIMEOUT_SECONDS=$1
+  true 2> /dev/null > "$(print_defragmentation_note_path)" || true
+  etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}' || return 1
+  forget_unconfirmed_defragmentation
+}
+
+# Deletes the note about a defragmentation that etcd has not confirmed.
+forget_unconfirmed_defragmentation() {
+  require_effect defragment
+  rm -f -- "$(print_defragmentation_note_path)"
 }

@@ -23,6 +23,19 @@ create_snapshot_dir() {
   mkdir -p -- "${dir}"
 }
 
+# Deletes the snapshots that earlier defragmentations have saved, so that they do not fill the disk.
+# Arguments: the newest such snapshot, which is kept.
+remove_earlier_defragmentation_snapshots() {
+  require_effect snapshots
+  local newest=$1 file
+  for file in "${newest%/*}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-before-defragmentation.db; do
+    if [[ ${file} != "${newest}" && -f ${file} && ! -L ${file} ]]; then
+      rm -f -- "${file}"
+      log_effect "removed ${file}"
+    fi
+  done
+}
+
 # Records next to the given snapshot that it belongs to this member.
 mark_snapshot_owner() {
   require_effect backups

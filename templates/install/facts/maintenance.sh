@@ -4,10 +4,10 @@
 # A full database rejects leases and puts, so etcd's own lock is unavailable exactly when maintenance is needed most. It
 # still accepts changes to roles, even with authentication disabled (etcd server/etcdserver/apply.go, applierV3Capped).
 # A claim is therefore an empty role, PREFIX followed by the member's ID. A role cannot expire, so a second one,
-# PREFIX followed by ID-TIME, dates the claim. It is separate because bundlegen 0.4 recognizes only the first form.
+# PREFIX followed by ID-TIME, dates the claim. Members of every release must agree on both forms.
 
 readonly MAINTENANCE_CLAIM_PREFIX=bundlegen-maintain-
-readonly MAINTENANCE_CLAIM_SECONDS=3600 # Longer than the time limits of all steps of a run together.
+readonly MAINTENANCE_CLAIM_SECONDS=3600 # Longer than a scheduled run can hold the lock.
 
 MAINTENANCE_CLAIMANTS=()        # the IDs of the members that have a claim
 declare -A MAINTENANCE_DATES=() # by member ID, the times in its date roles, separated by spaces
@@ -55,4 +55,9 @@ is_defragmenting() {
     fi
   done
   return 1
+}
+
+# Prints the path of the note that exists from the request for a defragmentation until etcd has confirmed it.
+print_defragmentation_note_path() {
+  printf '%s.defragmentation' "$(print_failed_runs_path)"
 }

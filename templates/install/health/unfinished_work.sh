@@ -5,6 +5,7 @@
 readonly UNFINISHED_WORK='
 running              describe_running_work             disrupts
 defragmenting        describe_running_defragmentation  disrupts
+suspended-kubelet    describe_suspended_kubelet        disrupts
 unfinished-rollback  describe_unfinished_rollback      disrupts
 stopped-for-restore  describe_stop_for_restore         disrupts
 unfinished-install   describe_unfinished_install       disrupts
@@ -18,6 +19,13 @@ describe_running_defragmentation() {
   is_defragmenting || return 1
   printf 'etcd is defragmenting its database, which pauses the requests of this member\n'
   printf 'Let it finish, and restart nothing meanwhile. Then run: %s' "${SUDO}${CONF[HEALTH_COMMAND]}"
+}
+
+# Describes a kubelet that bundlegen-maintain could not resume, because all of its processes were killed.
+describe_suspended_kubelet() {
+  is_kubelet_suspended && ! is_defragmenting || return 1
+  printf 'kubelet is suspended, as after a killed bundlegen-maintain, so nothing would restart etcd\n'
+  printf 'To resume it, run: %s' "${SUDO}kill -CONT $(print_kubelet_pid)"
 }
 
 # Describes a restore that `stop` has begun.

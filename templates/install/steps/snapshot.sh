@@ -42,7 +42,9 @@ print_snapshot_command() {
 print_snapshot_alternatives() {
   printf 'To write the snapshot to another disk, change to a directory on that disk and run: %s\n' \
     "$(print_snapshot_command "\"\$PWD/${CONF[CLUSTER]}.db\"")"
-  if [[ ${SCHEDULED} == yes ]]; then
+  if [[ ${VERB} == maintain ]]; then
+    printf 'Then run: %s\n' "$(print_tool_command maintain --no-snapshot)"
+  elif [[ ${SCHEDULED} == yes ]]; then
     printf 'If space is short, free some or enlarge the disk, or set backup.directory to another disk.\n'
   elif [[ ${VERB} == install ]]; then
     printf 'To install without taking a snapshot, run: %s\n' "$(print_bundle_command install --no-snapshot)"

@@ -65,7 +65,7 @@ Options for install, preflight and plan:
                           in the second round of a CA rotation, unless receipts showed that.
   --accept-downtime       Confirm that the cluster may be unavailable during an immediate CA
                           rotation.
-  --no-snapshot           Skip the snapshot that some changes take first (install only).
+  --no-snapshot           Skip the snapshot that some changes take first (install and maintain).
 
 Options for health:
   --before-reboot         Require that this host would come back, and that the cluster can spare it.
@@ -128,7 +128,8 @@ SYNOPSIS
   bundlegen-health [OPTIONS]
 
 DESCRIPTION
-  Checks this host, then the local member, then the other members. Changes nothing.
+  Reports work that is running or unfinished on this host. Then checks the host, the local member
+  and the other members. Changes nothing.
   A warning reports a problem that does not stop etcd yet, and does not affect the exit status.
 
 OPTIONS
@@ -170,11 +171,16 @@ SYNOPSIS
 DESCRIPTION
   Compacts the history if the database is nearly full, defragments the local member, and clears the
   NOSPACE alarm once all members have room. Run it on every host, in any order or all at once. The
-  members take turns, and a leader hands over its leadership first. A member with 100 MiB of data or more is stopped
-  meanwhile, so that its clients use the others instead of waiting for it.
+  members take turns, and a leader hands over its leadership first.
+
+  etcd keeps running and voting, but the requests of its clients wait until it has finished. kubelet
+  is suspended meanwhile, so that its liveness probe cannot end etcd. If this version of etcd can
+  corrupt its database in a defragmentation, a snapshot is saved first.
 
 OPTIONS
-  --scheduled             Do nothing unless there is enough space to gain. The timer uses this.
+  --scheduled             Do nothing unless there is enough space to gain. Leave kubelet alone, and
+                          refuse a defragmentation that may outlast its probe. The timer uses this.
+  --no-snapshot           Do not save a snapshot first.
   --accept-downtime       Proceed even if the other members do not form a quorum. The cluster is
                           then unavailable until the defragmentation has finished.
   --wait SECONDS          How long to wait for maintenance on other members (default: 900).

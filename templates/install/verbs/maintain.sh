@@ -6,6 +6,11 @@ readonly MAX_UNCONTESTED_ATTEMPTS=30    # How often to try for the lock while no
 readonly DISARM_BELOW_PERCENT=90        # NOSPACE is cleared once every database is below this share of the quota.
 readonly DEFRAGMENTATION_RESERVE_MIB=64 # Space for one more WAL file.
 
+# A defragmentation by hand may take any time, because a full database has no other way out.
+readonly MANUAL_DEFRAGMENTATION_SECONDS=86400
+readonly RESUME_SECONDS=300                    # How long the member may take to catch up afterward.
+readonly MIN_DEFRAGMENTATION_MIB_PER_SECOND=10 # The speed that the timer relies on. An SSD is about ten times as fast.
+
 # A member's database, as set by measure_database.
 MEASURED_FILE_BYTES=0
 MEASURED_USED_BYTES=0
@@ -18,18 +23,48 @@ do_maintain() {
   local own_id
   require_maintainable_member own_id
   release_abandoned_claims "${own_id}"
-  if is_defragmentation_risky; then
-    warn "in rare cases, a defragmentation corrupts the database of etcd ${MEASURED_VERSION%%-*}" \
-      "Upgrade to etcd 3.5.23, 3.6.5 or later by setting etcd.imageTag in cluster.yaml."
-    if [[ ${SCHEDULED} == yes ]]; then
-      log_info "Skipped the scheduled run. To take a snapshot and then accept the risk, run:"
-      log_info "  ${INSTALLED_COMMAND} snapshot && $(print_tool_command maintain)"
+  if [[ ${SCHEDULED} == yes ]]; then
+    maintain_on_schedule "${own_id}"
+    return 0
+  fi
+  begin_maintenance "${own_id}"
+  suspend_kubelet
+  compact_if_needed
+  defragment_local_member "${MANUAL_DEFRAGMENTATION_SECONDS}"
+  resume_kubelet
+  finish_maintenance
+}
+
+# Does the work of the timer, which leaves kubelet alone. It acts only if there is enough to gain, and enough time.
+# Arguments: the local member's ID.
+maintain_on_schedule() {
+  local EFFECT_ROW=scheduled-maintain
+  local own_id=$1
+  if ! needs_compaction; then
+    if ! is_defragmentation_worthwhile; then
+      forget_unconfirmed_defragmentation
+      log_info "Nothing to do: $(describe_database)."
       return 0
     fi
+    require_time_for_defragmentation
   fi
-  if [[ ${SCHEDULED} == yes ]] && ! needs_compaction && ! is_defragmentation_worthwhile; then
-    log_info "Nothing to do: $(describe_database)."
-    return 0
+  begin_maintenance "${own_id}"
+  compact_if_needed
+  if has_nospace_alarm || is_defragmentation_worthwhile; then
+    require_time_for_defragmentation
+    defragment_local_member "${MAINTENANCE_TIMEOUT_SECONDS}"
+  fi
+  finish_maintenance
+}
+
+# Saves a snapshot if one is needed, and takes both locks. Exits unless the cluster can then spare this member.
+# Arguments: the local member's ID.
+begin_maintenance() {
+  local own_id=$1
+  # The snapshot comes before the locks, because it may take longer than they last.
+  if is_defragmentation_risky && [[ ${TAKE_SNAPSHOT} == yes ]]; then
+    require_quorum_during_defragmentation
+    take_defragmentation_snapshot
   fi
   wait_for_maintenance_lock "${own_id}"
   take_restart_lock
@@ -40,20 +75,50 @@ do_maintain() {
   require_maintainable_member own_id
   require_quorum_during_defragmentation
   log_info "Maintaining ${CONF[HOST]}: $(describe_database) ..."
-  if needs_compaction; then
-    compact_history "${MEASURED_REVISION}" || die_maintenance_failed "compact the history"
-    # A compaction can outlast the restart lock, and another member may have stopped meanwhile.
-    renew_restart_lock
-    require_quorum_during_defragmentation
-    measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
-  fi
-  if [[ ${SCHEDULED} == no ]] || has_nospace_alarm || is_defragmentation_worthwhile; then
-    defragment_local_member
-  fi
+}
+
+# Saves a snapshot in the state directory, in place of the one from the previous defragmentation. Exits on failure.
+take_defragmentation_snapshot() {
+  local dir=${HOST_STATE_DIR}/snapshots file
+  file=${dir}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-before-defragmentation.db
+  log_info "In rare cases, etcd ${MEASURED_VERSION%%-*} corrupts its data in a defragmentation, so it is saved first."
+  create_snapshot_dir "${dir}" || refuse "cannot create ${dir}" "$(print_snapshot_alternatives)"
+  take_snapshot "${file}"
+  remove_earlier_defragmentation_snapshots "${file}"
+}
+
+# Compacts the history if the database is full or nearly full.
+# Globals: updates the MEASURED_* variables.
+compact_if_needed() {
+  needs_compaction || return 0
+  compact_history "${MEASURED_REVISION}" || die_maintenance_failed "compact the history"
+  # A compaction can outlast the restart lock, and another member may have stopped meanwhile.
+  renew_restart_lock
+  require_quorum_during_defragmentation
+  measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
+}
+
+# Clears NOSPACE if there is room, and reports the result.
+finish_maintenance() {
   if has_nospace_alarm; then
     clear_nospace_if_room
   fi
   log_info "Maintenance of ${CONF[HOST]} is complete."
+}
+
+# Exits unless a defragmentation of the measured database would end before kubelet's probe ends etcd.
+require_time_for_defragmentation() {
+  local limit used_mib=$((MEASURED_USED_BYTES / 1048576)) hint
+  hint="Run it by hand, which suspends kubelet meanwhile: $(print_tool_command maintain)"
+  if ! parse_number limit "$(print_liveness_limit)" || ((limit > MAINTENANCE_TIMEOUT_SECONDS)); then
+    limit=${MAINTENANCE_TIMEOUT_SECONDS}
+  fi
+  if [[ -e $(print_defragmentation_note_path) ]]; then
+    refuse "the previous defragmentation did not finish, so the timer does not begin another one" "${hint}"
+  elif ((used_mib > limit * MIN_DEFRAGMENTATION_MIB_PER_SECOND)); then
+    refuse "defragmenting ${used_mib} MiB may exceed the ${limit} s that are safe with etcd's liveness probe" \
+      "${hint}"
+  fi
 }
 
 # Reads the size of a member's database.
@@ -134,8 +199,10 @@ print_manual_maintenance() {
   # shellcheck disable=SC2016 # The operator's shell expands this.
   printf '%s compact --physical --command-timeout=15m "$(%s endpoint status -w fields | sed -n %s)"\n' \
     "${etcdctl}" "${etcdctl}" "'s/^\"Revision\" : //p'"
-  printf 'Run this on one member at a time, while all others are running and it is not sending a snapshot: '
-  printf '%s defrag --command-timeout=15m\n' "${etcdctl}"
+  printf 'Run this on one member at a time, while all others are running and it is not sending a snapshot. '
+  printf 'It suspends kubelet, whose probe would otherwise end etcd: '
+  printf '%s=STOP kubelet; %s defrag --command-timeout=24h; %s=CONT kubelet\n' \
+    "${SUDO}systemctl kill --signal" "${etcdctl}" "${SUDO}systemctl kill --signal"
   printf 'After the last member, if the database was full, run: %s alarm disarm' "${etcdctl}"
 }
 
@@ -215,16 +282,18 @@ die_maintenance_failed() {
 
 # Hands over leadership, lets the local member defragment itself, and waits until it has caught up with the cluster.
 # The member keeps running, so it still votes and acknowledges the leader's entries while its own clients wait.
+# Arguments: the time limit for the defragmentation, in seconds.
 defragment_local_member() {
-  local size_before=${MEASURED_FILE_BYTES} HEALTH_REASON='waiting for etcd to serve again'
+  local seconds=$1 size_before=${MEASURED_FILE_BYTES} HEALTH_REASON='waiting for etcd to serve again'
   require_defragmentation_space
   require_no_snapshot_stream
   if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
     refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
   require_no_snapshot_stream
-  defragment_database || die_maintenance_failed "defragment the database"
-  retry 300 0.5 has_current_data "${CONF[ADDRESS]}" || die_maintenance_failed "resume serving after defragmentation"
+  defragment_database "${seconds}" || die_maintenance_failed "defragment the database"
+  retry "${RESUME_SECONDS}" 0.5 has_current_data "${CONF[ADDRESS]}" \
+    || die_maintenance_failed "resume serving after defragmentation"
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
   log_info "  defragmented the database from $((size_before / 1048576)) MiB to $((MEASURED_FILE_BYTES / 1048576)) MiB"
 }

@@ -24,7 +24,7 @@ readonly OPTION_TABLE=(
   '--without-wal|WITHOUT_WAL=yes|snapshot'
   '--onto FILE|BASE_SNAPSHOT|snapshot'
   '--scheduled|SCHEDULED=yes|snapshot maintain health'
-  '--no-snapshot|TAKE_SNAPSHOT=no|install'
+  '--no-snapshot|TAKE_SNAPSHOT=no|install maintain'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'
   '--accept-downtime|DOWNTIME=yes|install preflight plan maintain health stop'
   '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan prepare stop'
