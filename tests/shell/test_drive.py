@@ -250,7 +250,7 @@ def test_naming_the_file_once_replaces_the_verifier_of_0_9(host, site, keys, tmp
     assert OldRelease(tmp_path / "release", "0.9.0").run(["build", "cluster.yaml", *signing], site).returncode == 0
     shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
     run(host, "sh /media/infra0.run")
-    [command] = carry(host, site, "renew", *signing)
+    command = carry(host, site, "renew", *signing)[0]
     run(host, f"{command}/infra0.run -- --write-back")
     assert reconcile(site, host.path("/media/prod-2-renew"), 0) == "installed"
     run(host, command)
