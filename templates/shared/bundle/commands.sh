@@ -163,7 +163,7 @@ print_correction_hint() {
     return 0
   fi
   if [[ -z ${CONF[AFTER_CHANGE]} && ${CONF[OPERATION]} != replace ]]; then
-    printf 'If the specification is wrong and no host has run this change, correct it, and withdraw and build again: %s\n' \
-      "$(print_amend_command "${CONF[CHANGE]}")"
+    printf 'If the specification is wrong and no host has run this change, correct it, '
+    printf 'and withdraw and build again: %s\n' "$(print_amend_command "${CONF[CHANGE]}")"
   fi
 }
