@@ -11,7 +11,7 @@ import yaml
 from bundlegen import errors
 from bundlegen.bundle import install_script
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
-from bundlegen.commands.options import DOCUMENTED_OPTIONS
+from bundlegen.commands.options import OPTIONS
 from bundlegen.commands.reference import render_generated_pages
 from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
 from bundlegen.manual.topics import find_topic
@@ -96,7 +96,7 @@ def test_generated_command_reference_has_every_option_and_verb() -> None:
     verbs = re.findall(r"^  \[([a-z-]+)\]=", verb_table, re.MULTILINE)
     assert "install" in verbs
     assert [verb for verb in verbs if f"\n  {verb} " not in page] == []
-    assert [name for name in DOCUMENTED_OPTIONS if f"\n| `{name}" not in page] == []
+    assert [name for name in OPTIONS if f"\n| `{name}" not in page] == []
 
 
 @pytest.mark.long("bundlegen help generates these pages itself, and changes to the code should not conflict in them")

@@ -5,7 +5,7 @@ import hashlib
 import pytest
 
 from bundlegen.bundle.items import PayloadItem
-from bundlegen.bundle.payload import list_payload_file_pieces
+from bundlegen.bundle.payload import read_payload_file_blocks
 from bundlegen.bundle.pieces import PayloadPiece
 from tests.support.parametrization import LONG
 from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
@@ -28,7 +28,7 @@ def make_payload_file(payload):
         for path, piece in payload.pieces.items()
     }
     items = [PayloadItem(path, "", 0) for path in pieces]
-    return b"".join(block for piece in list_payload_file_pieces(items, pieces) for block in piece.blocks())
+    return b"".join(read_payload_file_blocks(items, pieces))
 
 
 def make_thin(payload):
