@@ -19,8 +19,6 @@ from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts, sealing
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.earlier_secrets import find_earlier_secrets, starts_sealing
-from bundlegen.change.history_comparison import compare_with_history
-from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload.change_payload import ChangePayload, pack_payload
@@ -96,10 +94,14 @@ def write_change_files(
     comparison = None
     # Most first changes have nothing to compare with, so these modules are imported lazily.
     if plan.previous_cluster is not None:
+        from bundlegen.change.history_comparison import compare_with_history
+
         comparison = compare_with_history(
             plan, plan.previous_cluster, written.contents, written.extras, record, issued, store
         )
     elif previous_dir is not None:
+        from bundlegen.diff.compare import compare_with_previous_change
+
         comparison = compare_with_previous_change(previous_dir, staging.path)
     record = add_procedure(record.model_copy(update={"compared_with": comparison}))
 

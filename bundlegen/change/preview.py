@@ -94,8 +94,8 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         warnings=(
             *preparation.collect_spec_warnings(plan, loaded, payload),
             *preparation.collect_key_warnings(plan, history),
-            *store_warnings,
             *protections.warn_about_unsealed_keys(plan, history),
+            *store_warnings,
             *preparation.collect_precondition_warnings(plan, history),
             *list_clock_warnings(history, now),
             *list_ledger_warnings(store, history),

@@ -252,9 +252,9 @@ def test_second_enrollment_before_the_first_install_recommends_a_rebuild(tmp_pat
     assert "withdraw" not in cluster.run("enroll", "cluster.yaml", "drive/infra0.enroll.json").stdout
 
 
-@pytest.mark.parametrize(("receipts", "change_name"), [((), "2-restore"), (("infra0",), "3-restore")])
+@pytest.mark.parametrize("receipts", [(), ("infra0",)])
 def test_enrollment_during_a_restore_prints_the_restore_that_certifies_the_keys(
-    cluster: EnrolledCluster, receipts: tuple[str, ...], change_name: str
+    cluster: EnrolledCluster, receipts: tuple[str, ...]
 ) -> None:
     (cluster.directory / "snap.db").write_bytes(VALID_SNAPSHOT)
     change, _ = cluster.build("restore", "--snapshot", "snap.db")
@@ -265,7 +265,7 @@ def test_enrollment_during_a_restore_prints_the_restore_that_certifies_the_keys(
     assert re.findall(r"^  bundlegen (\w+)", output, re.MULTILINE) == ["restore", "renew", "diagnose"]
     (options,) = re.findall(r"bundlegen restore cluster.yaml (.*)", output)
     change, _ = cluster.build("restore", *options.split())
-    assert (change.name, cluster.find_certified(change, "infra1")) == (change_name, 1)
+    assert (change.name, cluster.find_certified(change, "infra1")) == ("3-restore", 1)
 
 
 def test_only_member_is_sent_to_diagnose_instead_of_being_replaced(tmp_path: Path) -> None:

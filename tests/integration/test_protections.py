@@ -3,10 +3,12 @@
 import json
 import shutil
 import subprocess
+from unittest import mock
 
 import pytest
 
 from bundlegen import layout
+from bundlegen.pki import sealing
 from tests.support.builds import read_tree
 from tests.support.etcd_database import make_snapshot
 from tests.support.hints import write_external_ca
@@ -41,6 +43,14 @@ def test_sealing_survives_replace_until_the_specification_turns_it_off(mine):
     mine.edit(pki={"seal": False})
     assert mine.run("build --replace --quiet") == ""
     assert not mine.read_record("create")["sealed"]
+
+
+def test_later_change_seals_each_key_once_although_it_is_compared_with_the_previous_one(mine):
+    with mock.patch.object(sealing, "seal", wraps=sealing.seal) as seal:
+        mine.run("renew")
+    names = [call.args[2] for call in seal.call_args_list]
+    assert (len(names), bool(mine.read_record("2-renew")["comparedWith"])) == (len(set(names)), True)
+    assert names
 
 
 def renew_with_readable_keys(station):

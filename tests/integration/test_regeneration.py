@@ -73,7 +73,7 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
 
     planned, built = run_json(cluster, "plan cluster.yaml"), run_json(cluster, "build cluster.yaml")
     assert [text for text in planned["warnings"] if "nightly maintenance" not in text] == built["warnings"]
-    *others, regenerated_warning, unsealed_warning = built["warnings"]
+    *others, unsealed_warning, regenerated_warning = built["warnings"]
     assert (LATEST_RELEASE in regenerated_warning, "not sealed" in unsealed_warning) == (True, True)
     assert (built["written"], built["madeBy"], built["issued"]) == (True, __version__, [])
     assert list_fixed_files(built["change"]) == list_fixed_files(original)

@@ -8,7 +8,7 @@ SCRIPTS = {name: read_template(name) for name in list_templates() if name.endswi
 
 # `replace` and `restore` discard data, and a host cannot know whether another one has a better copy.
 ALLOWED_ADVICE = {
-    "print_amend_command": "a restore test changes no cluster",
+    "print_withdraw_command": "a restore test changes no cluster",
     "print_steps_to_correct_change": "it repeats the operation that the operator has already chosen",
     "print_new_keys_hint": "it repeats the restore that the operator has already chosen",
     "print_steps_to_restore_previous_version": "the cluster is healthy, and the operator asked to reverse an upgrade",

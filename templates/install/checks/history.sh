@@ -148,7 +148,7 @@ check_history() {
     hint="If the cluster has no data that you need, run this on each host that ran ${installed}, and then the new"
     hint+=" bundles: ${INSTALLED_COMMAND} uninstall --no-etcd"
     hint+=$'\n'"To keep the cluster, revert the edits to the specification, withdraw this change and build again:"
-    hint+=" $(print_amend_command "${change}")"
+    hint+=" $(print_withdraw_command "${change}")"
     hint+=$'\n'"Run those bundles, and then make the edits as a change of their own."
     fail_check "change ${change} creates the cluster with other settings, but ${installed} has already run here" \
       "${hint}"

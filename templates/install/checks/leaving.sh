@@ -143,7 +143,7 @@ check_gone() {
     fail_check "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"
   elif [[ -n ${reachable_members} ]]; then
     fail_check "these members still respond, so they cannot be removed from another host:${reachable_members}" \
-      "If a host is hung, power it off. Otherwise, run: $(print_amend_command) && bundlegen build cluster.yaml"
+      "If a host is hung, power it off. Otherwise, run: $(print_withdraw_command) && bundlegen build cluster.yaml"
   fi
   pass_check_by_default gone "none of the members to be removed are responding: ${CONF[REMOVES]}"
 }

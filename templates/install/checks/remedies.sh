@@ -4,7 +4,7 @@
 # These are for changes that a working cluster refuses. How to recover from a failure is left to `bundlegen diagnose`.
 
 # Prints the command that withdraws this change. It names the change, so that it cannot withdraw a newer one by mistake.
-print_amend_command() {
+print_withdraw_command() {
   printf 'bundlegen withdraw cluster.yaml --change %s' "${CONF[CHANGE]}"
 }
 
@@ -33,7 +33,7 @@ print_steps_before_upgrade() {
         "${name}" "$(print_bundle_command_of "${name}" rollback)"
     fi
   done
-  printf -- '- On the workstation, withdraw this upgrade: %s\n' "$(print_amend_command)"
+  printf -- '- On the workstation, withdraw this upgrade: %s\n' "$(print_withdraw_command)"
   printf -- '- Put the previous versions back into the specification, %s, and run: %s\n' \
     "${edit}" 'bundlegen build cluster.yaml'
   printf -- '- Run those bundles on all hosts, one at a time.\n'
@@ -48,7 +48,7 @@ print_steps_to_correct_change() {
     create | adopt | upgrade)
       printf '%s, roll back any host that has run either of them.\n' "${condition}"
       printf 'Then withdraw both and build the corrected change: %s && %s' \
-        "$(print_amend_command "${CONF[CHANGE]}")" "$(print_amend_command "${required}")"
+        "$(print_withdraw_command "${CONF[CHANGE]}")" "$(print_withdraw_command "${required}")"
       ;;
     # A restore or a replacement requires no earlier change, so nothing has to be withdrawn.
     restore)
@@ -69,7 +69,7 @@ print_steps_to_correct_change() {
 print_steps_to_repeat_restore() {
   printf 'Starting it from the snapshot again could split the data, so that takes a new build.\n'
   printf -- '- Roll back change %s on every host, and import the receipts with bundlegen reconcile.\n' "${CONF[CHANGE]}"
-  printf -- '- On the workstation, withdraw it and build again: %s\n' "$(print_amend_command "${CONF[CHANGE]}")"
+  printf -- '- On the workstation, withdraw it and build again: %s\n' "$(print_withdraw_command "${CONF[CHANGE]}")"
   print_diagnose_hint 'If the restored cluster is in use instead'
 }
 
@@ -80,9 +80,9 @@ print_steps_to_drop_change() {
   last_command="bundlegen withdraw cluster.yaml --change ${canceled}"
   printf -- '- Import the receipts of the rollback, if there was one, with bundlegen reconcile.\n'
   if [[ ${CONF[AFTER_CHANGE]} == "${canceled}" ]]; then
-    printf -- '- Withdraw both changes: %s && %s\n' "$(print_amend_command)" "${last_command}"
+    printf -- '- Withdraw both changes: %s && %s\n' "$(print_withdraw_command)" "${last_command}"
   else
-    printf -- '- Withdraw each change, from "%s" back to "%s".\n' "$(print_amend_command)" "${last_command}"
+    printf -- '- Withdraw each change, from "%s" back to "%s".\n' "$(print_withdraw_command)" "${last_command}"
   fi
   printf -- '- Revert any edits that change %s made to the specification, and build this change again.' "${canceled}"
 }

@@ -149,7 +149,7 @@ describe_unusable_snapshot() {
 # Works like describe_unusable_snapshot, but only compares the snapshot with the bundle's quota and etcd version.
 describe_unsuitable_snapshot() {
   local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
-  rebuild="Withdraw this change: $(print_amend_command)"$'\n'"Then build it"
+  rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
   get_etcd_image image
   if is_moving_in && parse_number size "$(stat -L -c %s -- "${file}")" && ((size > CONF[QUOTA_BYTES])); then
     printf '%s\n' "${name} has $((size / 1024 / 1024)) MiB, which exceeds the quota, so etcd would reject all writes" \

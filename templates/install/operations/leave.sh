@@ -32,7 +32,7 @@ leave_cluster() {
     fi
   elif [[ ${TASK} == leave && " ${MEMBER_NAME_BY_ID[*]} " == *" ${CONF[HOST]} "* ]] && ! has_wal; then
     problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, withdraw this change"
-    problem+=" ($(print_amend_command)), then $(print_remove_by_hint)"
+    problem+=" ($(print_withdraw_command)), then $(print_remove_by_hint)"
   fi
   if [[ -n ${RESTART_LEASE_ID} && -n ${healthy_address} ]]; then
     release_restart_lock_at "${healthy_address}"

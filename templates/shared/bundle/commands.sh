@@ -147,7 +147,7 @@ print_diagnose_hint() {
 
 # Prints the command that withdraws a change. That command prints the one that builds it again.
 # Arguments: the name of the change.
-print_amend_command() {
+print_withdraw_command() {
   local change=$1
   if [[ ${CONF[CLUSTER]} == *-restore-test ]]; then
     # A restore test is in no history, and the real cluster may have a change of the same name.
@@ -164,6 +164,6 @@ print_correction_hint() {
   fi
   if [[ -z ${CONF[AFTER_CHANGE]} && ${CONF[OPERATION]} != replace ]]; then
     printf 'If the specification is wrong and no host has run this change, correct it, '
-    printf 'and withdraw and build again: %s\n' "$(print_amend_command "${CONF[CHANGE]}")"
+    printf 'and withdraw and build again: %s\n' "$(print_withdraw_command "${CONF[CHANGE]}")"
   fi
 }
