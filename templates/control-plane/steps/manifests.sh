@@ -39,7 +39,12 @@ require_running_kubelet() {
 }
 
 # Returns 0 if kubelet is running now and a moment later. One that keeps failing also runs for a moment.
+# Returns:
+#   2 if systemd will not start it.
 is_kubelet_staying_up() {
+  if is_unit_stopped kubelet.service && ! is_kubelet_running; then
+    return 2
+  fi
   is_kubelet_running && sleep 1.5 && is_kubelet_running
 }
 

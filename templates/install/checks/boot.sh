@@ -193,6 +193,9 @@ If it is masked, first run: ${SUDO}systemctl unmask ${runtime_unit}"
       report_transient_address
     fi
   fi
+  if has_verdict address; then
+    pass_check_by_default boot "found no unit or mount of a block device that a reboot would drop"
+  fi
   pass_check_by_default boot "found no unit, mount of a block device or address that a reboot would drop"
 }
 

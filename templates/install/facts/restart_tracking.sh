@@ -212,7 +212,7 @@ has_fatal_etcd_error() {
         HEALTH_REASON="etcd keeps crashing: ${last_error}"
       elif is_kubelet_crash_looping; then
         HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"
-      elif [[ ${VERB} == install && ! -e ${POD_MANIFEST} ]]; then
+      elif [[ ${VERB} == @(install|rollback) && ! -e ${POD_MANIFEST} ]]; then
         HEALTH_REASON="${POD_MANIFEST} is missing. If a timer or configuration management deletes it, stop that first"
       elif [[ -n ${POD_START_ERROR} ]]; then
         HEALTH_REASON="kubelet cannot start the etcd Pod: ${POD_START_ERROR}"

@@ -44,7 +44,7 @@ bootstrap_wal() {
 # Runs etcd in a temporary container until it has created a WAL. Exits if it does not do so in time.
 # Arguments: the Pod manifest from which to take the image and the flags; any flags that override those.
 create_wal() {
-  local manifest=$1 flag dir network=none started_at etcd_job
+  local manifest=$1 flag dir network=none etcd_job
   local wal_flags='^--(name|data-dir|wal-dir|initial-[a-z-]+|advertise-client-urls|peer-(cert|key|trusted-ca)-file)='
   local -a flags=()
   shift
@@ -66,12 +66,11 @@ create_wal() {
   elif ((${#MEMBERS[@]} == 1)); then
     flags+=("${SOLE_MEMBER_FLAGS[@]}")
   fi
-  get_uptime_seconds started_at
   # Descriptor 9 holds the installer's lock. Close it and the output, because the container may outlive this run.
   write_private_file first-start run_unreachable_etcd "$(manifest_image "${manifest}")" "${network}" "${flags[@]}" \
     9>&- > /dev/null 2>&1 &
   etcd_job=$!
-  wait_for_bootstrapped_wal "${etcd_job}" "${started_at}"
+  wait_for_bootstrapped_wal "${etcd_job}"
   if [[ ${flags[*]} == *"${SOLE_MEMBER_FLAGS[*]}" ]]; then
     wait_for_first_raft_snapshot
   fi
@@ -100,19 +99,21 @@ has_job_exited() {
 
 # Waits until the temporary etcd has created its WAL. If etcd exits or SECONDS_TO_WAIT pass first, removes the container
 # and exits with etcd's last error.
-# Arguments: the process ID of the background job, the uptime in seconds at which it started.
+# Arguments: the process ID of the background job.
 wait_for_bootstrapped_wal() {
-  local etcd_job=$1 started_at now reason
-  parse_number started_at "$2" || true
-  until has_bootstrapped_wal; do
-    get_uptime_seconds now
-    if [[ ! -d /proc/${etcd_job} ]] || ((now - started_at >= SECONDS_TO_WAIT)); then
-      remove_helper_container
-      reason=$(last_etcd_error "${PRIVATE_TMP_DIR}/first-start") || reason='etcd printed no error message'
-      fail "etcd did not create its WAL: ${reason}"
-    fi
-    sleep 0.05
-  done
+  local etcd_job=$1 reason HEALTH_REASON='etcd is creating its WAL'
+  retry "${SECONDS_TO_WAIT}" 0.05 has_bootstrap_ended "${etcd_job}" || true
+  if ! has_bootstrapped_wal; then
+    remove_helper_container
+    reason=$(last_etcd_error "${PRIVATE_TMP_DIR}/first-start") || reason='etcd printed no error message'
+    fail "etcd did not create its WAL: ${reason}"
+  fi
+}
+
+# Tests whether the temporary etcd has created its WAL, or has exited.
+# Arguments: the process ID of the background job.
+has_bootstrap_ended() {
+  has_bootstrapped_wal || has_job_exited "$1"
 }
 
 # Runs etcd in a temporary container. It listens only on random loopback ports, so peers and clients cannot reach it.
