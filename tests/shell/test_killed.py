@@ -11,8 +11,16 @@ import pytest
 
 from tests.support import fault_injection
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import THREE_MEMBERS, adopt_payload, configure_payload, rotate_ca_payload
+from tests.support.shell import power_cut
+from tests.support.shell.change_payloads import (
+    THREE_MEMBERS,
+    adopt_payload,
+    configure_payload,
+    rotate_ca_payload,
+    upgrade_payload,
+)
 from tests.support.shell.host_state_cache import HostCheckpoint
+from tests.support.shell.manual_install import install_member_manually
 from tests.support.shell.members import PEER_NAMES
 from tests.support.shell.operation_scenarios import (
     OPERATION_SCENARIOS,
@@ -20,7 +28,7 @@ from tests.support.shell.operation_scenarios import (
     prepare_create,
     simulate_peer_rotation,
 )
-from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, PKI, POD_MANIFEST, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, DROP_IN, HEALTH, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 WAL_DIR = "/var/lib/etcd/member/wal"
 WAL_HEADER_BYTES = 128  # The member entries start within this many bytes.
@@ -152,6 +160,42 @@ def test_run_interrupted_at_any_step_is_resumed_or_rolled_back(host, name, fault
         assert snapshot_host_state(host) == (after if should_resume else before), context
     print(f"{len(points)} of {len(calls)} calls")
     assert len(points) >= 2
+
+
+def prepare_upgrade_with_new_files(host):
+    """Return an upgrade that brings its image and new keys, and moves kubelet's configuration."""
+    host.ensure_installed(Payload(members=THREE_MEMBERS))
+    moved = "/etc/kubernetes/kubelet-config.yaml"
+    payload = upgrade_payload(members=THREE_MEMBERS, issue=1, conf={"KUBELET_CONFIG": moved})
+    payload.add_image("images/etcd.tar", payload.conf["ETCD_IMAGE"])
+    mode, text = payload.files[DROP_IN]
+    payload.files[DROP_IN] = (mode, text.replace(KUBELET_CONFIG.encode(), moved.encode()))
+    payload.files[moved] = payload.files.pop(KUBELET_CONFIG)
+    return payload
+
+
+def prepare_adoption(host):
+    install_member_manually(host)
+    return adopt_payload()
+
+
+@pytest.mark.parametrize("prepare", [prepare_upgrade_with_new_files, pytest.param(prepare_adoption, marks=LONG)])
+def test_member_would_start_after_a_power_cut_at_any_step_of_a_rollback(beside_two, prepare):
+    """One run is observed at every step, and then another one is killed at the first removal and resumed."""
+    host, payload = beside_two, prepare(beside_two)
+    before, images = snapshot_host_state(host), host.read_stub("images")
+    host.ensure_installed(payload, "--no-snapshot")
+    directory, checkpoint = host.unpack(payload), HostCheckpoint(host)
+    argv = ["/bin/bash", "-p", f"{directory}/install.sh", "rollback"]
+    result = fault_injection.run_with_fault(host, argv, observer=power_cut.OBSERVER)
+    assert result.returncode == 0, result.output
+    assert host.path(power_cut.OBSTACLES_FILE).read_text() == ""
+    assert host.read_stub("images") == images
+    checkpoint.restore(host)
+    removal = next(call for call in reversed(result.calls) if re.fullmatch(r"rm -f -- /(etc|usr)/\S+", call))
+    assert host.run_with_fault(directory, "rollback", at=removal).returncode == -9
+    assert host.run(directory, "rollback").returncode == 0
+    assert (snapshot_host_state(host), host.read_stub("images")) == (before, images)
 
 
 def test_rollback_discards_torn_journal_line(host):

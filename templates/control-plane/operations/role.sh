@@ -60,13 +60,13 @@ roll_back_journals() {
   if has_loaded_newer_ca "$@"; then
     has_newer_ca=yes
   fi
+  order_undo_entries
   for entry in "${UNDO_LINES[@]}"; do
     details=${entry#* }
     case ${entry%% *} in
       file | absent) is_record_of_live_settings "${details##* }" || restore_original_file "${details##* }" ;;
       folder) remove_empty_dir "${details}" ;;
       runtime) clear_runtime_state_dir "${details}" ;;
-      image) undo_import "${details}" ;;
       tag) undo_import "${details%% *}" "${details#* }" ;;
       *) ;; # Other entries are informational.
     esac
@@ -76,6 +76,8 @@ roll_back_journals() {
     touch_ca_file
   fi
   roll_back_link_files "$@" || true
+  remove_new_files
+  remove_new_images
   reload_systemd || warn "systemctl daemon-reload failed"
   restore_timer_settings "$@"
   apply_timer_settings

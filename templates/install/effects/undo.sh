@@ -16,9 +16,8 @@ undo_entry() {
     aside) undo_move_aside "${fields% *}" "${fields#* }" ;;
     moved) undo_peer_url_change "${fields% *}" "${fields#* }" ;;
     access) undo_access_change "${fields}" ;;
-    image) undo_import "${fields}" ;;
     tag) undo_import "${fields%% *}" "${fields#* }" ;;
-    *) ;; # The other entries only record information.
+    *) ;; # The other entries only record information, or are left to remove_new_images.
   esac
 }
 

@@ -40,6 +40,7 @@ roll_back_journals() {
   if is_runtime_removed_by_rollback; then
     shut_down_runtime || return 1
   fi
+  order_undo_entries
   while ((${#UNDO_LINES[@]} > 0)); do
     entry=${UNDO_LINES[0]}
     UNDO_LINES=("${UNDO_LINES[@]:1}")
@@ -55,18 +56,20 @@ roll_back_journals() {
     reload_restored_runtime
     try_restored_kubelet || return 1
   fi
-  # The manifest is restored last, because kubelet starts etcd as soon as it appears.
+  # The manifest is the last file to be restored, because kubelet starts etcd as soon as it appears.
   if [[ -n ${original_manifest} ]] && ((ROLLBACK_ERROR_COUNT == 0)); then
     restore_original_file "${POD_MANIFEST}"
   fi
   if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
     move_removed_member_data_aside "${oldest_journal}"
   fi
+  remove_new_files
   restart_etcd_if_needed
   # After an error the files are a mix of old and new, so a running kubelet is best left alone.
   if ((ROLLBACK_ERROR_COUNT == 0)) && [[ ${UNITS_TOUCHED} == yes ]]; then
     restore_kubelet_state "${KUBELET_STATE_BEFORE% *}" "${KUBELET_STATE_BEFORE#* }"
   fi
+  remove_new_images
   restore_timer_settings "$@"
   start_bundlegen_units "$(installed_conf_value BACKUP_SCHEDULE || true)"
   ((ROLLBACK_ERROR_COUNT == 0))

@@ -112,7 +112,7 @@ remove_files() {
 # Returns: 1, after printing an error, on failure.
 restore_original_file() {
   require_effect files
-  local path=$1 cause
+  local path=$1 cause partner=''
   local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
     report_rollback_error "no journal records the previous state of '${path}'"
@@ -126,14 +126,46 @@ restore_original_file() {
     disable_units "${path}"
     rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
   elif ! is_same_file "${file}" "${backup}"; then
-    if cause=$({ cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
+    # etcd does not start with the certificate of another key, so a key pair returns with a single command.
+    case ${path} in
+      */ca.crt | */ca.key) ;;
+      *.crt) partner=${path%.crt}.key ;;
+      *.key) partner=${path%.key}.crt ;;
+      *) ;;
+    esac
+    if [[ -n ${partner} && -f ${ORIGINAL_FILES[${partner}]-} ]] && is_allowed_destination "${partner}"; then
+      if cause=$({ mkdir -- "${staged_file}" \
+        && cp --archive --no-target-directory -- "${backup}" "${staged_file}/${path##*/}" \
+        && cp --archive --no-target-directory -- "${ORIGINAL_FILES[${partner}]}" "${staged_file}/${partner##*/}" \
+        && flush_paths "${staged_file}"/* \
+        && mv -f -t "${file%/*}" -- "${staged_file}"/* \
+        && rmdir -- "${staged_file}"; } 2>&1); then
+        return 0
+      fi
+    elif cause=$({ cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
       && flush_paths "${staged_file}" \
       && mv -fT -- "${staged_file}" "${file}"; } 2>&1); then
       return 0
     fi
-    rm -f -- "${staged_file}"
+    rm -rf -- "${staged_file}"
     report_rollback_error "cannot restore ${path}: ${cause##*: }" \
       "Its backup is ${backup}. Correct that, then run: $(print_bundle_command rollback)"
+  fi
+}
+
+# Flushes the directories in which a rollback has restored files.
+# Returns: 1, after printing an error, on failure.
+flush_restored_files() {
+  require_effect files
+  local path
+  local -A dirs=()
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    if [[ ${path} != "${CONF[STATE_DIR]}"/* && -d ${ROOT}${path%/*} ]]; then
+      dirs[${ROOT}${path%/*}]=yes
+    fi
+  done
+  if ((${#dirs[@]} > 0)) && ! flush_paths "${!dirs[@]}"; then
+    report_rollback_error "cannot flush the restored files to disk" "Check the kernel log: ${SUDO}journalctl -k -n 50"
   fi
 }
 
