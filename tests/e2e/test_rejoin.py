@@ -112,3 +112,16 @@ def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(r
     assert writer.report.lost == [], writer.report
     assert re.findall(r"Rejoined as member (\w+)", output) == [f"{list_member_ids(running)[name]:x}"]
     assert_healthy(running)
+
+
+def test_serving_member_is_kept_while_new_incoming_peer_connections_are_dropped(running: RunningCluster) -> None:
+    host, pids = running.hosts["infra2"], running.pids()
+    chain = "add table inet drop_new; add chain inet drop_new in { type filter hook input priority 0; }"
+    host.exec(["nft", f"{chain}; add rule inet drop_new in iifname != lo tcp dport 2380 tcp flags syn / syn,ack drop"])
+    try:
+        installer = f"/var/lib/bundlegen/{running.cluster.name}/bundle/install.sh"
+        result = host.exec(["bash", installer, "rejoin"], check=False, timeout=300)
+    finally:
+        host.exec(["nft", "delete table inet drop_new"])
+    assert (result.returncode, "no new connection" in result.stderr) == (11, True), result.stderr
+    assert running.pids() == pids

@@ -150,6 +150,7 @@ CONDITIONS = {
     "unloaded drop-in of the runtime": add(
         "units", f"{DROP_INS.format('containerd')}/10-own.conf", "[Service]\\nExecStartPre=/bin/false"
     ),
+    "unusable log directory": bind("restart", "/var/log/pods", "ro"),
     "missing containerd": hide("units", "/usr/bin/containerd"),
     "unreachable member": Condition(
         "quorum", "ip route add unreachable 10.0.0.7/32", "ip route delete unreachable 10.0.0.7/32"
@@ -234,7 +235,7 @@ def list_reboot_failures(host):
 def test_every_check_of_the_next_start_has_a_condition():
     names = re.findall(r"^([a-z-]+) +[a-z_]+_[a-z_]+", read_template("install/checks/table.sh"), re.MULTILINE)
     tested = {condition.check for condition in CONDITIONS.values()}
-    assert tested | CHECKS_WITHOUT_CONDITION.keys() == {*names, "address", "units", "peers", "quorum"}
+    assert tested | CHECKS_WITHOUT_CONDITION.keys() == {*names, "address", "units", "restart", "peers", "quorum"}
 
 
 @pytest.mark.parametrize("condition", CONDITIONS.values(), ids=CONDITIONS)

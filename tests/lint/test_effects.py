@@ -53,6 +53,7 @@ OPTIONAL_COMMANDS = {
     "systemd-analyze": "calendar .*",
     "systemd-notify": NOTHING,
     "tar": r"(-xOi?f|-t[iv]f) -( \./.*)?",
+    "stdbuf": "-oL ss -E .*",
     "ufw": "status verbose",
 }
 """The read-only arguments of commands that only some hosts have or only some bundles need."""

@@ -25,7 +25,13 @@ CALLERS = {
         "VERB=rollback EXPECTED_RESTART=pod; stops run_rollback",
         "require_safe_stop_for_rollback journal; run_rollback",
     ),
-    "stop": ("VERB=stop; given is_same_host_installed; stops stop_member_processes", "stop_locally"),
+    "stop": (
+        """
+        VERB=stop; given is_same_host_installed control_unit kubelet_state; stops stop_kubelet_and_etcd
+        clock=0; stub get_uptime_seconds 'printf -v $1 ${clock}'; slow_kubelet() { stub control_unit "clock=9; $1"; }
+        """,
+        "stop_locally",
+    ),
     "restore": (
         """
         VERB=stop CONF[OPERATION]=restore; given take_lock finish_interrupted_run gather_payload run_checks
@@ -37,6 +43,7 @@ CALLERS = {
         """
         VERB=rejoin DATA_POSITION[term]=1; given require_capable_peers require_admission require_peers_up_to_date
         given require_rejoin_space survey_peers choose_retired_suffix begin_rejoin; stops remove_own_member
+        without stays_unreached_by_peers are_new_peer_connections_blocked
         """,
         "recreate_member",
     ),
@@ -212,10 +219,21 @@ def test_gate_keeps_the_verdicts_of_the_preflight():
                 "EXPECTED_DATA=none; down m2": "refused",
                 "DOWNTIME=yes; broken report_disk_space": "refused",
                 "CONF[OPERATION]=restore; broken health_data": "refused",
+                "slow_kubelet :": "stopped",
+                "slow_kubelet 'down m2'; spy restart_kubelet": "restart_kubelet failed",
+                "slow_kubelet 'down m2'; DOWNTIME=yes": "stopped",
+            },
+        ),
+        (
+            "rejoin",
+            {
+                "given stays_unreached_by_peers": "refused",
+                "given are_new_peer_connections_blocked": "refused",
+                "given are_new_peer_connections_blocked; IGNORED_CHECKS=(restart)": "stopped",
             },
         ),
     ],
-    ids=["restart", "rollback", "stop"],
+    ids=["restart", "rollback", "stop", "rejoin"],
 )
 def test_caller_waives_only_what_it_replaces(caller, table):
     setup, call = CALLERS[caller]

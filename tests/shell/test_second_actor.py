@@ -51,6 +51,7 @@ fi
 # Between two of these calls, it makes no difference when kubelet starts.
 DECISIVE_CALL = re.compile(
     rf"systemctl (?!is-|--version).*(kubelet|daemon-reload)|ctr .* (run --rm|tasks delete) "
+    r"|(mkdir|rm) .*/bundlegen-trial-pod-"
     rf"|(mv|rm|cp|chown|mkdir) .*({DATA_DIR}|{POD_MANIFEST}|{GUARD}|{CLUSTER_STATE_DIR}/(member|rejoin))\b"
 )
 

@@ -192,7 +192,7 @@ def test_rollback_refuses_before_any_change(host, obstacle):
     host.ensure_installed(change)
     kubelet_pid = host.read_stub("pid")
     if obstacle == "swap":
-        host.set_stub("swaps", SWAP)
+        host.path("/proc/swaps").write_text(SWAP)
     elif obstacle == "key":
         host.write(f"{PKI}/etcd/peer.key", host.path(f"{PKI}/etcd/server.key").read_text())
     else:

@@ -2,6 +2,7 @@
 # Whether the other members reach this host, and which firewall runs on it.
 
 readonly UNREACHED_REASON='no other member has connected to this one, as when a firewall blocks incoming connections'
+readonly PEER_PROBE_WAIT_SECONDS=20 # Five times the interval at which a member probes each peer.
 
 # Tests whether the cluster has other members, and none of them has a connection to this host's peer port. Every member
 # keeps connections open to the peer port of every other.
@@ -36,6 +37,36 @@ stays_unreached_by_peers() {
     is_unreached_by_peers || return 1
   done
   [[ $(print_received_byte_counters) != "${received}" ]]
+}
+
+# Tests whether the other members keep their connections to this host's peer port, but no new one gets through. Each
+# member probes its peers over a new connection every 4 seconds (etcd server/etcdserver/api/rafthttp/probing_status.go).
+# Those are too short to be listed, so this watches for their end.
+# Returns: 1 also if this host cannot observe that.
+are_new_peer_connections_blocked() {
+  local filter="sport = :${CONF[PEER_PORT]}" established fd watcher status local_end remote_end is_blocked=no
+  established=$(ss -H -t -n state established "${filter}" 2> /dev/null) || return 1
+  [[ -n ${established} ]] && has_command stdbuf || return 1
+  exec {fd}< <(exec timeout "${PEER_PROBE_WAIT_SECONDS}" stdbuf -oL ss -E -H -t -n "${filter}" 2> /dev/null 9>&-)
+  watcher=$!
+  while true; do
+    status=0
+    read -r -t 5 -u "${fd}" _ _ _ local_end remote_end _ || status=$?
+    if ((status > 128)); then
+      # Silence means something only if a connection from this host itself is reported.
+      is_port_open "${CONF[ADDRESS]}" "${CONF[PEER_PORT]}" || true
+    elif ((status != 0)); then
+      break
+    elif [[ ${remote_end%:*} == "${local_end%:*}" ]]; then
+      is_blocked=yes
+    elif [[ ${established}$'\n' != *" ${remote_end}"[[:space:]]* ]]; then
+      is_blocked=no
+      kill "${watcher}" 2> /dev/null || true
+      break
+    fi
+  done
+  exec {fd}<&-
+  [[ ${is_blocked} == yes ]]
 }
 
 # Prints the local member's counters of the bytes that it has received from each peer.

@@ -185,6 +185,16 @@ require_capable_peers() {
   done
 }
 
+# Exits if the leader could not connect to the new member, which it must do to send the data. The serving member proves
+# nothing, because it needs only the connections that it has.
+require_incoming_peer_connections() {
+  [[ " ${IGNORED_CHECKS[*]-} " != *' restart '* ]] || return 0
+  if stays_unreached_by_peers || are_new_peer_connections_blocked; then
+    refuse "no new connection from another member reaches port ${CONF[PEER_PORT]}, so a new member would get no data" \
+      "$(print_firewall_hint)" "To give up the serving member anyway, run the same command with --ignore restart."
+  fi
+}
+
 # Exits if etcd would not admit this host's member again. Call survey_peers first.
 require_admission() {
   local image

@@ -94,6 +94,20 @@ refuse_stop() {
   esac
 }
 
+# Stops kubelet just after the gate. If that has taken a while, asks about the quorum again, and exits with EXIT_FAILED
+# unless etcd may still stop.
+# Arguments: the accepted downtime.
+stop_kubelet_while_quorum_holds() {
+  local downtime=$1 started_at now
+  get_uptime_seconds started_at
+  control_unit kubelet.service stop || true
+  get_uptime_seconds now
+  if ((now - started_at > 1)) && find_stop_obstacle "${downtime}" restart; then
+    restart_kubelet
+    fail "etcd was not stopped: ${STOP_ERROR}" "${STOP_HINT}"
+  fi
+}
+
 # The gate as a step of an install. Exits with EXIT_FAILED if this run restarts etcd, and etcd must not stop.
 # Globals: those of can_stop_member, detect_expected_restart and stop_outgoing_kubelet.
 require_safe_restart() {

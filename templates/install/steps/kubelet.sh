@@ -379,9 +379,13 @@ stop_kubelet_and_etcd() {
 }
 
 # Stops kubelet and etcd while the Pod manifest stays in place. Exits with EXIT_FAILED if either keeps running.
+# Arguments: optionally the accepted downtime, as for judge_stop.
 stop_member_processes() {
-  local state_before
+  local downtime=${1:-any} state_before
   state_before=$(kubelet_state active)
+  if [[ ${downtime} != any ]]; then
+    stop_kubelet_while_quorum_holds "${downtime}"
+  fi
   if ! stop_kubelet_and_etcd; then
     # The signal takes effect later, and the member would then stay down without kubelet.
     if [[ ${state_before} == active ]]; then

@@ -35,6 +35,7 @@ recreate_member() {
   require_rejoin_space
   keep_open_database
   if [[ ${is_serving} == yes ]]; then
+    require_incoming_peer_connections
     require_safe_stop none data
     # The gate overwrites the loaded member list and may transfer the leadership, so query the peers again.
     survey_peers || refuse "${REJOIN_ERROR}" "${REJOIN_HINT}"

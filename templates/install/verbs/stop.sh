@@ -12,7 +12,7 @@ do_stop() {
 
 # Stops kubelet and etcd without changing any file. Exits if the gate refuses to stop a serving member.
 stop_locally() {
-  local member is_stuck=no
+  local member is_stuck=no downtime=any
   # kubelet may run other Pods on a machine that is not a member.
   if ! is_same_host_installed && ! is_own_manifest && [[ -z $(list_etcd_pids) ]]; then
     if grep -q -s -x etcd /proc/[0-9]*/comm; then
@@ -22,14 +22,17 @@ stop_locally() {
     return 0
   fi
   if is_local_member_serving; then
-    require_safe_local_stop
+    if [[ ${DOWNTIME} != yes ]]; then
+      downtime=none
+    fi
+    require_safe_local_stop "${downtime}"
   elif [[ -n $(list_etcd_pids) ]]; then
     is_stuck=yes
   fi
   watch_run stop
   keep_open_database
   log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  stop_member_processes
+  stop_member_processes "${downtime}"
   if [[ ${is_stuck} == yes ]]; then
     note_restart
   fi
@@ -43,12 +46,10 @@ stop_locally() {
 }
 
 # Asks for confirmation, and exits unless the serving member passes the gate.
+# Arguments: the accepted downtime.
 require_safe_local_stop() {
-  local downtime=none
+  local downtime=$1
   local -a waived=()
-  if [[ ${DOWNTIME} == yes ]]; then
-    downtime=any
-  fi
   # A step of a recovery gives this member up, or repairs it next.
   if [[ -n ${EXPECTED_DATA} ]]; then
     waived=(restart)

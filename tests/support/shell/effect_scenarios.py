@@ -319,13 +319,6 @@ def leave_with_replaced_database(site):
 
 
 @scenario(member="leave")
-def leave_with_edited_unit(site):
-    site.start_cluster()
-    site.host.set_stub("NeedDaemonReload", "yes")
-    site.run(remove_payload("infra0"), "--no-snapshot")
-
-
-@scenario(member="leave")
 def leave_from_uninstalled_host(site):
     start_peers(site.host)
     site.host.set_stub("members", member_list_json(LOCAL_MEMBER))
@@ -358,13 +351,14 @@ def finish_interrupted_install_and_rollback(site):
     site.run(site.build(Payload(members=THREE_MEMBERS)))
 
 
-@scenario(member="health snapshot scheduled-snapshot etcdctl maintain shutdown")
+@scenario(member="health before-reboot snapshot scheduled-snapshot etcdctl maintain shutdown")
 def operate(site):
     site.start_cluster()
     site.lead()
     backup = {"BACKUP_SCHEDULE": "daily", "BACKUP_DIR": "/var/backups", "AFTER_SNAPSHOT": "/usr/bin/true"}
     payload = Payload(members=THREE_MEMBERS, conf=backup)
     site.run(payload, "health", "--metrics", "/run/health.prom", "--report", "/run/report.txt")
+    site.host.install(payload, "health", "--before-reboot")
     site.run(payload, "etcdctl", "member", "list")
     site.run(payload, "snapshot", "--scheduled")
     site.run(payload, "snapshot", "--output", "/var/manual.db")
@@ -478,7 +472,7 @@ def change_control_plane(site):
     )
     # kubelet is restarted only on a sole control plane, and only if systemd has started it.
     payload.conf["CONTROL_PLANES"] = "infra0=10.0.0.6"
-    site.assume("can_restart_kubelet", "is_kubelet_healthy")
+    site.assume("can_restart_kubelet", "wait_for_kubelet_return")
     site.shell("sed -i '1a [[ $1 != version ]] || exec echo v1.35.0' /var/stub/bin/kubeadm")
     site.run(payload)
     site.run(payload, "link")
