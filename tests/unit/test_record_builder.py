@@ -97,4 +97,4 @@ def test_record_from_version_0_1_loads() -> None:
         (f"infra{n}", f"https://10.0.0.{6 + n}:2379") for n in range(3)
     ]
     old = json.loads(VERSION_0_1_RECORD.read_bytes())
-    assert {**record.to_json_data(), **old}.keys() == record.to_json_data().keys()
+    assert old.keys() - record.to_json_data().keys() == {"images"}

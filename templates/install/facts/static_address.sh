@@ -16,7 +16,10 @@ list_interfaces_files() {
     [[ ${keyword} == source ]] || pattern+='/+([a-zA-Z0-9_-])'
     while IFS= read -r included; do
       list_interfaces_files "${included}" "$@"
-    done < <(shopt -s extglob && compgen -G "${pattern}" || true)
+    done < <(
+      shopt -s extglob
+      compgen -G "${pattern}" || true
+    )
   done < "${file}"
 }
 

@@ -47,9 +47,9 @@ do_uninstall() {
 
 # Names the etcd data that was moved aside, which an uninstall never deletes.
 report_remaining_data() {
-  local path paths=''
-  [[ -n ${CONF[DATA_DIR]-} ]] || return 0
-  for path in "${ROOT}"{"${CONF[DATA_DIR]}"{,/member},"${CONF[WAL_DIR]:-/none}"}.bundlegen-*; do
+  local path paths='' data_dir=${CONF[DATA_DIR]-}
+  [[ -n ${data_dir} ]] || return 0
+  for path in "${ROOT}"{"${data_dir}"{,/member},"${CONF[WAL_DIR]:-/none}"}.bundlegen-*; do
     if [[ -d ${path} ]]; then
       paths+=" ${path}"
     fi
