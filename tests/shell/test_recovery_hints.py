@@ -77,7 +77,7 @@ def test_certificates_renewed_by_kubeadm_are_accepted_only_from_the_cluster_ca(h
     [files] = [entry for entry in report["checks"] if entry["name"] == "files"]
     assert (files["verdict"], "server.crt" in files["text"], "again" in files["hint"]) == ("warning", True, False)
     assert host.install(configure_payload()).returncode == 0
-    assert json.loads(host.execute(HEALTH, "--json").stdout)["checks"][0]["verdict"] == "ok"
+    assert re.search(r"^  ok +files ", host.execute(HEALTH).stdout, re.MULTILINE)
 
 
 @pytest.mark.long("it waits for timeouts, and a regression would affect only a hint")

@@ -351,7 +351,7 @@ def finish_interrupted_install_and_rollback(site):
     site.run(site.build(Payload(members=THREE_MEMBERS)))
 
 
-@scenario(member="health before-reboot snapshot scheduled-snapshot etcdctl maintain shutdown")
+@scenario(member="health before-reboot snapshot scheduled-snapshot etcdctl maintain scheduled-maintain shutdown")
 def operate(site):
     site.start_cluster()
     site.lead()
@@ -365,11 +365,13 @@ def operate(site):
     site.keep_database_busy()
     # Only a real etcd can verify the copy.
     site.run(payload, "snapshot", "--without-wal", expect=UNHEALTHY)
-    site.host.set_stub("alarms", f"{LOCAL_MEMBER_ID} NOSPACE\n")
-    site.before("add_maintenance_role", f"echo bundlegen-maintain-{LOCAL_MEMBER_ID} > /var/stub/roles")
-    for name, text in (("roles", "root"), ("compaction", "{}"), ("defragment", "{}")):
-        site.host.set_stub(name, text)
-    site.run(payload, "maintain")
+    site.assume("is_defragmentation_risky")
+    for options in ((), ("--scheduled",)):
+        site.host.set_stub("alarms", f"{LOCAL_MEMBER_ID} NOSPACE\n")
+        site.before("add_maintenance_role", f"echo bundlegen-maintain-{LOCAL_MEMBER_ID} > /var/stub/roles")
+        for name, text in (("roles", "root"), ("compaction", "{}"), ("defragment", "{}")):
+            site.host.set_stub(name, text)
+        site.run(payload, "maintain", *options)
     site.replace_open_database()
     site.host.set_stub("system", "stopping")
     site.run(payload, "shutdown")
