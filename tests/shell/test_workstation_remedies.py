@@ -140,7 +140,7 @@ def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(site):
     [
         (
             "2-adopt",
-            [" && ".join(f"bundlegen withdraw cluster.yaml --change {name}" for name in ("3-configure", "2-adopt"))],
+            [f"bundlegen withdraw cluster.yaml --change {name}" for name in ("3-configure ", "2-adopt")],
         ),
         ("2-add", ["bundlegen replace cluster.yaml infra0"]),
         ("2-restore", ["bundlegen restore cluster.yaml --snapshot FILE", "bundlegen report cluster.yaml"]),

@@ -93,7 +93,7 @@ print_api_server_wait_command() {
 
 # Prints how to build the first change again from an edited specification.
 print_rebuild_hint() {
-  printf 'Then, on the workstation, withdraw the change and build again: %s' "$(print_withdraw_command "${CONF[CHANGE]}")"
+  printf 'Then, on the workstation, withdraw the change and build again: %s' "$(print_withdraw_command)"
 }
 
 # Prints how to remove Kubernetes from this host. `kubeadm reset` empties the data directory that a local etcd's

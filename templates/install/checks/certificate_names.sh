@@ -60,7 +60,7 @@ check_certificate_names() {
     if [[ -n ${lost_names} ]]; then
       hint="To keep them, add them to extraSANs of ${CONF[HOST]} in the specification, then "
       if [[ ${TASK} == adopt ]]; then
-        hint+="withdraw this change and build again: $(print_withdraw_command "${CONF[CHANGE]}")"
+        hint+="withdraw this change and build again: $(print_withdraw_command)"
       else
         hint+="run: bundlegen build cluster.yaml"
       fi

@@ -16,7 +16,7 @@ check_kubelet() {
     if is_bare_host_without_binaries; then
       hint+=$'\n'"Alternatively, the bundles can carry kubelet, kubeadm and containerd, if no host has run this change."
       hint+=$'\n'"On the workstation, run \`bundlegen downloads\` and its script (see \`bundlegen help air-gap\`),"
-      hint+=$'\n'"then withdraw this change and build again: $(print_withdraw_command "${CONF[CHANGE]}")"
+      hint+=$'\n'"then withdraw this change and build again: $(print_withdraw_command)"
     fi
     fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
   elif has_managed_binaries && [[ ${load_state} != @(loaded|masked) ]]; then

@@ -3,11 +3,6 @@
 #
 # These are for changes that a working cluster refuses. How to recover from a failure is left to `bundlegen diagnose`.
 
-# Prints the command that withdraws this change. It names the change, so that it cannot withdraw a newer one by mistake.
-print_withdraw_command() {
-  printf 'bundlegen withdraw cluster.yaml --change %s' "${CONF[CHANGE]}"
-}
-
 # Prints the end of a sentence with the command that has a healthy member remove the members of lost hosts.
 # It names such a member if the last probe found one that this change does not remove.
 print_remove_by_hint() {
@@ -48,7 +43,7 @@ print_steps_to_correct_change() {
     create | adopt | upgrade)
       printf '%s, roll back any host that has run either of them.\n' "${condition}"
       printf 'Then withdraw both and build the corrected change: %s && %s' \
-        "$(print_withdraw_command "${CONF[CHANGE]}")" "$(print_withdraw_command "${required}")"
+        "$(print_withdraw_command)" "$(print_withdraw_command "${required}")"
       ;;
     # A restore or a replacement requires no earlier change, so nothing has to be withdrawn.
     restore)
@@ -69,7 +64,7 @@ print_steps_to_correct_change() {
 print_steps_to_repeat_restore() {
   printf 'Starting it from the snapshot again could split the data, so that takes a new build.\n'
   printf -- '- Roll back change %s on every host, and import the receipts with bundlegen reconcile.\n' "${CONF[CHANGE]}"
-  printf -- '- On the workstation, withdraw it and build again: %s\n' "$(print_withdraw_command "${CONF[CHANGE]}")"
+  printf -- '- On the workstation, withdraw it and build again: %s\n' "$(print_withdraw_command)"
   print_diagnose_hint 'If the restored cluster is in use instead'
 }
 

@@ -146,9 +146,10 @@ print_diagnose_hint() {
 }
 
 # Prints the command that withdraws a change. That command prints the one that builds it again.
-# Arguments: the name of the change.
+# It names the change, so that it cannot withdraw a newer one by mistake.
+# Arguments: the name of the change (default: this bundle's).
 print_withdraw_command() {
-  local change=$1
+  local change=${1-${CONF[CHANGE]}}
   if [[ ${CONF[CLUSTER]} == *-restore-test ]]; then
     # A restore test is in no history, and the real cluster may have a change of the same name.
     printf 'bundlegen restore cluster.yaml --snapshot snapshot.db --test-on ADDRESS'
@@ -164,6 +165,6 @@ print_correction_hint() {
   fi
   if [[ -z ${CONF[AFTER_CHANGE]} && ${CONF[OPERATION]} != replace ]]; then
     printf 'If the specification is wrong and no host has run this change, correct it, '
-    printf 'and withdraw and build again: %s\n' "$(print_withdraw_command "${CONF[CHANGE]}")"
+    printf 'and withdraw and build again: %s\n' "$(print_withdraw_command)"
   fi
 }
