@@ -83,7 +83,7 @@ remove_new_images() {
     || is_runtime_removed_by_rollback; then
     return 0
   fi
-  needed_images=$(list_static_pod_images)
+  needed_images=$(list_needed_pod_images)
   for image in "${IMAGES_TO_REMOVE[@]}"; do
     if ! is_one_of_images "${image}" "${needed_images}"; then
       undo_import "${image}"
@@ -94,7 +94,7 @@ remove_new_images() {
 }
 
 # Prints the images that the static Pods of this host need with the installed files, one per line.
-list_static_pod_images() {
+list_needed_pod_images() {
   local manifest has_pod=no
   for manifest in "${POD_MANIFEST%/*}"/* /etc/kubernetes/kube-apiserver.yaml; do
     if [[ -f ${manifest} ]]; then
