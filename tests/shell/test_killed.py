@@ -168,6 +168,8 @@ def prepare_upgrade_with_new_files(host):
     moved = "/etc/kubernetes/kubelet-config.yaml"
     payload = upgrade_payload(members=THREE_MEMBERS, issue=1, conf={"KUBELET_CONFIG": moved})
     payload.add_image("images/etcd.tar", payload.conf["ETCD_IMAGE"])
+    mode, text = payload.files[POD_MANIFEST]
+    payload.files[POD_MANIFEST] = (mode, re.sub(rb"image: .*", f"image: {payload.conf['ETCD_IMAGE']}".encode(), text))
     mode, text = payload.files[DROP_IN]
     payload.files[DROP_IN] = (mode, text.replace(KUBELET_CONFIG.encode(), moved.encode()))
     payload.files[moved] = payload.files.pop(KUBELET_CONFIG)
