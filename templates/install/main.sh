@@ -26,6 +26,7 @@ main() {
   remove_stale_unpack_dirs
   enforce_verb_requirements
   select_verb_settings
+  require_no_defragmentation
   if [[ ${HOLDS_HOST_LOCK} == yes ]] && is_live_system; then
     clean_up_unsealed_snapshots
     remove_stale_trial_pods
@@ -60,6 +61,21 @@ load_member_settings() {
     die_damaged_bundle "MEMBERS in bundle.conf does not include this host"
   fi
   derive_task_from_bundle
+}
+
+# Exits with EXIT_LOCKED if this run would change the host while etcd defragments. No lock shows that work, because it
+# outlives the command that has requested it. `stop --local --ignore restart` ends one that is stuck.
+require_no_defragmentation() {
+  local description
+  if ! is_live_system || [[ ${CONF[KIND]} != host ]]; then
+    return 0
+  elif ! verb_requires lock && [[ ${VERB} != enroll ]]; then
+    return 0
+  elif [[ ${VERB} == stop && ${ACTS_LOCALLY} == yes && " ${IGNORED_CHECKS[*]-} " == *' restart '* ]]; then
+    return 0
+  elif description=$(describe_running_defragmentation); then
+    die "${EXIT_LOCKED}" "${description%%$'\n'*}; nothing was changed" "${description#*$'\n'}"
+  fi
 }
 
 # Exits unless every --ignore option names a check that may be ignored.

@@ -12,7 +12,7 @@ def test_verb_runs_only_after_every_general_guard():
         "VERB=uninstall; given is_local_uninstall; refusing require_expected_data": "refused",
         "IGNORED_CHECKS=(quorum); refusing require_ignorable_check": "refused",
         **each_refuses("require_basic_tools require_suitable_bundle_kind verify_payload"),
-        **each_refuses("enforce_verb_requirements require_expected_data"),
+        **each_refuses("enforce_verb_requirements require_no_defragmentation require_expected_data"),
     }
     assert_decisions("main", setup, table)
 

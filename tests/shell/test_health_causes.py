@@ -8,7 +8,7 @@ import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.change_payloads import THREE_MEMBERS
-from tests.support.shell.decision_tables import assert_decisions
+from tests.support.shell.decision_tables import assert_decisions, load_installer
 from tests.support.shell.functions import run_with_functions
 from tests.support.shell.health_report import read_health_report
 from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, kill_peers, member_list_json
@@ -123,6 +123,29 @@ def test_member_that_pauses_under_the_maintenance_lock_is_not_sent_to_the_firewa
     messages = read_health_report(three).messages
     assert "infra2 holds the maintenance lock" in messages["members"]
     assert not NETWORK_ADVICE.search("".join(messages.values()))
+
+
+def test_advice_names_the_work_on_another_member_without_hiding_a_dead_one():
+    setup = """
+    VERB=health HEALTH_LEVEL=member; down m2; only_for 10.0.0.2 is_peer_port_open
+    stub fetch_maintenance_claims 'MAINTENANCE_CLAIMANTS=(${claims})'; claims=2; given has_recent_maintenance_date
+    stub fetch_member_list 'parse_member_list "${MEMBER_LIST}"'; stub print_silent_learner_hint 'show learner $1'
+    stub print_pausing_member_hint 'show pausing $1'; stub print_silent_member_hint 'show dead $1'
+    spy print_diagnose_hint print_full_database_hint
+    """
+    table = {
+        "advise m1 m2 m3": "pausing m2",
+        "down m3; advise m1 m2 m3": "pausing m2 dead m3",
+        "lists m1 m2 m3+learner+unstarted; down m3; advise m1 m2 m3": "pausing m2 learner m3",
+        "claims=; advise m1 m2 m3": "print_diagnose_hint",
+        "HEALTH_LEVEL=down ETCD_REPORTED_FAULT='ALARM NOSPACE'; advise m1 m2 m3": "print_full_database_hint",
+        "advise_refused_run": "pausing m2 print_diagnose_hint",
+        "claims=1; down m1; given is_peer_port_open; advise_refused_run": "print_diagnose_hint",
+    }
+    # The tables stub every function that prints a hint, so these two run under other names.
+    for name, alias in (("print_next_step", "advise"), ("print_unhealthy_members_hint", "advise_refused_run")):
+        setup += alias + re.search(rf"^{name}(\(.*?^}}\n)", load_installer(False), re.MULTILINE | re.DOTALL)[1]
+    assert_decisions("", setup, table)
 
 
 def test_cluster_with_a_learner_is_not_called_healthy(three):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle import install_script
+from tests.support.shell.functions import run_with_functions
 
 # Each of etcd's roles is a file in the current directory.
 HARNESS = r"""
@@ -37,6 +38,11 @@ etcd_post_json() { etcd_write_json "$@"; }
 print_defragmentation_note_path() { echo note; }
 print_kubelet_pid() { cat kubelet.pid 2> /dev/null; }
 is_defragmenting() { [[ -e defragmenting ]]; }
+is_run_in_progress() { [[ -e later-run ]]; }
+kubelet_state() { cat kubelet.state 2> /dev/null; }
+print_database_file_identity() { cat database 2> /dev/null; }
+require_defragmentation_space() { :; }
+measure_write_speed() { echo 100000; }
 shopt -s nullglob
 """
 MIB = 1 << 20
@@ -134,11 +140,11 @@ def wait_until(condition):
 
 
 @pytest.mark.parametrize("ending", ["finished", signal.SIGTERM, signal.SIGKILL])
-def test_kubelet_is_suspended_until_etcd_has_finished_however_the_run_ends(
+def test_kubelet_is_suspended_and_the_lock_is_held_until_etcd_has_finished_however_the_run_ends(
     start, tmp_path, is_kubelet_suspended, ending
 ):
     script = f"""{MEMBER} install_traps
-        defragment_local_member() {{ : > defragmenting; while is_defragmenting; do sleep; done; }}
+        defragment_local_member() {{ : > note; : > defragmenting; while is_defragmenting; do sleep; done; }}
         do_maintain"""
     process = start(script)
     wait_until(lambda: (tmp_path / "defragmenting").exists() and is_kubelet_suspended())
@@ -146,11 +152,21 @@ def test_kubelet_is_suspended_until_etcd_has_finished_however_the_run_ends(
         process.send_signal(ending)
         finish(process)
         time.sleep(0.3)
-        assert is_kubelet_suspended()
+        assert (is_kubelet_suspended(), (tmp_path / "bundlegen-maintain-1").exists()) == (True, True)
+        (tmp_path / "kubelet.state").write_text("deactivating")
+        wait_until(lambda: not is_kubelet_suspended())
+        (tmp_path / "kubelet.state").unlink()
+        wait_until(is_kubelet_suspended)
+        (tmp_path / "later-run").touch()
     (tmp_path / "defragmenting").unlink()
     if ending == "finished":
         assert (finish(process)[0], is_kubelet_suspended()) == (0, False)
     wait_until(lambda: not is_kubelet_suspended())
+    if ending != "finished":
+        time.sleep(0.3)
+        assert (tmp_path / "bundlegen-maintain-1").exists()
+        (tmp_path / "later-run").unlink()
+    wait_until(lambda: not any(tmp_path.glob("bundlegen-*")))
 
 
 def test_timer_does_not_repeat_a_defragmentation_that_did_not_finish(start):
@@ -160,6 +176,29 @@ def test_timer_does_not_repeat_a_defragmentation_that_did_not_finish(start):
     assert (status, "defragmenting" in output) == (11, False)
     assert finish(start(script + "etcd_write_json() { :; }; defragment_database 1"))[0] == 0
     assert "defragmenting" in finish(start(script + "do_maintain"))[1]
+
+
+def test_defragmentation_that_finished_without_a_response_does_not_block_the_timer(start, tmp_path):
+    script = f"{MEMBER} MEASURED_FILE_BYTES={400 * MIB} SCHEDULED=yes; "
+    (tmp_path / "database").write_text("1")
+    assert finish(start(script + "defragment_database 1"))[0] == 1
+    assert finish(start(script + "do_maintain"))[0] == 11
+    (tmp_path / "database").write_text("2")
+    assert "defragmenting" in finish(start(script + "do_maintain"))[1]
+
+
+def test_snapshot_from_before_an_unfinished_defragmentation_is_kept(start, tmp_path):
+    (tmp_path / "snapshots").mkdir()
+    earlier = tmp_path / "snapshots/test-infra0-2020-before-defragmentation.db"
+    earlier.touch()
+    status, output = finish(start(f"{MEMBER} MEASURED_VERSION=3.5.22; defragment_database 1 || true; do_maintain"))
+    assert (status, "saving" in output, earlier.exists()) == (0, True, True)
+
+
+def test_write_speed_is_measured_without_leaving_a_file(tmp_path):
+    script = 'CONF[DATA_DIR]=$1; echo "$(measure_write_speed 1),$(CONF[DATA_DIR]=$1/missing; measure_write_speed 1)"'
+    (output,) = run_with_functions(install_script.build_install_script(), script, tmp_path)
+    assert (bool(re.fullmatch(r"[1-9]\d*,", output)), list(tmp_path.iterdir())) == (True, [])
 
 
 def test_nospace_stays_active_while_a_member_does_not_respond(start):

@@ -23,7 +23,12 @@ def test_maintenance_checks_the_member_and_the_quorum_while_it_holds_both_locks(
         "given needs_compaction; without measure_database": f"member {locked} suspend_kubelet {compacted} failed",
         "given is_defragmentation_risky": f"member quorum snapshot {locked} suspend_kubelet {defragmented}",
         "given is_defragmentation_risky; TAKE_SNAPSHOT=no": f"member {locked} suspend_kubelet {defragmented}",
+        "given is_defragmentation_risky; MAINTENANCE_CLAIMANTS=(2)": (
+            f"member snapshot {locked} suspend_kubelet {defragmented}"
+        ),
         "SCHEDULED=yes; given is_defragmentation_risky": "member",
+        "SCHEDULED=yes; given has_unfinished_defragmentation": "member",
+        f"{scheduled} is_defragmentation_risky needs_compaction has_unfinished_defragmentation": "member refused",
         scheduled: f"member time {locked} time defragment_local_member",
         f"{scheduled} is_defragmentation_risky": f"member time quorum snapshot {locked} time defragment_local_member",
         f"{scheduled} needs_compaction; refusing require_time_for_defragmentation": (
@@ -35,13 +40,23 @@ def test_maintenance_checks_the_member_and_the_quorum_while_it_holds_both_locks(
 
 
 def test_timer_begins_only_what_fits_the_liveness_probe_and_its_own_limit():
-    setup = "prints print_defragmentation_note_path note; size() { MEASURED_USED_BYTES=$(($1 << 20)); }"
+    setup = """
+    size() { MEASURED_USED_BYTES=$(($1 << 20)); }; free_kib '1 << 30'
+    disk() { prints time_synchronous_writes "$(($1 << 20)) 10.00 $2"; }; disk 64 10.09
+    """
     table = {
         "prints print_liveness_limit 70; size 700": "ok",
         "prints print_liveness_limit 70; size 701": "refused",
         "prints print_liveness_limit 990; size 8192": "ok",
         "prints print_liveness_limit 990; size 9001": "refused",
         "prints print_liveness_limit ''; size 8192": "ok",
+        # The disk writes 4 MiB/s.
+        "prints print_liveness_limit 70; disk 20 14.99; size 70": "ok",
+        "prints print_liveness_limit 70; disk 20 14.99; size 71": "refused",
+        "prints print_liveness_limit 990; disk 20 14.99; size 901": "refused",
+        "prints print_liveness_limit 990; disk 0 14.99; size 1": "refused",
+        "prints print_liveness_limit 990; without time_synchronous_writes; size 1": "refused",
+        "prints print_liveness_limit 990; free_kib 1024; spy time_synchronous_writes; size 1": "refused",
     }
     assert_decisions("require_time_for_defragmentation", setup, table)
 
@@ -91,6 +106,35 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
         "without measure_database": "defragment_database unhealthy",
     }
     assert_decisions("require_quorum_during_defragmentation; defragment_local_member 1", setup, table)
+
+
+def test_failed_defragmentation_names_the_probe_only_if_etcd_has_exited_under_the_timer():
+    setup = """
+    stub die_maintenance_failed 'show reason; exit'
+    stub die '[[ $3 != *probe* ]] || show probe; show exited; exit'
+    """
+    table = {
+        "SCHEDULED=yes": "reason",
+        "prints list_etcd_pids ''": "exited",
+        "SCHEDULED=yes; prints list_etcd_pids 101": "probe exited",
+    }
+    assert_decisions("die_defragmentation_failed 100", setup, table)
+
+
+def test_only_runs_that_leave_the_host_alone_or_end_a_stuck_defragmentation_go_on_during_one():
+    refused = ("install", "prepare", "stop", "rejoin", "rollback", "uninstall", "maintain", "enroll")
+    allowed = ("health", "report", "snapshot", "shutdown", "etcdctl", "preflight", "plan")
+    table = {f"VERB={verb}": "locked" for verb in refused} | {f"VERB={verb}": "ok" for verb in allowed}
+    table |= {
+        "VERB=install; without is_defragmenting": "ok",
+        "VERB=install; without is_live_system": "ok",
+        "VERB=bake CONF[KIND]=base": "ok",
+        "VERB=stop ACTS_LOCALLY=yes": "locked",
+        "VERB=stop IGNORED_CHECKS=(restart)": "locked",
+        "VERB=uninstall ACTS_LOCALLY=yes IGNORED_CHECKS=(restart)": "locked",
+        "VERB=stop ACTS_LOCALLY=yes IGNORED_CHECKS=(restart)": "ok",
+    }
+    assert_decisions("require_no_defragmentation", "given is_defragmenting; CONF[KIND]=host", table)
 
 
 def test_snapshot_counts_as_being_sent_until_its_stream_has_ended():
@@ -163,6 +207,9 @@ def test_both_locks_are_released_through_whichever_member_answers():
         "serving=": "warning",
         "returns delete_maintenance_claim 1 0": "revoke@1",
         "MAINTENANCE_CLAIMANT=": "ok",
+        "given is_defragmenting": "ok",
+        "SCHEDULED=yes; returns is_defragmenting 0 0 1": "delete@1 delete@1 revoke@1",
+        "SCHEDULED=yes t=0; given is_defragmenting; stub get_uptime_seconds 'printf -v $1 $((t += 10))'": "ok",
     }
     assert_decisions("release_maintenance_locks; release_maintenance_locks", setup, table, real_effects=True)
 

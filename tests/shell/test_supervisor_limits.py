@@ -44,6 +44,7 @@ def read_unit_limit(name, action):
 
 SCHEDULED_MAINTENANCE = (
     "2 * RESTART_LOCK_WAIT_SECONDS + 2 * MAINTENANCE_TIMEOUT_SECONDS + RESUME_SECONDS + MAINTENANCE_RELEASE_SECONDS"
+    " + 2 * WRITE_TRIAL_WAIT_SECONDS"
 )
 # The work, its own limit as an expression of the installer's constants, and the supervisor's limit.
 PROBE_LIMITS = [

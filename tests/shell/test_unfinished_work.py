@@ -8,6 +8,7 @@ import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
 from tests.support.shell.member_data import set_peer_statuses, write_member_data
@@ -155,6 +156,11 @@ def test_every_kind_of_record_has_a_case():
     assert set(re.findall(r"^\S+", tables, re.MULTILINE)) == covered | in_progress
 
 
+def test_remedy_for_a_logged_error_comes_after_the_advice_on_unfinished_work():
+    call = "record_verdict diagnosis failed error remedy; point_to_unfinished_work; set -- ${CHECK_HINT}; show $1 ${!#}"
+    assert_decisions(call, "", {"": "remedy remedy", "DISRUPTING_WORK=rejoin": "First remedy"})
+
+
 def test_run_in_progress_is_named_instead_of_its_journal(three):
     reports = []
     directory = three.unpack(configure_payload(members=THREE_MEMBERS))
@@ -166,7 +172,7 @@ def test_run_in_progress_is_named_instead_of_its_journal(three):
     assert problem["code"] == "running"
 
 
-def test_defragmentation_without_a_run_is_named_instead_of_the_network(three):
+def test_defragmentation_without_a_run_is_named_blocks_changes_and_can_be_given_up(three):
     three.set_stub("etcd-mode", "mute")
     script = """import time; copy = open("/var/lib/etcd/member/snap/db.tmp.123", "w"); time.sleep(300)"""
     three.spawn("etcd", "-c", script, "--name=infra0", "--data-dir=/var/lib/etcd")
@@ -176,3 +182,9 @@ def test_defragmentation_without_a_run_is_named_instead_of_the_network(three):
     assert "defragmenting" in result.stdout.splitlines()[0]
     assert "defragmenting" in result.stdout.splitlines()[-1]
     assert not re.search("firewall|MTU", result.stdout), result.stdout
+
+    refusal = three.execute("/bin/bash", f"{COPY_DIR}/install.sh", "rollback", "--yes")
+    assert (refusal.returncode, "defragmenting" in refusal.stderr) == (15, True), refusal.stderr
+    result = three.execute("/bin/bash", "-c", refusal.stderr.rpartition("Run: ")[2])
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "defragmenting" not in three.execute(HEALTH).stdout

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen.bundle import install_script
 from bundlegen.cli import main
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 from bundlegen.commands.help import render_command_help
@@ -208,3 +209,9 @@ def test_unknown_topic_is_a_usage_error(capsys: pytest.CaptureFixture[str], topi
     assert main(["help", topic]) == 2
     captured = capsys.readouterr()
     assert (captured.out, hint in captured.err) == ("", True)
+
+
+def test_no_comment_displaces_the_description_of_a_health_check():
+    for script in (install_script.build_install_script(), install_script.build_control_plane_script()):
+        names = re.findall(r'# Records the "([a-z0-9-]+)" verdict(?:: whether|, which) ', script.decode())
+        assert [name for name in names if names.count(name) > 1] == []

@@ -58,9 +58,12 @@ print_outage_hint() {
 # Prints what to do about the first member that does not respond. Call probe_members first.
 # Arguments: the members.
 print_next_step() {
-  local name address member_id PUBLISHED_MEMBER_IDS=' '
+  local name address member_id pausing_member='' PUBLISHED_MEMBER_IDS=' '
   local firewall_hint="open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} in its firewall"
-  if [[ ${VERB} == health && ${HEALTH_LEVEL} == down ]]; then
+  if [[ ${VERB} == health && ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+    print_full_database_hint
+    return 0
+  elif [[ ${VERB} == health && ${HEALTH_LEVEL} == down ]]; then
     print_diagnose_hint 'Fix the other failed checks. If the problem remains'
     return 0
   fi
@@ -70,14 +73,12 @@ print_next_step() {
       break
     fi
   done
-  if [[ ${VERB} == health ]] && name=$(find_pausing_member); then
-    printf '%s holds the maintenance lock, so it is probably defragmenting. Let it finish, and restart nothing.' \
-      "${name}"
-    return 0
+  if [[ ${HEALTH_LEVEL} == member ]] && pausing_member=$(find_pausing_member); then
+    printf '%s\n' "$(print_pausing_member_hint "${pausing_member}")"
   fi
   for name in "$@"; do
     address=${MEMBER_ADDRESS[${name}]}
-    [[ ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${name}]-silent} == silent ]] || continue
+    [[ ${name} != @("${CONF[HOST]}"|"${pausing_member}") && ${MEMBER_STATE[${name}]-silent} == silent ]] || continue
     if is_peer_port_open "${address}"; then
       # Right after an install, this host's certificates are the current ones.
       if [[ ${VERB} != install ]] || ! has_untrusted_peer_certificate "${address}"; then
@@ -85,6 +86,9 @@ print_next_step() {
       fi
       printf 'The certificates of %s (%s) may have expired or be from a different CA. ' "${name}" "${address}"
       printf 'Next, run the newest bundle on that host.'
+    elif find_member_id "${MEMBER_PEER_URL[${name}]}" member_id \
+      && [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == learner ]]; then
+      print_silent_learner_hint "${name}"
     elif find_member_id "${MEMBER_PEER_URL[${name}]}" member_id \
       && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
       if [[ ${VERB} == health && ${HEALTH_LEVEL} == member ]]; then
@@ -99,7 +103,9 @@ print_next_step() {
     fi
     return 0
   done
-  if [[ ${VERB} == install && ${CONF[OPERATION]} == restore && ${HEALTH_LEVEL} == waiting ]]; then
+  if [[ -n ${pausing_member} ]]; then
+    return 0
+  elif [[ ${VERB} == install && ${CONF[OPERATION]} == restore && ${HEALTH_LEVEL} == waiting ]]; then
     printf 'The other members may still be starting. Continue when their bundles have finished.'
     return 0
   fi
@@ -116,21 +122,54 @@ print_silent_member_hint() {
   print_diagnose_hint 'If in doubt'
 }
 
+# Prints what to do about a learner that accepts no connections. Only its own host knows which run has added it.
+# Arguments: the member.
+print_silent_learner_hint() {
+  local name=$1
+  printf '%s is still a learner, so its addition or rejoin has not finished. ' "${name}"
+  printf 'Start the host if it is off, and run this there: %s\n' "${SUDO}${CONF[HEALTH_COMMAND]}"
+  print_diagnose_hint 'If in doubt'
+}
+
 # Prints the other member that is running, does not serve, and holds the maintenance lock. The member list must be
-# loaded. Call probe_cluster_health first.
+# loaded. Call probe_members first.
 # Returns: 1 if there is none.
 find_pausing_member() {
   local id name
-  [[ ${HEALTH_LEVEL} == member ]] && fetch_maintenance_claims || return 1
+  fetch_maintenance_claims || return 1
   for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
     name=${MEMBER_NAME_BY_ID[${id}]-}
-    if [[ -n ${name} && ${MEMBER_STATE[${name}]-healthy} != healthy ]] && has_recent_maintenance_date "${id}" \
-      && is_peer_port_open "${MEMBER_ADDRESS[${name}]}"; then
+    if [[ -n ${name} && ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${name}]-healthy} != healthy ]] \
+      && has_recent_maintenance_date "${id}" && is_peer_port_open "${MEMBER_ADDRESS[${name}]}"; then
       printf '%s' "${name}"
       return 0
     fi
   done
   return 1
+}
+
+# Prints what to do about the member that find_pausing_member has found.
+# Arguments: the member.
+print_pausing_member_hint() {
+  local name=$1
+  printf '%s holds the maintenance lock, so it is probably defragmenting. Let it finish, and restart nothing.' "${name}"
+}
+
+# Prints what to do about the unhealthy members that keep this one from stopping. Call probe_members first.
+print_unhealthy_members_hint() {
+  local name
+  if name=$(find_pausing_member); then
+    printf '%s ' "$(print_pausing_member_hint "${name}")"
+    print_diagnose_hint 'If the problem remains'
+  else
+    printf 'Repair those members first. %s' "$(print_diagnose_hint)"
+  fi
+}
+
+# Prints the remedy for the NOSPACE alarm.
+print_full_database_hint() {
+  printf 'A database is full. To reclaim space and clear the alarm, run this on every host: %s' \
+    "$(print_tool_command maintain)"
 }
 
 # Prints what to do about members that cannot vote yet. Only their own hosts know which run has added them.

@@ -96,8 +96,7 @@ check_other_members() {
   fi
   compare_member_list "${MEMBERS[@]}" || true
   if [[ -n ${UNHEALTHY_VOTERS} ]]; then
-    fail_check "not all other members are healthy:${UNHEALTHY_VOTERS}" \
-      "Repair those members first. $(print_diagnose_hint)"
+    fail_check "not all other members are healthy:${UNHEALTHY_VOTERS}" "$(print_unhealthy_members_hint)"
   fi
   if [[ -n ${LEARNERS} ]]; then
     fail_check "these members are still learners:${LEARNERS}" "Wait until they have been promoted to voting members."
@@ -162,7 +161,7 @@ assess_quorum() {
   elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
     QUORUM_STATE=lost
     QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"
-    QUORUM_HINT="Repair those members first. $(print_diagnose_hint)"
+    QUORUM_HINT=$(print_unhealthy_members_hint)
   elif ((other_votes + local_votes >= quorum || (voter_count < 3 && local_status == 0))); then
     QUORUM_STATE=small
     QUORUM_MESSAGE="a ${voter_count}-member cluster is unavailable while etcd restarts on this host"

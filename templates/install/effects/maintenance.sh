@@ -6,6 +6,7 @@
 
 readonly MAINTENANCE_TIMEOUT_SECONDS=900 # The limit for a compaction, and for a scheduled defragmentation.
 readonly MAINTENANCE_RELEASE_SECONDS=45  # systemd gives a canceled unit 90 seconds to exit.
+readonly CANCELED_TIMER_WAIT_SECONDS=30  # The part of that in which the timer waits for its defragmentation.
 
 MAINTENANCE_CLAIMANT='' # The local member's ID, while this run may have a claim.
 MAINTENANCE_DATE=''     # The time in the date role that this run may have added.
@@ -92,14 +93,25 @@ release_abandoned_claim() {
 }
 
 # Releases the maintenance lock and the restart lock through whichever member answers. A failure only prints a warning.
-# The local member may still be defragmenting. It then fails the probes that precede any other member's pause or stop.
+# The maintenance lock stays while etcd defragments, because it tells the other hosts why this member does not serve.
 # Globals: sets MAINTENANCE_ADDRESS, and clears MAINTENANCE_CLAIMANT.
 release_maintenance_locks() {
   require_effect defragment
-  local REQUEST_TIMEOUT_SECONDS=3 deadline now
+  local REQUEST_TIMEOUT_SECONDS=3 started_at now
   [[ -n ${MAINTENANCE_CLAIMANT} ]] || return 0
-  get_uptime_seconds now
-  deadline=$((now + MAINTENANCE_RELEASE_SECONDS))
+  get_uptime_seconds started_at
+  now=$((started_at))
+  # systemd ends every process of a unit, so the timer cannot leave the release to a child.
+  while [[ ${SCHEDULED} == yes ]] && ((now - started_at < CANCELED_TIMER_WAIT_SECONDS)) \
+    && is_defragmenting; do
+    sleep 1
+    get_uptime_seconds now
+  done
+  if is_defragmenting; then
+    MAINTENANCE_CLAIMANT=''
+    log_info "etcd is still defragmenting, so this member keeps the maintenance lock."
+    return 0
+  fi
   # An election can outlast an attempt.
   for _ in 1 2 3 4 5 6; do
     if MAINTENANCE_ADDRESS=$(find_serving_address) && withdraw_maintenance_claim; then
@@ -108,7 +120,7 @@ release_maintenance_locks() {
       return 0
     fi
     get_uptime_seconds now
-    ((now < deadline)) || break
+    ((now - started_at < MAINTENANCE_RELEASE_SECONDS)) || break
     sleep 1
   done
   MAINTENANCE_CLAIMANT=''
@@ -189,7 +201,7 @@ compact_history() {
 defragment_database() {
   require_effect defragment
   local REQUEST_TIMEOUT_SECONDS=$1
-  true 2> /dev/null > "$(print_defragmentation_note_path)" || true
+  print_database_file_identity 2> /dev/null > "$(print_defragmentation_note_path)" || true
   etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}' || return 1
   forget_unconfirmed_defragmentation
 }

@@ -58,6 +58,19 @@ is_defragmenting() {
 }
 
 # Prints the path of the note that exists from the request for a defragmentation until etcd has confirmed it.
+# It contains the output of print_database_file_identity.
 print_defragmentation_note_path() {
   printf '%s.defragmentation' "$(print_failed_runs_path)"
+}
+
+# Prints the inode and the creation time of the database file, which a finished defragmentation has replaced.
+print_database_file_identity() {
+  stat -L -c '%i %W' -- "${CONF[DATA_DIR]}/member/snap/db" 2> /dev/null || true
+}
+
+# Tests whether etcd still has the database file that it was last asked to defragment, and has not confirmed that.
+has_unfinished_defragmentation() {
+  local note
+  note=$(print_defragmentation_note_path)
+  [[ -e ${note} && $(read_first_line "${note}") == "$(print_database_file_identity)" ]]
 }

@@ -110,7 +110,7 @@ report_voters() {
   if fetch_member_list "${CONF[ADDRESS]}" local; then
     for member_id in "${MEMBER_IDS[@]}"; do
       if [[ ${PUBLISHED_MEMBER_IDS} != *" ${member_id} "* ]]; then
-        inactive_members+=" $(describe_member "${member_id}") has never started;"
+        inactive_members+=" the member at ${PEER_URL_BY_ID[${member_id}]} has never started;"
       fi
       if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} != voter ]]; then
         inactive_members+=" $(describe_member "${member_id}") is still a learner;"

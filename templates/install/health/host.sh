@@ -49,7 +49,7 @@ report_data_mount() {
   pass_check_by_default data-mount "no Pod manifest points etcd to a data directory other than ${CONF[DATA_DIR]}"
 }
 
-# Records the "files" verdict, which on a member also warns about a CA key that could not be deleted.
+# Calls report_installed_files, after a warning about any CA key that could not be deleted.
 report_member_files() {
   local problem
   if [[ ${VERB} == health ]] && ! has_interrupted_transaction && problem=$(describe_ca_key_leftovers); then

@@ -32,7 +32,7 @@ describe_peer_handshakes() {
 # if no other member has connected to this one.
 # Call report_member_health first.
 report_reachability() {
-  local member line fd connected_ids code findings='' hint is_network_suspected=no pausing_member
+  local member line fd connected_ids code findings='' hint is_network_suspected=no pausing_member=''
   local -a fds=()
   if [[ ${HEALTH_LEVEL} != down ]] && stays_unreached_by_peers; then
     PROBLEM_CODE=unreached record_verdict network failed "${UNREACHED_REASON}" "$(print_firewall_hint)"
@@ -52,7 +52,9 @@ report_reachability() {
   fi
   # The peer port serves the member list even without a leader, and with authentication enabled.
   fetch_member_list "${CONF[ADDRESS]}" peers || true
-  pausing_member=$(find_pausing_member) || pausing_member=''
+  if [[ ${HEALTH_LEVEL} == member ]]; then
+    pausing_member=$(find_pausing_member) || true
+  fi
   connected_ids=" $(list_connected_peer_ids) "
   # A host that is switched off delays its probe until the timeout, so probe in parallel.
   for member in "${OTHER_MEMBERS[@]}"; do

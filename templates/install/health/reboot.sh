@@ -105,7 +105,7 @@ report_stop_for_reboot() {
   record_not_applicable peers "this member is not serving"
   if [[ ${QUORUM_STATE} == none ]] && ! has_check_problem quorum; then
     fail_check "the cluster has no quorum:${UNHEALTHY_VOTERS}"
-  elif is_run_in_progress; then
+  elif is_run_in_progress || is_defragmenting; then
     fail_check "a bundle or maintenance is running on this host" "Wait for it to finish."
   fi
   for id in "${MAINTENANCE_CLAIMANTS[@]}"; do

@@ -164,10 +164,7 @@ report_alarms() {
   fi
   METRIC_VALUES[alarms]=1
   case ${ALARM} in
-    NOSPACE)
-      hint="etcd raises it when a database is full. To reclaim space and clear the alarm, run this on every host: "
-      hint+=$(print_tool_command maintain)
-      ;;
+    NOSPACE) hint=$(print_full_database_hint) ;;
     CORRUPT) hint="etcd raises it when it finds that the members hold different data. $(print_diagnose_hint)" ;;
     *) hint='See https://etcd.io/docs' ;;
   esac
@@ -247,6 +244,8 @@ print_health_result() {
     print_reboot_result
   elif [[ -n ${DISRUPTING_WORK} && ${HEALTH_LEVEL} == @(down|outage) ]]; then
     printf 'This member is not healthy: %s. See the check "unfinished".' "${DISRUPTING_WORK}"
+  elif [[ ${HEALTH_LEVEL} == down && ${ETCD_REPORTED_FAULT} == *'ALARM '* ]] && has_check_problem alarms; then
+    printf '%s. See the check "alarms".' "$(print_health_summary)"
   elif has_passed_health_checks || [[ ${HEALTH_LEVEL} != @(cluster|member|waiting) ]]; then
     print_health_summary
   elif [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != cluster ]]; then

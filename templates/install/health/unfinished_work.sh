@@ -18,7 +18,9 @@ unfinished-trial     describe_stale_trial              harmless
 describe_running_defragmentation() {
   is_defragmenting || return 1
   printf 'etcd is defragmenting its database, which pauses the requests of this member\n'
-  printf 'Let it finish, and restart nothing meanwhile. Then run: %s' "${SUDO}${CONF[HEALTH_COMMAND]}"
+  printf 'Let it finish, and restart nothing meanwhile. Then run: %s\n' "${SUDO}${CONF[HEALTH_COMMAND]}"
+  printf 'Only if %s has stopped growing, give it up. etcd keeps its present database. Run: %s' \
+    "${CONF[DATA_DIR]}/member/snap/db.tmp.*" "$(print_verb_command stop --local --ignore restart)"
 }
 
 # Describes a kubelet that bundlegen-maintain could not resume, because all of its processes were killed.

@@ -119,7 +119,7 @@ Exit status:
   12  The bundle is damaged.
   13  The run failed. The host was rolled back unless the output reports otherwise.
   14  etcd is unhealthy.
-  15  Another run is in progress.'
+  15  Another run is in progress, or etcd is defragmenting.'
 
 readonly HEALTH_HELP='NAME
   bundlegen-health - check the health of the local etcd member and its cluster
@@ -190,7 +190,7 @@ EXIT STATUS
   2   Usage error.
   11  Maintenance is not safe now.
   14  A request failed, the database is still too large, or a member that may be full is down.
-  15  Another run is in progress, on this host or on another.'
+  15  Another run or a defragmentation is in progress, on this host or on another.'
 
 # Prints the help text for a verb. Only `health` and `maintain` have texts of their own.
 # Arguments: verb.

@@ -8,8 +8,13 @@ readonly DEFRAGMENTATION_RESERVE_MIB=64 # Space for one more WAL file.
 
 # A defragmentation by hand may take any time, because a full database has no other way out.
 readonly MANUAL_DEFRAGMENTATION_SECONDS=86400
-readonly RESUME_SECONDS=300                    # How long the member may take to catch up afterward.
-readonly MIN_DEFRAGMENTATION_MIB_PER_SECOND=10 # The speed that the timer relies on. An SSD is about ten times as fast.
+readonly RESUME_SECONDS=300       # How long the member may take to catch up afterward.
+readonly ETCD_SHUTDOWN_SECONDS=35 # kubelet kills an etcd that has not exited after 30 seconds.
+
+# The timer expects a share of the disk's measured speed, because a defragmentation also reads the database, and other
+# writers compete with it. It never expects more than a fixed speed, because a short test may only fill a cache.
+readonly WRITE_TRIAL_MIB=64 WRITE_TRIAL_SECONDS=5 WRITE_TRIAL_WAIT_SECONDS=30
+readonly DISK_SPEED_MARGIN=4 MAX_EXPECTED_MIB_PER_SECOND=10
 
 # A member's database, as set by measure_database.
 MEASURED_FILE_BYTES=0
@@ -40,12 +45,13 @@ do_maintain() {
 maintain_on_schedule() {
   local EFFECT_ROW=scheduled-maintain
   local own_id=$1
-  if ! needs_compaction; then
-    if ! is_defragmentation_worthwhile; then
-      forget_unconfirmed_defragmentation
-      log_info "Nothing to do: $(describe_database)."
-      return 0
-    fi
+  if ! needs_compaction && ! is_defragmentation_worthwhile; then
+    log_info "Nothing to do: $(describe_database)."
+    return 0
+  elif has_unfinished_defragmentation; then
+    refuse "the previous defragmentation did not finish, so the timer does not begin another one" \
+      "$(print_manual_run_hint)"
+  elif ! needs_compaction; then
     require_time_for_defragmentation
   fi
   begin_maintenance "${own_id}"
@@ -63,7 +69,10 @@ begin_maintenance() {
   local own_id=$1
   # The snapshot comes before the locks, because it may take longer than they last.
   if is_defragmentation_risky && [[ ${TAKE_SNAPSHOT} == yes ]]; then
-    require_quorum_during_defragmentation
+    # A member that holds the lock may be pausing, which is a reason to wait for it and none to refuse.
+    if ((${#MAINTENANCE_CLAIMANTS[@]} == 0)); then
+      require_quorum_during_defragmentation
+    fi
     take_defragmentation_snapshot
   fi
   wait_for_maintenance_lock "${own_id}"
@@ -77,14 +86,17 @@ begin_maintenance() {
   log_info "Maintaining ${CONF[HOST]}: $(describe_database) ..."
 }
 
-# Saves a snapshot in the state directory, in place of the one from the previous defragmentation. Exits on failure.
+# Saves a snapshot in the state directory, in place of those from earlier defragmentations. Exits on failure.
+# After one that did not finish, they all stay, because the new snapshot may be that of a corrupt database.
 take_defragmentation_snapshot() {
   local dir=${HOST_STATE_DIR}/snapshots file
   file=${dir}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-before-defragmentation.db
   log_info "In rare cases, etcd ${MEASURED_VERSION%%-*} corrupts its data in a defragmentation, so it is saved first."
   create_snapshot_dir "${dir}" || refuse "cannot create ${dir}" "$(print_snapshot_alternatives)"
   take_snapshot "${file}"
-  remove_earlier_defragmentation_snapshots "${file}"
+  if ! has_unfinished_defragmentation; then
+    remove_earlier_defragmentation_snapshots "${file}"
+  fi
 }
 
 # Compacts the history if the database is full or nearly full.
@@ -108,17 +120,49 @@ finish_maintenance() {
 
 # Exits unless a defragmentation of the measured database would end before kubelet's probe ends etcd.
 require_time_for_defragmentation() {
-  local limit used_mib=$((MEASURED_USED_BYTES / 1048576)) hint
-  hint="Run it by hand, which suspends kubelet meanwhile: $(print_tool_command maintain)"
+  local limit kib_per_second used_kib=$((MEASURED_USED_BYTES / 1024)) problem
   if ! parse_number limit "$(print_liveness_limit)" || ((limit > MAINTENANCE_TIMEOUT_SECONDS)); then
     limit=${MAINTENANCE_TIMEOUT_SECONDS}
   fi
-  if [[ -e $(print_defragmentation_note_path) ]]; then
-    refuse "the previous defragmentation did not finish, so the timer does not begin another one" "${hint}"
-  elif ((used_mib > limit * MIN_DEFRAGMENTATION_MIB_PER_SECOND)); then
-    refuse "defragmenting ${used_mib} MiB may exceed the ${limit} s that are safe with etcd's liveness probe" \
-      "${hint}"
+  problem="defragmenting $((used_kib / 1024)) MiB may exceed the ${limit} s that are safe with etcd's liveness probe"
+  if ((used_kib / 1024 > limit * MAX_EXPECTED_MIB_PER_SECOND)); then
+    refuse_defragmentation "${problem}" "$(print_manual_run_hint)"
   fi
+  # The test file is no larger than the copy of the database.
+  require_defragmentation_space
+  if ! parse_number kib_per_second "$(measure_write_speed "$((used_kib / 1024 + 1))")"; then
+    refuse_defragmentation "a test write in ${CONF[DATA_DIR]} has failed or has not ended" "$(print_failed_disk_hint)"
+  elif ((used_kib * DISK_SPEED_MARGIN > limit * kib_per_second)); then
+    refuse_defragmentation "${CONF[DATA_DIR]} has written only ${kib_per_second} KiB/s in a test, so ${problem}" \
+      "$(print_manual_run_hint)"
+  fi
+}
+
+# Prints how many KiB the data directory's disk writes in a second, or nothing if the test fails.
+# Arguments: the most to write, in MiB.
+measure_write_speed() {
+  local mib bytes start end
+  local -a fields
+  parse_number mib "$1"
+  read -r -a fields <<< "$(run_detached "${WRITE_TRIAL_WAIT_SECONDS}" time_synchronous_writes "${CONF[DATA_DIR]}" \
+    1048576 "$((mib < WRITE_TRIAL_MIB ? mib : WRITE_TRIAL_MIB))" "${WRITE_TRIAL_SECONDS}" 2> /dev/null || true)"
+  # Without its point, the uptime is in hundredths of a second.
+  if ((${#fields[@]} == 3)) && parse_number bytes "${fields[0]}" && parse_padded_number start "${fields[1]/./}" \
+    && parse_padded_number end "${fields[2]/./}"; then
+    printf '%d' "$((bytes * 100 / 1024 / (end - start + 1)))"
+  fi
+}
+
+# Prints the remedy for a defragmentation that the timer cannot do.
+print_manual_run_hint() {
+  printf 'Run it by hand, which suspends kubelet meanwhile: %s' "$(print_tool_command maintain)"
+}
+
+# Exits with EXIT_PREFLIGHT. Unlike `refuse`, it is also true after a snapshot, a compaction or a handover.
+# Arguments: message, any number of hints.
+refuse_defragmentation() {
+  local message=$1
+  die "${EXIT_PREFLIGHT}" "${message}; the database was not defragmented" "${@:2}"
 }
 
 # Reads the size of a member's database.
@@ -234,7 +278,8 @@ wait_for_maintenance_lock() {
     fi
     get_uptime_seconds now
     if ((attempt > 0 && now - started_at >= limit)); then
-      die "${EXIT_LOCKED}" "could not get the maintenance lock within ${limit} s; nothing was changed" \
+      die "${EXIT_LOCKED}" \
+        "could not get the maintenance lock within ${limit} s; the database was not defragmented" \
         "${hint:-Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster}"
     fi
     if ((attempt > 0)); then
@@ -253,16 +298,16 @@ require_quorum_during_defragmentation() {
     small)
       # A cluster of this size cannot avoid the pause, and with NOSPACE it already rejects all writes.
       if [[ ${DOWNTIME} != yes ]] && ! has_nospace_alarm; then
-        refuse "a ${#VOTERS[@]}-member cluster is unavailable while a member defragments" "${override}"
+        refuse_defragmentation "a ${#VOTERS[@]}-member cluster is unavailable while a member defragments" "${override}"
       fi
       ;;
     lost)
       if [[ ${DOWNTIME} != yes ]]; then
-        refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}" "${override}"
+        refuse_defragmentation "${QUORUM_MESSAGE}" "${QUORUM_HINT}" "${override}"
       fi
       ;;
     *)
-      refuse "cannot confirm that the cluster has a quorum:${UNHEALTHY_VOTERS}" \
+      refuse_defragmentation "cannot confirm that the cluster has a quorum:${UNHEALTHY_VOTERS}" \
         "To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
       ;;
   esac
@@ -280,18 +325,43 @@ die_maintenance_failed() {
     "Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
 }
 
+# Exits with EXIT_UNHEALTHY after etcd has not confirmed a defragmentation.
+# Arguments: the output of list_etcd_pids from before the request.
+die_defragmentation_failed() {
+  local pids=$1 seconds=0 hint="To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
+  local HEALTH_REASON='waiting to see whether etcd exits'
+  # This is all that the gateway of an etcd reports while it shuts down.
+  if [[ ${HTTP_BODY} == *'malformed header'* ]]; then
+    seconds=${ETCD_SHUTDOWN_SECONDS}
+  fi
+  if ! retry "${seconds}" 1 has_etcd_process_changed "${pids}"; then
+    die_maintenance_failed "defragment the database"
+  elif [[ ${SCHEDULED} == yes ]]; then
+    hint="kubelet's liveness probe may have ended it. $(print_manual_run_hint)"
+  fi
+  die "${EXIT_UNHEALTHY}" "etcd exited during the defragmentation" "${hint}"
+}
+
+# Tests whether etcd has exited or restarted.
+# Arguments: an earlier output of list_etcd_pids.
+has_etcd_process_changed() {
+  local pids=$1
+  [[ $(list_etcd_pids) != "${pids}" ]]
+}
+
 # Hands over leadership, lets the local member defragment itself, and waits until it has caught up with the cluster.
 # The member keeps running, so it still votes and acknowledges the leader's entries while its own clients wait.
 # Arguments: the time limit for the defragmentation, in seconds.
 defragment_local_member() {
-  local seconds=$1 size_before=${MEASURED_FILE_BYTES} HEALTH_REASON='waiting for etcd to serve again'
+  local seconds=$1 size_before=${MEASURED_FILE_BYTES} pids HEALTH_REASON='waiting for etcd to serve again'
   require_defragmentation_space
   require_no_snapshot_stream
   if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
-    refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+    refuse_defragmentation "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
   require_no_snapshot_stream
-  defragment_database "${seconds}" || die_maintenance_failed "defragment the database"
+  pids=$(list_etcd_pids)
+  defragment_database "${seconds}" || die_defragmentation_failed "${pids}"
   retry "${RESUME_SECONDS}" 0.5 has_current_data "${CONF[ADDRESS]}" \
     || die_maintenance_failed "resume serving after defragmentation"
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"

@@ -5,7 +5,8 @@ readonly EXPIRY_WARNING_DAYS=30
 
 # Records the "files" verdict: whether the installed files are present and unmodified, and other users cannot read the
 # keys. Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits,
-# and fails if the Pod manifest has --force-new-cluster.
+# and fails if the Pod manifest has --force-new-cluster. On a member, it also warns about a CA key that could not be
+# deleted.
 report_installed_files() {
   local index path mode checksum hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
   local is_in_transition=no

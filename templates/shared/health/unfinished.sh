@@ -39,12 +39,16 @@ report_unfinished_work() {
 # Replaces the remedies of the problems that unfinished work can explain. Call it after all checks.
 # Globals: changes CHECK_HINT.
 point_to_unfinished_work() {
-  local index
+  local index pointer='First follow the advice of the check "unfinished".'
   [[ -n ${DISRUPTING_WORK} ]] || return 0
   for index in "${!CHECK_NAME[@]}"; do
-    if [[ ${CHECK_VERDICT[index]} != ok && " ${DISRUPTED_CHECKS} " == *" ${CHECK_NAME[index]} "* &&
-      ${CHECK_CODE[index]} != diverged ]]; then
-      CHECK_HINT[index]='First follow the advice of the check "unfinished".'
+    if [[ ${CHECK_VERDICT[index]} == ok || ${CHECK_CODE[index]} == diverged ]]; then
+      continue
+    elif [[ " ${DISRUPTED_CHECKS} " == *" ${CHECK_NAME[index]} "* ]]; then
+      CHECK_HINT[index]=${pointer}
+    elif [[ ${CHECK_NAME[index]} == diagnosis && -n ${CHECK_HINT[index]} ]]; then
+      # The quoted error may also be what has stopped that work, so its remedy comes second.
+      CHECK_HINT[index]="${pointer} The following applies only if that fails."$'\n'${CHECK_HINT[index]}
     fi
   done
 }
