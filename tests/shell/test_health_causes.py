@@ -8,7 +8,7 @@ import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.change_payloads import THREE_MEMBERS
-from tests.support.shell.decision_tables import assert_decisions, load_installer
+from tests.support.shell.decision_tables import assert_decisions, extract_function
 from tests.support.shell.functions import run_with_functions
 from tests.support.shell.health_report import read_health_report
 from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, kill_peers, member_list_json
@@ -134,17 +134,15 @@ def test_advice_names_the_work_on_another_member_without_hiding_a_dead_one():
     spy print_diagnose_hint print_full_database_hint
     """
     table = {
-        "advise m1 m2 m3": "pausing m2",
-        "down m3; advise m1 m2 m3": "pausing m2 dead m3",
-        "lists m1 m2 m3+learner+unstarted; down m3; advise m1 m2 m3": "pausing m2 learner m3",
-        "claims=; advise m1 m2 m3": "print_diagnose_hint",
-        "HEALTH_LEVEL=down ETCD_REPORTED_FAULT='ALARM NOSPACE'; advise m1 m2 m3": "print_full_database_hint",
-        "advise_refused_run": "pausing m2 print_diagnose_hint",
-        "claims=1; down m1; given is_peer_port_open; advise_refused_run": "print_diagnose_hint",
+        "print_next_step m1 m2 m3": "pausing m2",
+        "down m3; print_next_step m1 m2 m3": "pausing m2 dead m3",
+        "lists m1 m2 m3+learner+unstarted; down m3; print_next_step m1 m2 m3": "pausing m2 learner m3",
+        "claims=; print_next_step m1 m2 m3": "print_diagnose_hint",
+        "HEALTH_LEVEL=down ETCD_REPORTED_FAULT='ALARM NOSPACE'; print_next_step m1 m2 m3": "print_full_database_hint",
+        "print_unhealthy_members_hint": "pausing m2 print_diagnose_hint",
+        "claims=1; down m1; given is_peer_port_open; print_unhealthy_members_hint": "print_diagnose_hint",
     }
-    # The tables stub every function that prints a hint, so these two run under other names.
-    for name, alias in (("print_next_step", "advise"), ("print_unhealthy_members_hint", "advise_refused_run")):
-        setup += alias + re.search(rf"^{name}(\(.*?^}}\n)", load_installer(False), re.MULTILINE | re.DOTALL)[1]
+    setup += extract_function("print_next_step") + extract_function("print_unhealthy_members_hint")
     assert_decisions("", setup, table)
 
 

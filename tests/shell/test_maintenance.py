@@ -148,6 +148,8 @@ def test_kubelet_is_suspended_and_the_lock_is_held_until_etcd_has_finished_howev
         do_maintain"""
     process = start(script)
     wait_until(lambda: (tmp_path / "defragmenting").exists() and is_kubelet_suspended())
+    ignored = re.search(r"SigIgn:\t(.*)", Path(f"/proc/{process.pid}/status").read_text())[1]
+    assert int(ignored, 16) >> (signal.SIGTSTP - 1) & 1
     if ending != "finished":
         process.send_signal(ending)
         finish(process)

@@ -8,7 +8,7 @@ import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
-from tests.support.shell.decision_tables import assert_decisions
+from tests.support.shell.decision_tables import assert_decisions, extract_function
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 from tests.support.shell.linked_control_plane import LinkedControlPlane, make_change
 from tests.support.shell.member_data import set_peer_statuses, write_member_data
@@ -16,6 +16,7 @@ from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, kill_peers, me
 from tests.support.shell.old_control_plane import OldControlPlane, make_move_in_payload
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH
 from tests.support.shell.restore import put_snapshot
+from tests.support.shell.sandbox import BUNDLE_PATH
 
 COPY_DIR = f"{CLUSTER_STATE_DIR}/bundle"
 POINTER = 'First follow the advice of the check "unfinished".'
@@ -40,7 +41,7 @@ def follow_first_advice(host, code, payload):
     command = shlex.split(first["hint"].splitlines()[0].rpartition(": ")[2])
     if command[0] == "sh":
         drive = f"/mnt/usb/{payload.conf['CLUSTER']}-{payload.conf['CHANGE']}"
-        assert command[1] in (f"{drive}/{host.name}.run", f"{host.name}.run")
+        assert command[1] in (f"{drive}/{host.name}.run", f"{host.name}.run", BUNDLE_PATH)
         result = host.install(payload, *command[3:], env={"USER_PWD": "/media/stick"})
     else:
         result = host.execute("/bin/bash", "-c", shlex.join(command))
@@ -154,6 +155,21 @@ def test_every_kind_of_record_has_a_case():
     in_progress = {"running", "defragmenting"}
     covered = {code for code, _ in (*MEMBER_CASES, *CONTROL_PLANE_CASES)}
     assert set(re.findall(r"^\S+", tables, re.MULTILINE)) == covered | in_progress
+
+
+def test_advice_names_the_path_from_which_the_unfinished_bundle_was_run():
+    setup = """
+    real_programs mkdir rm; given write_journal flush_paths; SUDO= CONF[CLUSTER]=c CONF[CHANGE]=2-configure
+    JOURNAL_DIR=${HOST_STATE_DIR}/transaction change=2-configure
+    """
+    table = {
+        "BUNDLE_FILE='/root/my copy.run'": r"sh /root/my\ copy.run",
+        "BUNDLE_FILE=/root/copy.run change=3-renew": "sh /mnt/usb/c-3-renew/m1.run",
+        "BUNDLE_FILE=/run/bundlegen-firstboot.1/m1.run": "sh /mnt/usb/c-2-configure/m1.run",
+    }
+    setup += extract_function("print_other_bundle_command")
+    call = 'create_journal begin; BUNDLE_FILE=; show "$(print_other_bundle_command ${change})"'
+    assert_decisions(call, setup, table, real_effects=True)
 
 
 def test_remedy_for_a_logged_error_comes_after_the_advice_on_unfinished_work():

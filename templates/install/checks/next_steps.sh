@@ -116,7 +116,7 @@ print_next_step() {
 # Arguments: the member.
 print_silent_member_hint() {
   local name=$1
-  printf 'Most likely, %s or its etcd is down. Start the host if it is off, and run this there: %s\n' \
+  printf 'Most likely, %s or its etcd is down or is restarting. Start the host if it is off, and run this there: %s\n' \
     "${name}" "${SUDO}${CONF[HEALTH_COMMAND]}"
   printf 'If that machine is lost, run this on the workstation: bundlegen replace cluster.yaml %s\n' "${name}"
   print_diagnose_hint 'If in doubt'

@@ -11,6 +11,8 @@ SUSPENSION_FD='' # The pipe to the child that keeps kubelet suspended.
 suspend_kubelet() {
   require_effect suspend-kubelet
   print_kubelet_pid > /dev/null || return 0
+  # Ctrl-Z would stop this run and its child, and so leave kubelet suspended.
+  trap '' TSTP
   exec {SUSPENSION_FD}> >(keep_kubelet_suspended)
   at_exit resume_kubelet
   log_effect "suspended kubelet, so that its probes cannot end etcd meanwhile"

@@ -38,6 +38,7 @@ describe_stop_for_restore() {
   command=$(print_other_bundle_command "$(print_unfinished_change)")
   printf 'etcd was stopped on this host for a restore, which has not finished\n'
   printf 'When all members are stopped, run: %s\nTo cancel the restore, run: %s -- rollback' "${command}" "${command}"
+  printf '\n%s' "${MOVED_BUNDLE_HINT}"
 }
 
 # Describes a rejoin that was killed or has failed.

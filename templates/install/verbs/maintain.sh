@@ -328,13 +328,13 @@ die_maintenance_failed() {
 # Exits with EXIT_UNHEALTHY after etcd has not confirmed a defragmentation.
 # Arguments: the output of list_etcd_pids from before the request.
 die_defragmentation_failed() {
-  local pids=$1 seconds=0 hint="To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
+  local earlier_pids=$1 seconds=0 hint="To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]}"
   local HEALTH_REASON='waiting to see whether etcd exits'
   # This is all that the gateway of an etcd reports while it shuts down.
   if [[ ${HTTP_BODY} == *'malformed header'* ]]; then
     seconds=${ETCD_SHUTDOWN_SECONDS}
   fi
-  if ! retry "${seconds}" 1 has_etcd_process_changed "${pids}"; then
+  if ! retry "${seconds}" 1 has_etcd_process_changed "${earlier_pids}"; then
     die_maintenance_failed "defragment the database"
   elif [[ ${SCHEDULED} == yes ]]; then
     hint="kubelet's liveness probe may have ended it. $(print_manual_run_hint)"
@@ -345,23 +345,23 @@ die_defragmentation_failed() {
 # Tests whether etcd has exited or restarted.
 # Arguments: an earlier output of list_etcd_pids.
 has_etcd_process_changed() {
-  local pids=$1
-  [[ $(list_etcd_pids) != "${pids}" ]]
+  local earlier_pids=$1
+  [[ $(list_etcd_pids) != "${earlier_pids}" ]]
 }
 
 # Hands over leadership, lets the local member defragment itself, and waits until it has caught up with the cluster.
 # The member keeps running, so it still votes and acknowledges the leader's entries while its own clients wait.
 # Arguments: the time limit for the defragmentation, in seconds.
 defragment_local_member() {
-  local seconds=$1 size_before=${MEASURED_FILE_BYTES} pids HEALTH_REASON='waiting for etcd to serve again'
+  local seconds=$1 size_before=${MEASURED_FILE_BYTES} earlier_pids HEALTH_REASON='waiting for etcd to serve again'
   require_defragmentation_space
   require_no_snapshot_stream
   if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
     refuse_defragmentation "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
   require_no_snapshot_stream
-  pids=$(list_etcd_pids)
-  defragment_database "${seconds}" || die_defragmentation_failed "${pids}"
+  earlier_pids=$(list_etcd_pids)
+  defragment_database "${seconds}" || die_defragmentation_failed "${earlier_pids}"
   retry "${RESUME_SECONDS}" 0.5 has_current_data "${CONF[ADDRESS]}" \
     || die_maintenance_failed "resume serving after defragmentation"
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"

@@ -103,10 +103,17 @@ print_bundle_command_of() {
   printf '%s%s %q%s' "${SUDO}" "${RUN}" "${file}" "${words[*]:+ -- ${words[*]}}"
 }
 
-# Prints the command that runs this host's bundle of another change, from where the steps of that change put it.
+# Prints the command that runs this host's bundle of another change, from where it was run before, or else from where
+# the steps of that change put it.
 # Arguments: the name of the change.
 print_other_bundle_command() {
-  local change=$1 drive=${DRIVE_MOUNT_POINT}
+  local change=$1 drive=${DRIVE_MOUNT_POINT} note noted_change path
+  for note in "${HOST_STATE_DIR}"/{transaction,generations/*}/bundle-path; do
+    if [[ -f ${note} ]] && read -r noted_change path < "${note}" && [[ ${noted_change} == "${change}" ]]; then
+      printf '%s %q' "${SUDO}${RUN}" "${path}"
+      return 0
+    fi
+  done
   if [[ ${BUNDLE_FILE%/*} == */"${CONF[CLUSTER]}-${CONF[CHANGE]}" ]]; then
     drive=${BUNDLE_FILE%/*/*}
   fi

@@ -50,7 +50,11 @@ create_journal() {
   local first_entry=$1
   # The umask is 077, so only root can access these directories.
   mkdir -p -- "${JOURNAL_DIR}/kept"
-  rm -f -- "${JOURNAL_DIR}/journal"
+  rm -f -- "${JOURNAL_DIR}/journal" "${JOURNAL_DIR}/bundle-path"
+  # Hints name this bundle if the run does not finish. The copy that a first boot runs does not last.
+  if is_live_system && [[ -n ${BUNDLE_FILE} && ${BUNDLE_FILE} != /run/bundlegen-firstboot.* ]]; then
+    printf '%s %s\n' "${CONF[CHANGE]}" "${BUNDLE_FILE}" 2> /dev/null > "${JOURNAL_DIR}/bundle-path" || true
+  fi
   write_journal "${JOURNAL_DIR}" "${first_entry}"
   flush_paths "${JOURNAL_DIR}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}"
 }

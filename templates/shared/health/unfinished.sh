@@ -11,6 +11,9 @@
 # The checks whose problems unfinished work can cause. Their own remedies would guess, or work against it.
 readonly DISRUPTED_CHECKS='files destinations timers kubelet container data member member-list network api-server'
 
+# Health does not look for a bundle, because its drive or share may not respond.
+readonly MOVED_BUNDLE_HINT='If the bundle is not at that path, mount its drive, or use the path that it has now.'
+
 DISRUPTING_WORK='' # The description of the first work that can explain other problems.
 
 # Records the "unfinished" verdict, which warns about work that is running on this host or was left unfinished, and
@@ -89,13 +92,14 @@ describe_unfinished_install() {
   if ! has_journal_entry "${dir}" commit; then
     printf '\nTo roll it back instead, run: %s -- rollback' "${command}"
   fi
+  printf '\n%s' "${MOVED_BUNDLE_HINT}"
 }
 
 # Describes an import of images that was killed outside a transaction, as in a repair.
 describe_unfinished_import() {
   has_unfinished_import && ! is_installed_copy_in_transition || return 1
   printf 'an import of container images has not finished, so they may be incomplete\n'
-  printf 'To finish it, run: %s' "$(print_bundle_command)"
+  printf 'To finish it, run: %s\n%s' "$(print_bundle_command)" "${MOVED_BUNDLE_HINT}"
 }
 
 # Prints the name of the change whose transaction is open.

@@ -89,6 +89,12 @@ def load_installer(control_plane: bool) -> str:
     return script.decode().replace(f"\n{install_script.CALL}", "\n")
 
 
+def extract_function(name: str) -> str:
+    """Return the definition of a member's function, for a setup that needs a hint which all tables stub."""
+    (definition,) = re.findall(rf"^{name}\(\) {{\n.*?^}}\n", load_installer(False), re.MULTILINE | re.DOTALL)
+    return str(definition)
+
+
 def start_table(table: Table, installer: str) -> AbstractContextManager[Callable[[str], str]]:
     """Return :func:`start_scenarios` for a table, whose setup follows the defaults of all tables."""
     return start_scenarios(
