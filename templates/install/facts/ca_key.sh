@@ -5,7 +5,7 @@
 # exact copies come last, because only they identify the same key in another encoding, as an adopted host may have it.
 # Arguments: the manifests of the bundles that have run here.
 list_ca_key_copies() {
-  local path=${CONF[PKI_DIR]}/etcd/ca.key checksums file text checksum public_key public_keys=''
+  local path=${CONF[PKI_DIR]}/etcd/ca.key checksums file text checksum public_key known_keys=''
   local -a exact_copies=() other_keys=()
   checksums=$(grep -h -s -F -e " ${path}" -e " ${DISCARDED_PREFIX}${path}" -- "$@" /dev/null) || return 0
   for file in "${HOST_STATE_DIR}"/{{generations/*,transaction}/kept/*,edited/*"${path}"*} \
@@ -16,7 +16,7 @@ list_ca_key_copies() {
     [[ ${text} == *'-BEGIN '*PRIVATE' 'KEY-* ]] || continue
     if checksum=$(sha256 "${file}") && [[ ${checksums} == *" ${checksum} "* ]]; then
       exact_copies+=("${file}")
-      public_keys+=$(openssl pkey -pubout -passin pass: -in "${file}" 2> /dev/null) || true
+      known_keys+=$(openssl pkey -pubout -passin pass: -in "${file}" 2> /dev/null) || true
     else
       other_keys+=("${file}")
     fi
@@ -24,7 +24,7 @@ list_ca_key_copies() {
   ((${#exact_copies[@]} > 0)) || return 0
   for file in "${other_keys[@]}"; do
     public_key=$(openssl pkey -pubout -passin pass: -in "${file}" 2> /dev/null) || continue
-    if [[ -n ${public_key} && ${public_keys} == *"${public_key}"* ]]; then
+    if [[ -n ${public_key} && ${known_keys} == *"${public_key}"* ]]; then
       printf '%s\n' "${file}"
     fi
   done

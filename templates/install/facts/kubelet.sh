@@ -116,8 +116,8 @@ would_swap_stop_kubelet() {
   # In a rollback, the bundle's setting is not the one that counts.
   if [[ -f ${config} ]]; then
     [[ $(read_yaml_field "${config}" failSwapOn) != false ]]
-  else
-    ! is_swap_tolerated
+  elif is_swap_tolerated; then
+    return 1
   fi
 }
 

@@ -18,11 +18,11 @@ lengthen_probes() {
 # Prints for how many seconds etcd can certainly fail its liveness probe before kubelet ends it, or nothing if it has no
 # such probe. kubelet may run the Pod from any file in its directory that defines it, so the shortest one counts.
 print_liveness_limit() {
-  local manifest
-  for manifest in "${POD_MANIFEST%/*}"/*; do
-    [[ -f ${manifest} ]] || continue
+  local pod_file
+  for pod_file in "${POD_MANIFEST%/*}"/*; do
+    [[ -f ${pod_file} ]] || continue
     # The first failure can come at once. The defaults are those of the Kubernetes API.
-    flatten_yaml < "${manifest}" | awk -F '\t' -v threshold=3 -v period=10 '
+    flatten_yaml < "${pod_file}" | awk -F '\t' -v threshold=3 -v period=10 '
       $1 == "metadata.name" { name = $2 }
       $1 ~ /[.]livenessProbe[.]/ { has_probe = 1 }
       $1 ~ /[.]livenessProbe[.]failureThreshold$/ { threshold = $2 }

@@ -50,11 +50,11 @@ describe_unfinished_rejoin() {
 
 # Describes the trial Pods of runs that were killed.
 describe_stale_trial() {
-  local name names='' paths=''
+  local name trial_names='' trial_paths=''
   for name in $(list_stale_trials); do
-    names+=" ${name}" paths+=" $(print_trial_link "${name}") /run/${name}"
+    trial_names+=" ${name}" trial_paths+=" $(print_trial_link "${name}") /run/${name}"
   done
-  [[ -n ${names} ]] || return 1
-  printf 'an interrupted run has left a trial Pod behind, which does not affect the member:%s\n' "${names}"
-  printf 'The next bundle or boot removes it. To do that now, run: %s' "${SUDO}rm -rf${paths}"
+  [[ -n ${trial_names} ]] || return 1
+  printf 'an interrupted run has left a trial Pod behind, which does not affect the member:%s\n' "${trial_names}"
+  printf 'The next bundle or boot removes it. To do that now, run: %s' "${SUDO}rm -rf${trial_paths}"
 }

@@ -158,13 +158,13 @@ restore_original_file() {
 flush_restored_files() {
   require_effect files
   local path
-  local -A dirs=()
+  local -A restored_dirs=()
   for path in "${!ORIGINAL_FILES[@]}"; do
     if [[ ${path} != "${CONF[STATE_DIR]}"/* && -d ${ROOT}${path%/*} ]]; then
-      dirs[${ROOT}${path%/*}]=yes
+      restored_dirs[${ROOT}${path%/*}]=yes
     fi
   done
-  if ((${#dirs[@]} > 0)) && ! flush_paths "${!dirs[@]}"; then
+  if ((${#restored_dirs[@]} > 0)) && ! flush_paths "${!restored_dirs[@]}"; then
     report_rollback_error "cannot flush the restored files to disk" "Check the kernel log: ${SUDO}journalctl -k -n 50"
   fi
 }
