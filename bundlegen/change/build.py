@@ -31,6 +31,7 @@ from bundlegen.change.amendment import Amendment
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.key_notes import list_key_notes
+from bundlegen.change.pending_defaults import list_pending_default_notes
 from bundlegen.change.publication import publish_change
 from bundlegen.change.rejection import describe_rejection, require_accepted_signature, warn_about_outdated_signers
 from bundlegen.change.restored_snapshot import review_snapshot
@@ -207,6 +208,7 @@ def build_change(
         notes=(
             *list_key_notes(plan, amendment, cas, store.path),
             *correction.list_correction_notes(plan, amendment, loaded.cluster, store.path, now),
+            *list_pending_default_notes(plan, request, history, loaded.cluster, settings.change),
             *snapshot.notes,
         ),
     )
@@ -275,6 +277,11 @@ def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> Bu
     warnings += ca_keys.list_rotation_warnings(plan, issued.signer, store.path, build.history)
     if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
         warnings.append(regeneration.format_regeneration_warning(existing))
+    if settings.replace and existing is not None and existing.request.ticket.id and existing.sums != entry.sums:
+        warnings.append(
+            f"--replace changed the files of {plan.name}, so its earlier approval checksum is void; delete every "
+            f"earlier copy, including any that is attached to the ticket {existing.request.ticket.id}"
+        )
     if had_signature and not signature_file.exists():
         warnings.append(f"deleted {signature_file}, because it was the signature of the replaced build")
     needs_payload_file = record.payload is not None and any(host.needs_shared_file for host in record.hosts)

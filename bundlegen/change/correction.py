@@ -100,11 +100,16 @@ def list_correction_notes(plan: Plan, amendment: Amendment, spec: Cluster, store
     """Yield a note for a user whose edits may have been meant to correct a change instead of following it."""
     if plan.previous_cluster is None:
         first = next(iter(amendment.changes), None) or _find_unconfirmed_first_change(amendment.history)
+        if not amendment.history.changes:
+            # Every change was withdrawn, but the CA of the first one remains.
+            first = next(iter(amendment.history.builds), first)
         if first is not None and _has_other_ca_settings(first, spec):
             hint = format_new_store_hint(plan.name, plan.request, store, *_list_encryption_options(store))
             yield f"the edits do not apply to the CA, which already exists; {hint}"
         return
-    if plan.outcome.name == "new" and plan.differences and not amendment.changes:
+    latest = amendment.history.latest
+    # The plan's differences also include the defaults that the change brings.
+    if plan.outcome.name == "new" and not amendment.changes and latest is not None and has_edits(latest, spec):
         changes = _find_correctable_changes(amendment.history, spec, plan.request, now, limit=1)
         if changes:
             hint = _format_hint(changes, amendment.history, plan.cluster, store, plan.name)

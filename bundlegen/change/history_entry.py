@@ -79,10 +79,16 @@ def require_identical_rebuild(
     if not changed_hosts and has_same_ticket and (not replace or is_same_except_time(original, rebuilt)):
         return
 
-    subject = f"the bundles of {', '.join(changed_hosts[:4])}" if changed_hosts else "its record and signature"
+    subject = f"the bundles of {', '.join(changed_hosts[:4])}" if changed_hosts else "its record"
+    if not changed_hosts and original.request.signed:
+        subject += " and signature"
     message = f"rebuilding {original.name} would change {subject}"
     original_options = format_options(strip_change_selection(original.request))
     if original_options != format_options(strip_change_selection(rebuilt.request)):
+        # Sealing needs no option unless the specification turns it off.
+        if rebuilt.request.seal and original.spec.get("pki", {}).get("seal") is not False:
+            typed_request = original.request.model_copy(update={"seal": False})
+            original_options = format_options(strip_change_selection(typed_request))
         message += f" (it was built with {original_options or 'no options'})"
     elif not replace and all(_installs_same_files(original, rebuilt, host) for host in changed_hosts):
         message += f" (it was built with different images{' or unlock codes' if original.request.seal else ''})"

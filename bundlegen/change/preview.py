@@ -14,6 +14,7 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change import ca_keys, correction, preparation, protections, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.pending_defaults import list_pending_default_notes
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
@@ -45,7 +46,7 @@ class ChangePreview(NamedTuple):
         issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
             only the history of the store is available.
         warnings: The warnings that the build would print, and the one about an unsafe installer on the hosts.
-        notes: The description of the snapshot of a restore.
+        notes: The pending defaults, and the description of the snapshot of a restore.
     """
 
     plan: Plan
@@ -102,7 +103,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
             *list_unsafe_installer_warnings(history),
             *snapshot.warnings,
         ),
-        notes=snapshot.notes,
+        notes=(*list_pending_default_notes(plan, request, history, loaded.cluster, settings.change), *snapshot.notes),
     )
 
 

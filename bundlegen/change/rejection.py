@@ -73,7 +73,8 @@ def describe_rejection(plan: Plan, record: ChangeRecord, entry: HistoryEntry, si
     """
     if problem := _describe_missing_signature(record):
         if lacks_required_signature(entry):
-            return f"{problem}; to sign it, run: {Command('build', SPEC, '--change', plan.name, '--sign-key', 'KEY')}"
+            command = Command("build", SPEC, "--change", plan.name, "--sign-key", "KEY", without=("--allow-unsigned",))
+            return f"{problem}; to sign it, run: {command}"
         return f"{problem}; to sign it with --sign-key KEY, {format_correction_hint(plan.name)}"
     if signed_directory is None or not plan.request.signer:
         return ""

@@ -210,7 +210,7 @@ def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> I
     if plan.existing_entry is not None:
         has_same_options = plan.request == plan.existing_entry.request
         if arguments.replace and has_same_options and arguments.command not in ("build", "adopt"):
-            yield f"--replace rebuilt {plan.name} and created no new change; to build the next one, remove --replace"
+            yield f"--replace selected {plan.name} and created no new change; to build the next one, remove --replace"
     elif previous is not None and arguments.replace and not result.withdrawn:
         yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
 

@@ -52,6 +52,8 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         console.info(f"{result.directory} was built by bundlegen {version} and was left unchanged")
         console.info(f"outcome: {result.plan.outcome}")
         console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
+        for note in result.notes:
+            console.info(note)
         return
     if not result.written:
         console.info(f"{result.directory} is up to date; nothing was written")
@@ -69,9 +71,9 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
 
 
 def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]:
-    """Return the steps that carry out a change or, if the hosts would refuse it as unsigned, how to sign it."""
+    """Return the steps that carry out a change or, if the hosts would refuse it as unsigned, a line that says so."""
     if result.rejection and not result.record.signed and get_signer(result.record):
-        return ["", f"Do not copy the files yet: {result.rejection}"]
+        return ["", "Do not copy the files yet. Sign the change first, as the last warning describes."]
     plan = result.plan
     lines = [*describe_attachments(result), *list_image_notes(plan)]
     finished_hosts: tuple[str, ...] = ()

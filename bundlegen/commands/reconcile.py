@@ -99,7 +99,7 @@ def run(arguments: Arguments, console: Console) -> int:
         skipped = [*(file.name for file in found.unused), *found.expected]
         console.print_json(_build_json_output(cluster, state, skipped, page))
     else:
-        if found.expected and any(outcome.state == "missing" for outcome in result.hosts):
+        if (found.expected or found.unused) and any(outcome.state == "missing" for outcome in result.hosts):
             console.info(WRITE_BACK_HINT)
         if page is not None:
             console.info(f"attach {page} to the ticket {state.ticket.id}")

@@ -110,7 +110,9 @@ def _print_result(result: PathVerification, console: Console) -> None:
         return
     voucher = result["vouchedBy"]
     reason = f"; it {origin.describe_voucher(voucher)}" if voucher and result["partial"] else ""
-    lines = [f"Signed by {result['signedBy']}." if result["signedBy"] else "No signature was checked."]
+    has_signature = any(finding["where"] == layout.SIGNATURE_FILE for finding in result["findings"])
+    unchecked = "The signer was not checked." if has_signature else "No signature was checked."
+    lines = [f"Signed by {result['signedBy']}." if result["signedBy"] else unchecked]
     if result["attachable"]:
         lines.append("No secret is readable in these files.")
     elif result["obstacles"]:

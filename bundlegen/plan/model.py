@@ -14,7 +14,7 @@ from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
-from bundlegen.store.entries import NamedAddress, StoredMember
+from bundlegen.store.entries import HistoryEntry, NamedAddress, StoredMember
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 
 
@@ -57,6 +57,7 @@ class Plan(Transition):
         sealed_snapshot: The file in which it does, once the build has written that.
         restore_test_of: In a restore test, the name of the real cluster.
         hosts_with_lost_code: The hosts that get a new unlock code, because the store has lost theirs.
+        recorded_builds: The builds of this change that the history has, including those that were replaced.
     """
 
     operation: Operation
@@ -74,6 +75,7 @@ class Plan(Transition):
     sealed_snapshot: SealedSnapshot | None = None
     restore_test_of: str = ""
     hosts_with_lost_code: frozenset[str] = frozenset()
+    recorded_builds: tuple[HistoryEntry, ...] = ()
 
     @property
     def name(self) -> str:

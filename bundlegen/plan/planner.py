@@ -112,7 +112,8 @@ def plan_change(
     if decision.operation.restores_cluster:
         revision = choose_restore_revision(decision.transition, now)
         decision = decision._replace(transition=dataclasses.replace(decision.transition, restore_revision=revision))
-    return _assemble_plan(decision, outcome, scope, recordable, random_token, public_keys)
+    plan = _assemble_plan(decision, outcome, scope, recordable, random_token, public_keys)
+    return dataclasses.replace(plan, recorded_builds=tuple(old for old in history.builds if old.number == plan.number))
 
 
 def require_snapshot(plan: Plan, request: Request) -> None:

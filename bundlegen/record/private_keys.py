@@ -26,8 +26,9 @@ def describe_earlier_secrets(change: ChangeRecord) -> str:
     """Describe the valid keys in the bundles of earlier changes. Return an empty string if the record lists none."""
     if (secrets := change.earlier_secrets) is None:
         return ""
+    labels = {change.change: f"an earlier build of {change.change}"}
     contents = [
-        f"{what} ({', '.join(truncate_list(names))})"
+        f"{what} ({', '.join(truncate_list([labels.get(name, name) for name in names]))})"
         for what, names in (("readable private keys", secrets.readable_keys), ("the CA key", secrets.ca_key))
         if names
     ]

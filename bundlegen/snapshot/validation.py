@@ -69,11 +69,15 @@ def check_snapshot_file(path: Path, spec: Path) -> str:
             "has no checksum, and a database file lacks the writes that are only in the WAL",
             hint=f"{_format_take_snapshot_hint(spec)}; for data in another location, add --data-dir DIR",
         )
+    if digest is None and not is_database:
+        raise UsageError(
+            f"--snapshot {path}: not an intact snapshot; the file does not contain an etcd database",
+            hint=f"{UNKNOWN_FORMAT_HINT}; otherwise, specify another file, or {_format_take_snapshot_hint(spec)}",
+        )
     if digest is None:
-        unpack = "" if is_database else f"{UNKNOWN_FORMAT_HINT}; otherwise, "
         raise UsageError(
             f"--snapshot {path}: not an intact snapshot; the checksum at the end of the file is missing or incorrect",
-            hint=f"{unpack}copy the file again, or {_format_take_snapshot_hint(spec)}",
+            hint=f"copy the file again, or {_format_take_snapshot_hint(spec)}",
         )
     if version is not None:
         _require_readable_version(path, version, spec)
@@ -86,7 +90,7 @@ def _format_take_snapshot_hint(spec: Path) -> str:
     except SpecError:
         has_verifier = False
     command = format_bundle_command("HOST.run", "snapshot", has_verifier=has_verifier)
-    return f"take a snapshot on a host that has the data, even if etcd is stopped: {command}"
+    return f"take a snapshot on a host that has the data, even if etcd is stopped: sudo {command}"
 
 
 def _require_readable_version(path: Path, version: tuple[int, int], spec: Path) -> None:

@@ -135,7 +135,9 @@ def _ca_warnings(cluster: Cluster, signer: Authority, info: StoreInfo | None) ->
     if cluster.pki.ca_files is not None:
         return []
     requested = ca_request(cluster)
-    consequence = "; the existing CA is kept, because replacing it would disconnect every host"
+    consequence = (
+        f"; a build keeps the existing CA; to replace it once the hosts run, use: {Command('rotate-ca', SPEC)}"
+    )
     warnings = []
     algorithm = key_algorithm(signer.certificate.public_key())
     if algorithm != requested.algorithm:

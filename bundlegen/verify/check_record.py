@@ -333,6 +333,10 @@ def _rebuild_comparison(
     for path in {files.directory, files.original or files.directory}:
         with suppress(OSError):
             siblings += path.absolute().parent.iterdir()
+    # In the output directory, a ZIP file is next to the directory that holds its cluster's changes.
+    for cluster_directory in [sibling for sibling in siblings if sibling.name == record.cluster]:
+        with suppress(OSError):
+            siblings += cluster_directory.iterdir()
     for sibling in siblings:
         with suppress(OSError, UsageError, VerificationError):
             # The name avoids unpacking every archive in a directory of downloads.

@@ -23,6 +23,7 @@ from bundlegen.verify.change_files import (
 from bundlegen.verify.check_record import RecomputeComparison
 from bundlegen.verify.reader import EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_KEY_PATH
+from bundlegen.verify.system_files import explain_system_file
 
 UNCHECKED_SCRIPT: Final = "is not a bundle, so only its checksums and signature were checked"
 
@@ -54,9 +55,15 @@ def verify_path(
     try:
         if path.is_dir():
             return list(_verify_directory(path, at, allowed, signer, recompute_comparison, original))
-        return list(_verify_bundle(path, at, allowed, signer))
+        findings = list(_verify_bundle(path, at, allowed, signer))
     except OSError as error:
         return [VerifyFinding(str(path), f"cannot be read: {error.strerror or error}")]
+    if findings and findings[-1].sentence == f"{path} is not a bundle":
+        # The warnings about its origin do not matter then.
+        hint = explain_system_file(path.name) or "specify a bundle, a change directory or the ZIP file of a change"
+        errors = [finding for finding in findings[:-1] if finding.fatal]
+        return [*errors, VerifyFinding(path.name, f"is not a bundle; {hint}")]
+    return findings
 
 
 def _verify_directory(

@@ -47,6 +47,7 @@ TRUSTED_KEY_HINT: Final = (
     "sign with a key that the allowed signers accept; for a cert-authority entry, pass a valid certificate for that "
     "name, as in --sign-key KEY-cert.pub"
 )
+_UNLOCK_FAILED_HINT: Final = "run the command again, and type the passphrase of this SSH key, not that of the CA key"
 _SIGNING_FAILED_HINT: Final = (
     f"see the output of ssh-keygen above; {_KEY_HINT}; if the permissions of a read-only secret are too open, use a "
     "copy: install -m 600 KEY COPY"
@@ -122,7 +123,8 @@ def unlock_key(key: Path) -> Iterator[Callable[[bytes], bytes]]:
         os.mkfifo(pipe)
         argv, env = stack.enter_context(_prepare_signing(key))
         # ssh-keygen asks only once. It exits with the same status if it refuses the key's mode without asking.
-        for _ in range(1 if key.stat().st_mode & 0o077 else _MAX_PROMPTS):
+        is_too_open = key.stat().st_mode & 0o077
+        for _ in range(1 if is_too_open else _MAX_PROMPTS):
             child = stack.enter_context(process.start((*argv, os.fspath(pipe)), env=env))
             with pause_activity():
                 while (descriptor := _open_if_being_read(pipe)) is None and child.poll() is None:
@@ -130,7 +132,7 @@ def unlock_key(key: Path) -> Iterator[Callable[[bytes], bytes]]:
             if descriptor is not None or child.returncode < 0:
                 break
         if descriptor is None:
-            raise failure
+            raise failure if is_too_open else ToolError(failure.message, hint=_UNLOCK_FAILED_HINT)
         stream = os.fdopen(descriptor, "wb")
 
         def sign(content: bytes) -> bytes:

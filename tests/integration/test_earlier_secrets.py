@@ -68,3 +68,12 @@ def test_amendment_that_would_keep_an_exposed_ca_is_neither_offered_nor_built(tm
     refused = run(tmp_path, "build", "--amend", "create")
     assert (refused.returncode, "needs another CA" in refused.stderr) == (4, True)
     assert "it and build again" not in build(tmp_path, "build")
+
+
+def test_readable_build_that_was_replaced_is_listed_and_the_record_stays_reproducible(tmp_path: Path) -> None:
+    build(tmp_path, "build", seal=False)
+    build(tmp_path, "renew", seal=False)
+    assert "(create, an earlier build of 2-renew)" in build(tmp_path, "build", "--seal", "--replace", seal=False)
+    assert read_record(tmp_path, "2-renew")[0]["earlierSecrets"]["readableKeys"] == ["create", "2-renew"]
+    assert "nothing was written" in build(tmp_path, "build", "--change", "2-renew", seal=False)
+    assert run(tmp_path, "verify", "cluster.yaml").returncode == 0

@@ -72,7 +72,7 @@ def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     write_spec(directory, {**yaml.safe_load((directory / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
     result = run(directory, "build", "cluster.yaml")
     assert SIGNER in result.stderr
-    assert (result.returncode, "--sign-key KEY" in result.stdout, "cp -rT " in result.stdout) == (0, True, False)
+    assert (result.returncode, "--sign-key KEY" in result.stderr, "cp -rT " in result.stdout) == (0, True, False)
     result = run(directory, "build", "cluster.yaml", "--replace", "--sign-key", "key")
     assert (result.returncode, SIGNER in result.stderr) == (0, False), result.stderr
     change = directory / "out/prod/2-configure"

@@ -144,6 +144,7 @@ def test_passphrases_are_asked_for_before_anything_is_issued_and_are_not_echoed(
 
     status, output = answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, *["mistyped"] * 3])
     assert (status, list(tmp_path.glob("pki/**/*.crt"))) == (5, []), output
+    assert "type the passphrase of this SSH key" in " ".join(output.split())
 
     status, output = answer_prompts(tmp_path, ["build"], [CA_PASSPHRASE, CA_PASSPHRASE, "mistyped", KEY_PASSPHRASE])
     assert (status, KEY_PASSPHRASE in output, CA_PASSPHRASE in output) == (0, False, False), output

@@ -187,7 +187,10 @@ def test_sealed_snapshot_may_be_attached_but_stays_out_of_the_archive(site: Path
 def test_verify_alone_tells_an_approver_the_signer_the_secrets_and_the_checksum(site: Path) -> None:
     shutil.unpack_archive(site / ARCHIVE, site / "unpacked")
     checksum = sha256((site / "unpacked/SHA256SUMS").read_bytes()).hexdigest()
-    for path, options, signature in ((ARCHIVE, TRUST, "Signed by ops."), ("unpacked", (), "No signature was checked.")):
+    for path, options, signature in (
+        (ARCHIVE, TRUST, "Signed by ops."),
+        ("unpacked", (), "The signer was not checked."),
+    ):
         assert run(site, "verify", path, *options).stdout.splitlines() == [
             signature,
             "No secret is readable in these files.",

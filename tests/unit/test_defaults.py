@@ -8,11 +8,13 @@ from dataclasses import replace
 import pytest
 
 from bundlegen import upstream
+from bundlegen.change.pending_defaults import list_pending_default_notes
 from bundlegen.errors import ConflictError, SpecError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR
 from bundlegen.spec.load import load_spec
+from bundlegen.store.entries import Request
 from bundlegen.store.migration import migrate_entries
-from tests.support.change_planning import HOSTS
+from tests.support.change_planning import HOSTS, make_decision_cluster
 from tests.support.planned_cluster import PlannedCluster
 from tests.support.specs import minimal_spec_data
 
@@ -207,3 +209,13 @@ def test_adopted_cluster_keeps_the_etcd_of_kubeadm_with_a_warning(tmp_path, vers
     loaded = load(tmp_path, version, is_adoption=True)
     [warning] = loaded.warnings
     assert (loaded.cluster.etcd.image_tag, fault in warning.message) == (None, True)
+
+
+@pytest.mark.parametrize(("ran", "condition"), [((), "adds them after 20"), (("infra0",), "adds them once receipts")])
+def test_repeated_old_change_announces_the_pending_defaults(ran, condition):
+    site = make_old_cluster(ran=ran)
+    spec = make_decision_cluster(**site.fields)
+    [note] = list_pending_default_notes(site.plan(), Request(), site.history, spec, None)
+    assert [words for words in (*DEFAULT_FIELDS, condition, "--new") if words not in note] == []
+    assert list_fields(site.build("renew", new=True)) >= DEFAULT_FIELDS
+    assert not list(list_pending_default_notes(site.plan(), Request(), site.history, spec, None))
