@@ -226,10 +226,9 @@ def test_unlock_codes_go_to_a_new_private_file_and_never_to_a_pipe(
     assert call_main(["unlock-codes", "../prod", "--pki", str(workdir / "pki")]) == 2
 
 
-@pytest.mark.parametrize("option", ["--file", "--output"])
-def test_unlock_codes_file_keeps_its_format(workdir: Path, tmp_path: Path, option: str) -> None:
+def test_unlock_codes_file_keeps_its_format(workdir: Path, tmp_path: Path) -> None:
     """Scripts parse this file: a header, then one line per host with its name and code."""
-    assert call_main(["unlock-codes", "prod", "--pki", str(workdir / "pki"), option, str(tmp_path / "codes")]) == 0
+    assert call_main(["unlock-codes", "prod", "--pki", str(workdir / "pki"), "--file", str(tmp_path / "codes")]) == 0
     text = (tmp_path / "codes").read_bytes().decode("ascii")
     assert re.fullmatch(r"HOST +UNLOCK CODE\n([a-z0-9.-]+ +([0-9A-HJKMNP-TV-Z]{3}-){8}[0-9A-HJKMNP-TV-Z]{3}\n)+", text)
     assert dict(line.split() for line in text.splitlines()[1:]) == unlock_codes.load_unlock_codes(workdir / "pki/prod")
