@@ -60,7 +60,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "upgrade": EffectRow("Changing a member's etcd version", f"{_RESTART} etcdctl"),
     "trust": EffectRow("Trusting only the new CA", f"{_RESTART} etcdctl"),
     "trust_now": EffectRow("Replacing the CA with downtime", _RESTART),
-    "adopt": EffectRow("Taking over a running member", f"{_RENEWAL} unpack configuration profile services"),
+    "adopt": EffectRow("Taking over a running member", f"{_RENEWAL} unpack configuration profile services leadership"),
     "create": EffectRow("Installing a new cluster, or reinstalling an uninstalled member", f"{_NEW_MEMBER} members"),
     "join": EffectRow("Adding a member", f"{_NEW_MEMBER} members"),
     "replace": EffectRow("Replacing a lost member", f"{_NEW_MEMBER} members alarms"),

@@ -6,17 +6,15 @@ import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
-from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 
 CONFIGURE = configure_payload(members=THREE_MEMBERS)
 
 
 @pytest.mark.long("a regression would only cause a needless refusal")
-def test_change_without_etcd_restart_succeeds_with_a_member_down(three):
+def test_change_that_restarts_nothing_succeeds_with_a_member_down(three):
     three.set_stub("infra1/mode", "waiting")
-    payload = configure_payload(members=THREE_MEMBERS, etcd_argument="--snapshot-count=10000")
-    payload.files[KUBELET_CONFIG] = ("0644", b"kind: KubeletConfiguration\nmaxPods: 10\n")
-    three.expect_exit(0, payload)
+    three.expect_exit(0, configure_payload(members=THREE_MEMBERS, etcd_argument="--snapshot-count=10000"))
 
 
 @pytest.mark.long("a regression would only cause a needless refusal")

@@ -47,11 +47,11 @@ def simulate_kubelet_upgrade(host):
     host.write("/usr/local/sbin/systemctl", f"{shebang}\n{answer}\n{body}").chmod(0o755)
 
 
-def test_restart_of_an_upgraded_kubelet_requires_a_quorum(three):
+def test_restart_of_a_changed_or_upgraded_kubelet_requires_a_quorum(three):
     change = configure_payload(members=THREE_MEMBERS, etcd_argument="--snapshot-count=10000")
     change.files[KUBELET_CONFIG] = ("0644", change.files[KUBELET_CONFIG][1] + b"maxPods: 7\n")
     three.set_stub("infra1/mode", "waiting")
-    three.expect_exit(0, change, "preflight")
+    assert "quorum" in three.expect_refusal(change)
     simulate_kubelet_upgrade(three)
     assert "quorum" in three.expect_refusal(change)
     three.set_stub("infra1/mode", "")

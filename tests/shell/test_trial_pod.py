@@ -29,7 +29,7 @@ spec:
     - --listen-metrics-urls=http://127.0.0.1:2381
     - --initial-cluster-state=existing
     - --initial-election-tick-advance=false
-    - --log-outputs=stderr,/etc/ssl/etcd.log
+    - --log-outputs=/var/lib/etcd/etcd.log
     - --enable-log-rotation=true
     - --auth-token=jwt,priv-key=/var/lib/etcd/jwt.key
     - "--cors=\"a\": b" # A comment
@@ -63,7 +63,7 @@ spec:
     runAsUser: 1000
   volumes:
   - hostPath:
-      path: /mnt/relocated
+      path: RELOCATED
     name: data
   - hostPath:
       path: /etc/kubernetes/pki/etcd
@@ -73,12 +73,14 @@ spec:
     name: parent
   - hostPath:
       path: /etc/ssl
+      type: Directory
     name: other
 """
 
 
 def test_manifest_has_the_settings_of_the_member_but_none_of_its_data_or_addresses(tmp_path):
-    (tmp_path / "etcd.yaml").write_text(EDITED_MANIFEST)
+    (tmp_path / "jwt.key").touch()
+    (tmp_path / "etcd.yaml").write_text(EDITED_MANIFEST.replace("RELOCATED", str(tmp_path)))
     script = f"""
     CONF+=([DATA_DIR]=/var/lib/etcd [PKI_DIR]=/etc/kubernetes/pki) LOCAL_WAL_DIR=/var/lib/etcd/log
     render_trial_manifest {tmp_path}/etcd.yaml trial-1 20000 /run/pki
@@ -87,7 +89,8 @@ def test_manifest_has_the_settings_of_the_member_but_none_of_its_data_or_address
     assert pod["metadata"] == {"name": "trial-1", "namespace": "kube-system"}
     scratch, *volumes = pod["spec"].pop("volumes")
     assert scratch.keys() == {"name", "emptyDir"}
-    assert [volume["hostPath"]["path"] for volume in volumes] == ["/run/pki", "/etc/ssl"]
+    host_paths = [(volume["hostPath"]["path"], volume["hostPath"]["type"]) for volume in volumes]
+    assert host_paths == [("/run/pki", ""), (f"{tmp_path}/jwt.key", ""), ("/etc/ssl", "Directory")]
     client, peer = "https://127.0.0.1:20000", "https://127.0.0.1:20001"
     container = {
         "name": "trial",
@@ -97,20 +100,23 @@ def test_manifest_has_the_settings_of_the_member_but_none_of_its_data_or_address
             *(f"--initial-cluster=trial-1={peer}", "--initial-cluster-token=trial-1"),
             *(f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"),
             *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
-            *("--initial-election-tick-advance=false", '--cors="a": b'),
+            *("--log-outputs=/bundlegen-trial/0.log,stderr", "--initial-election-tick-advance=false"),
+            *("--enable-log-rotation=true", "--auth-token=jwt,priv-key=/var/lib/etcd/jwt.key", '--cors="a": b'),
         ],
         "env": [{"name": "GOMAXPROCS", "value": "2"}],
         "securityContext": {"capabilities": {"drop": ["ALL"]}, "readOnlyRootFilesystem": True},
         "volumeMounts": [
             {"name": "scratch", "mountPath": "/bundlegen-trial"},
             {"name": "host-0", "mountPath": "/etc/kubernetes/pki/etcd", "readOnly": True},
-            {"name": "host-1", "mountPath": "/etc/ssl", "readOnly": True},
+            {"name": "host-1", "mountPath": "/var/lib/etcd/jwt.key", "readOnly": True},
+            {"name": "host-2", "mountPath": "/etc/ssl", "readOnly": True},
         ],
     }
     assert pod["spec"] == {
         "containers": [container],
         "securityContext": {"runAsUser": 1000},
         "hostNetwork": True,
+        "priority": -1,
         "restartPolicy": "Never",
         "terminationGracePeriodSeconds": 1,
     }
@@ -120,7 +126,7 @@ def test_trial_passes_only_on_an_answer_and_blames_only_what_concerns_the_member
     setup = """
     given create_trial_dir provide_next_certificates render_trial_manifest start_trial_pod wait_for_cgroup_exit
     given has_kubelet_process kubelet_log print_pod_start_remedy does_trial_etcd_answer; prints choose_trial_port 20000
-    without find_pod_start_error; prints print_trial_link /proc/self
+    given has_room_for_another_pod; without find_pod_start_error find_stalled_dir; prints print_trial_link /proc/self
     running() { stub find_named_etcd_processes 'ETCD_PIDS=(7) ETCD_CONTAINERS=(pod/container)'; }
     stub find_named_etcd_processes 'ETCD_PIDS=()'
     exited() { stub retry 'TRIAL_CGROUP=pod/container; "${@:3}"'; prints last_etcd_error "$1"; }
@@ -131,6 +137,7 @@ def test_trial_passes_only_on_an_answer_and_blames_only_what_concerns_the_member
         "running; without does_trial_etcd_answer": "stop_trial_pod no kubelet",
         "running; without start_trial_pod": "stop_trial_pod no kubelet",
         "running; without provide_next_certificates": "stop_trial_pod no kubelet",
+        "running; without has_room_for_another_pod; spy start_trial_pod": "stop_trial_pod no trial",
         "running; without render_trial_manifest": "stop_trial_pod no trial",
         "exited 'invalid value \"x\"'": "stop_trial_pod no etcd",
         "exited 'bind: address already in use'": "stop_trial_pod no trial",
@@ -138,6 +145,43 @@ def test_trial_passes_only_on_an_answer_and_blames_only_what_concerns_the_member
         "prints find_pod_start_error 'the Pod was not admitted: [(res: pods, q: 1), ]'": "stop_trial_pod no trial",
     }
     assert_decisions("ask try_next_pod; show ${TRIAL_FAULT}", setup, table)
+
+
+def test_log_files_move_to_the_scratch_space_and_other_outputs_stay(tmp_path):
+    outputs = {
+        "systemd/journal": "systemd/journal",
+        "default,stderr": "default,stderr",
+        "/dev/stdout": "/dev/stdout",
+        "stdout,/etc/a.log,/etc/b.log": "stdout,/bundlegen-trial/1.log,/bundlegen-trial/2.log",
+        "/missing/etcd.log": "/bundlegen-trial/missing/etcd.log,stderr",
+    }
+    script = f"""
+    for value in {" ".join(outputs)}; do
+      printf 'command:\\n- --log-outputs=%s\\n' "${{value}}" > {tmp_path}/etcd.yaml
+      print_trial_log_flag {tmp_path}/etcd.yaml; echo
+    done
+    """
+    flags = [line.strip() for line in run_with_functions(build_install_script(), script)]
+    assert flags == [f"--log-outputs={value}" for value in outputs.values()]
+
+
+def test_timeout_names_a_stalled_directory_or_the_port_that_does_not_answer():
+    setup = "given kubelet_log image_store_dir; without find_stalled_dir; HEALTH_REASON=waiting"
+    table = {
+        "": "waiting",
+        "TRIAL_CGROUP=pod/container": "waiting at 127.0.0.1:20000",
+        "prints find_stalled_dir /var/log/pods": "waiting, and /var/log/pods has not accepted a write for 30 seconds",
+    }
+    assert_decisions('note_trial_timeout 20000; show "${TRIAL_ERROR#*, }"', setup, table)
+
+
+def test_volume_that_kubelet_cannot_mount_is_quoted():
+    cause = "hostPath type check failed: /etc/a.pem is not a file"
+    script = f"""
+    kubelet_log() {{ echo 'Error: MountVolume.SetUp failed for volume "a" pod "etcd-m1" (UID: "1") : {cause}'; }}
+    find_pod_start_error etcd 40; echo; find_pod_start_error trial 40 || echo none
+    """
+    assert run_with_functions(build_install_script(), script) == [f"cannot mount a volume: {cause}", "none"]
 
 
 def test_error_of_kubelet_ends_the_trial_at_once_unless_it_is_due_to_load():

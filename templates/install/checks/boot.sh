@@ -9,6 +9,7 @@ readonly KERNEL_SETTINGS=(
 )
 
 # Checks the host state that kubelet needs in order to start: kernel parameters, /dev/kmsg and its own state files.
+# It also fails if kubelet reserves so much CPU time or memory that it would not admit etcd.
 check_kubelet_host() {
   report_kernel_setting_problems
   if [[ ! -e /dev/kmsg ]]; then
@@ -17,10 +18,24 @@ check_kubelet_host() {
   fi
   report_manager_policy_change cpu
   report_manager_policy_change memory
+  report_excessive_reservation
   if [[ ${VERB} == health ]]; then
     report_queued_kubelet_job
   fi
   pass_check_by_default kubelet-host "no problems found with kernel parameters, /dev/kmsg or kubelet's state files"
+}
+
+# Fails the current check if kubelet's reservations leave too little of this host for the member's Pod.
+report_excessive_reservation() {
+  local config text memory_kib reservation
+  get_payload_path "${CONF[KUBELET_CONFIG]}" config
+  [[ -f ${config} && -r ${config} ]] || return 0
+  read_text "${config}" text
+  [[ ${text} == *@(Reserved|reservedSystemCPUs|evictionHard)* ]] || return 0
+  read -r _ memory_kib _ < /proc/meminfo
+  if reservation=$(describe_excessive_reservation "${config}" "$(count_cpus)" "${memory_kib}"); then
+    fail_check "kubelet would not admit the etcd Pod, because it reserves ${reservation}" "$(print_admission_remedy)"
+  fi
 }
 
 # Fails the current check if kubelet's start waits for other units. Another `systemctl start` would wait as well.

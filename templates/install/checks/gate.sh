@@ -74,6 +74,27 @@ find_stop_obstacle() {
   return 1
 }
 
+# Tests whether the cluster could not afford it if kubelet, restarted with changed files, denied the member's Pod.
+# Globals: those of find_stop_obstacle.
+find_kubelet_restart_obstacle() {
+  find_stop_obstacle small restart || return 1
+  STOP_ERROR="a restart of kubelet with changed files can stop etcd, and ${STOP_ERROR}"
+}
+
+# Tests whether this bundle changes files of the kubelet that runs a serving member.
+# Globals: overwrites DESIRED_FILES and MISSING_FILES.
+would_install_restart_kubelet() {
+  local path
+  is_live_system || return 1
+  DESIRED_FILES=()
+  for path in "${ENTRY_PATH[@]}"; do
+    if has_restart_effect kubelet "${path}"; then
+      add_desired_file "${path}"
+    fi
+  done
+  has_missing_files && is_local_member_in_service
+}
+
 # Records what would keep the running etcd from starting again.
 # Arguments: the questions that do not apply, each surrounded by spaces.
 report_start_obstacles() {
@@ -129,11 +150,24 @@ ask_unless_waived() {
 
 # Fails the running check if a directory that the start of a Pod writes to does not accept writes.
 report_stalled_dir() {
-  local dir
-  if dir=$(find_stalled_dir "${POD_LOGS}" /var/lib/kubelet "$(image_store_dir)" "${CONF[DATA_DIR]}"); then
-    fail_check "${dir} has not accepted a write for ${STALLED_DIR_SECONDS} seconds" \
-      "Its disk hangs, or its file system is frozen. Check the kernel log: ${SUDO}journalctl -k -p warning -n 50"
+  local stall
+  if stall=$(describe_stalled_dir); then
+    fail_check "${stall}" "$(print_stalled_dir_hint)"
   fi
+}
+
+# Describes the first such directory.
+# Returns: 1 if there is none.
+describe_stalled_dir() {
+  local dir
+  dir=$(find_stalled_dir "${POD_LOGS}" /var/lib/kubelet "$(image_store_dir)" "${CONF[DATA_DIR]}") || return 1
+  printf '%s has not accepted a write for %d seconds' "${dir}" "${STALLED_DIR_SECONDS}"
+}
+
+# Prints where to look for the cause of a stalled directory.
+print_stalled_dir_hint() {
+  printf 'Its disk hangs, or its file system is frozen. Check the kernel log: %s' \
+    "${SUDO}journalctl -k -p warning -n 50"
 }
 
 # Fails the running check if swap would end kubelet for good at its next restart.

@@ -60,11 +60,17 @@ would_install_restart_etcd() {
   has_missing_files
 }
 
-# Checks that the cluster keeps its quorum if this run restarts etcd.
+# Checks that the cluster keeps its quorum if this run restarts etcd, or restarts kubelet with changed files.
 # Globals: sets IS_ENDING_OUTAGE, and the same variables as assess_quorum.
 check_quorum() {
   if ! is_etcd_restart_needed; then
-    record_not_applicable quorum "this run does not restart etcd"
+    if ! would_install_restart_kubelet; then
+      record_not_applicable quorum "this run does not restart etcd"
+    elif find_kubelet_restart_obstacle; then
+      fail_check "${STOP_ERROR}" "${STOP_HINT}"
+    else
+      pass_check_by_default quorum "this run restarts only kubelet, and no member that the quorum needs is down"
+    fi
     return 0
   fi
   assess_quorum

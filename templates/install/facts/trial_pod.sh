@@ -9,8 +9,8 @@ readonly TRIAL_POD_PREFIX=bundlegen-trial-pod
 readonly TRIAL_DATA_DIR=/bundlegen-trial # The path in the container.
 readonly TRIAL_MEMORY_KIB=524288         # Four times the two WAL files that etcd allocates.
 
-# How the flags start that name the member, its data, its addresses or its log files. The trial Pod does not copy them.
-readonly MEMBER_FLAGS='name|wal-dir|initial-(cluster|adv)|listen-|advertise-|discovery|log-output|(enable-)?log-rot'
+# How the flags start that name the member, its addresses or the files that it writes. The trial Pod has its own.
+readonly MEMBER_FLAGS='name|wal-dir|initial-(cluster|adv)|listen-|advertise-|discovery|log-outputs='
 
 # The files that a run replaces before etcd starts again: the new content's file, or `absent`, by the installed path.
 # A caller of the gate declares this as a local variable.
@@ -30,19 +30,20 @@ choose_trial_port() {
 
 # Prints the manifest of a trial Pod.
 #
-# It has no resource requests and no priority, so kubelet admits it on a full host and evicts nothing for it, and the
-# kernel prefers the member. It is never restarted.
+# It has no resource requests, so it takes none from the member, and the kernel prefers the member. Every static Pod is
+# critical, and kubelet preempts one only if both have a priority (kubernetes pkg/kubelet/types/pod_update.go,
+# Preemptable). So it has a low one, and gives way if the two ever compete for the last place. It is never restarted.
 # Arguments: the member's manifest; the name of the trial; its client port; the directory with etcd's certificates.
 # Returns: 1 if the manifest does not start etcd with a list of flags in block style.
 render_trial_manifest() {
-  local manifest=$1 name=$2 port certificate_dir=$4 index overrides peer_url
+  local manifest=$1 name=$2 port certificate_dir=$4 index overrides peer_url path
   local -a mounts
   parse_number port "$3" || return 1
   peer_url=https://127.0.0.1:$((port + 1))
   overrides="--name=${name} --data-dir=${TRIAL_DATA_DIR} --initial-cluster=${name}=${peer_url}"
   overrides+=" --initial-cluster-token=${name} --listen-peer-urls=${peer_url} --initial-advertise-peer-urls=${peer_url}"
   overrides+=" --listen-client-urls=https://127.0.0.1:${port} --advertise-client-urls=https://127.0.0.1:${port}"
-  overrides+=$(print_failing_log_flag "${manifest}")
+  overrides+=$(print_trial_log_flag "${manifest}")
   mapfile -t mounts < <(list_trial_mounts "${manifest}" "${certificate_dir}")
 
   printf 'apiVersion: v1\nkind: Pod\nmetadata:\n  name: %s\n  namespace: kube-system\n' "${name}"
@@ -51,11 +52,23 @@ render_trial_manifest() {
   for index in "${!mounts[@]}"; do
     printf "      - {name: host-%d, readOnly: true, mountPath: '%s'}\n" "${index}" "${mounts[index]%$'\t'*}"
   done
-  printf '  hostNetwork: true\n  restartPolicy: Never\n  terminationGracePeriodSeconds: 1\n'
+  printf '  hostNetwork: true\n  priority: -1\n  restartPolicy: Never\n  terminationGracePeriodSeconds: 1\n'
   printf '  volumes:\n  - {name: scratch, emptyDir: {medium: "%s"}}\n' "$(print_scratch_medium)"
   for index in "${!mounts[@]}"; do
-    printf "  - {name: host-%d, hostPath: {path: '%s'}}\n" "${index}" "${mounts[index]#*$'\t'}"
+    path=${mounts[index]#*$'\t'}
+    printf "  - {name: host-%d, hostPath: {path: '%s', type: '%s'}}\n" "${index}" "${path}" \
+      "$(print_host_path_type "${manifest}" "${path}")"
   done
+}
+
+# Prints the type that a manifest requires of a path on the host, or nothing if it requires none.
+# Arguments: the manifest; the path.
+print_host_path_type() {
+  local manifest=$1 path=$2
+  flatten_yaml < "${manifest}" | awk -F '\t' -v path="${path}" '
+    sub(/\.hostPath\.type$/, "", $1) && $2 ~ /^[A-Za-z]+$/ { types[$1] = $2 }
+    sub(/\.hostPath\.path$/, "", $1) && $2 == path { volume = $1 }
+    END { printf "%s", types[volume] }'
 }
 
 # Reads a flattened Pod manifest, and prints the start of the trial Pod's `spec`, up to the fields of its container.
@@ -76,10 +89,7 @@ print_trial_container() {
       }
     }
     { paths[NR] = $1; values[NR] = $2; texts[NR] = $2; gsub(/^["\047]|["\047]$/, "", texts[NR]) }
-    texts[NR] ~ /^--data-dir=/ && match($1, /^spec\.containers\.[0-9]+\./) {
-      container = substr($1, 1, RLENGTH)
-      data_dir = substr(texts[NR], length("--data-dir=") + 1)
-    }
+    texts[NR] ~ /^--data-dir=/ && match($1, /^spec\.containers\.[0-9]+\./) { container = substr($1, 1, RLENGTH) }
     $1 ~ /^spec\.(securityContext\.|runtimeClassName$)/ { emit($1, $2) }
     END {
       if (container == "") exit 1
@@ -90,36 +100,61 @@ print_trial_container() {
         if (texts[row] ~ /^--data-dir=/) {
           flag_count = split(overrides, flags, " ")
           for (number = 1; number <= flag_count; number++) emit(paths[row] "000" number, flags[number])
-        } else if (texts[row] !~ member_flags && !(texts[row] ~ /^--/ && index(texts[row], data_dir "/"))) {
+        } else if (texts[row] !~ member_flags) {
           emit(paths[row], values[row])
         }
       }
     }'
 }
 
-# Prints a space and a --log-outputs flag if the member logs to a file whose directory does not exist, so that the
-# trial's etcd fails over it too. Any other log file is the member's own.
+# Prints a space and the member's --log-outputs flag, if it has one, with its files moved to the scratch space. A file
+# whose directory is missing stays in a missing directory, so that the trial's etcd fails over it too.
 # Arguments: the member's manifest.
-print_failing_log_flag() {
-  local manifest=$1 file
-  local -a files
+print_trial_log_flag() {
+  local manifest=$1 index file has_file=no IFS=,
+  local -a outputs
   grep -q -F -e --log-outputs= -- "${manifest}" || return 0
-  IFS=, read -r -a files <<< "$(list_pod_flags "${manifest}" | select_flag_value log-outputs)"
-  for file in "${files[@]}"; do
-    if [[ ${file} =~ ^${PATH_SHAPE}$ && -n ${file%/*} && ! -d $(print_host_path "${manifest}" "${file%/*}") ]]; then
-      printf ' --log-outputs=%s' "${file}"
-      return 0
+  read -r -a outputs <<< "$(list_pod_flags "${manifest}" | select_flag_value log-outputs)"
+  for index in "${!outputs[@]}"; do
+    file=${outputs[index]}
+    [[ ${file} == /* && ${file} != /dev/* ]] || continue
+    has_file=yes
+    if [[ -z ${file%/*} || -d $(print_host_path "${manifest}" "${file%/*}") ]]; then
+      outputs[index]=${TRIAL_DATA_DIR}/${index}.log
+    else
+      outputs[index]=${TRIAL_DATA_DIR}${file// /_}
+    fi
+  done
+  # The verdict quotes the container's log.
+  if [[ ${has_file} == yes && ,${outputs[*]}, != *,std@(err|out),* ]]; then
+    outputs+=(stderr)
+  fi
+  printf ' --log-outputs=%s' "${outputs[*]}"
+}
+
+# Prints the files in the data directory that the member's flags tell it to read, as list_trial_mounts does.
+# Arguments: the member's manifest.
+list_inputs_in_data_dir() {
+  local manifest=$1 path host_path
+  grep -q -F -e "=${CONF[DATA_DIR]}/" -- "${manifest}" || return 0
+  for path in $(list_pod_flags "${manifest}" | grep -v -E -e "^--(${MEMBER_FLAGS})" | tr ',=' '\n' | sort -u \
+    | grep -x -E -e "${PATH_SHAPE}"); do
+    [[ ${path} == "${CONF[DATA_DIR]}"/* && ${path} != "${CONF[DATA_DIR]}"/member/* ]] || continue
+    host_path=$(print_host_path "${manifest}" "${path}")
+    if [[ -f ${host_path} ]]; then
+      printf '%s\t%s\n' "${path}" "${host_path}"
     fi
   done
 }
 
-# Prints the host's directories that a trial Pod mounts, one per line: the path in the container, a tab, and the path on
-# the host. These are the certificates, and the member's other volumes that hold none of its data.
+# Prints what a trial Pod mounts, one per line: the path in the container, a tab, and the path on the host. These are
+# the certificates, the other files that the flags name, and the member's other volumes that hold none of its data.
 # Arguments: the member's manifest; the directory with etcd's certificates.
 list_trial_mounts() {
   local manifest=$1 certificate_dir=$2 mount_path host_path data_path
   local -a data_paths=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}")
   printf '%s\t%s\n' "${CONF[PKI_DIR]}/etcd" "${certificate_dir}"
+  list_inputs_in_data_dir "${manifest}"
   while IFS=$'\t' read -r _ mount_path host_path; do
     [[ ${mount_path} =~ ^${PATH_SHAPE}$ && ${host_path} =~ ^${PATH_SHAPE}$ ]] || continue
     [[ ${mount_path} != "${CONF[PKI_DIR]}/etcd" ]] || continue

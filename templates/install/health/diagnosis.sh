@@ -78,8 +78,7 @@ print_pod_start_remedy() {
     print_other_sandbox_image_hint "${image}"
     printf 'To import it, run: %s\nThen run: %s' "$(import_command)" "${SUDO}systemctl restart kubelet"
   elif [[ ${error} == *'not admitted'* ]]; then
-    printf 'Free that resource, for example by moving other Pods out of %s.\n' "${POD_MANIFEST%/*}"
-    printf 'Then run: %s' "${SUDO}systemctl restart kubelet"
+    print_admission_remedy
   else
     printf 'Fix that error, then run: %s\n' "${SUDO}systemctl restart kubelet"
     print_drop_in_hint "$(print_runtime_unit)"

@@ -59,7 +59,13 @@ require_safe_stop_for_rollback() {
   local -a waived=()
   local -A NEXT_FILES=()
   load_restart_decision "${!#}"
-  would_rollback_stop_etcd || return 0
+  if ! would_rollback_stop_etcd; then
+    if [[ ${VERB} == @(rollback|uninstall) ]] && has_restart_effect kubelet "${!ORIGINAL_FILES[@]}" \
+      && needs_rollback_quorum_check && ! can_restart_changed_kubelet; then
+      refuse_stop
+    fi
+    return 0
+  fi
   # A bundle that finishes the rollback of another one has other files than this host. For lack of a quorum, it exits
   # with EXIT_FAILED in roll_back_journals.
   if [[ ${VERB} != @(rollback|uninstall) ]]; then

@@ -77,7 +77,8 @@ declare -rA TASK_STEPS=(
   [move]="${FILE_STEPS} ${GATE_STEPS} update_member_peer_url ${RESTART_STEPS}"
   [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data write_start_record ${FOUNDING_STEPS}
     generate_next_keys judge_restore_test"
-  [adopt]='place_files reload_units activate_bundlegen_units apply_profile adopt_pod_manifest start_kubelet'
+  [adopt]='place_files reload_units activate_bundlegen_units apply_profile require_safe_kubelet_restart
+    adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
 

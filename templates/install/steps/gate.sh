@@ -28,8 +28,8 @@ can_stop_member() {
     if [[ ${downtime} != outage ]] && ((now - started_at > STALE_LOCK_SECONDS)); then
       renew_restart_lock
     fi
-    # Only the peers and the quorum are left.
-    waived+=(host images kubelet containers disk data)
+    # Only the disks, the peers and the quorum are left. The trial has not used the data disk.
+    waived+=(host images kubelet containers data)
   fi
   if find_stop_obstacle "${downtime}" "${waived[@]}"; then
     return 1
@@ -51,6 +51,9 @@ try_next_start() {
       if ! try_kubelet_restart; then
         STOP_CHECK=kubelet-start STOP_ERROR='kubelet does not keep running, so etcd was not stopped'
         STOP_HINT=$(print_kubelet_failure_hint)
+        return 1
+      elif ! wait_for_admission; then
+        STOP_CHECK=kubelet-start STOP_ERROR=${ADMISSION_ERROR} STOP_HINT=$(print_admission_remedy)
         return 1
       fi
     elif ! is_kubelet_active; then
@@ -86,12 +89,16 @@ require_safe_stop() {
 
 # Exits with the reason why can_stop_member has failed. After a failure of kubelet, the host is no longer unchanged.
 refuse_stop() {
-  local override='To stop etcd anyway, run the same command with --ignore restart.'
-  case ${STOP_CHECK} in
-    quorum) refuse "${STOP_ERROR}" "${STOP_HINT}" ;;
-    kubelet-start) fail "${STOP_ERROR}" "${STOP_HINT}" "${override}" ;;
-    *) refuse "${STOP_ERROR}" "${STOP_HINT}" "${override}" ;;
-  esac
+  local -a hints=("${STOP_HINT}")
+  if [[ ${STOP_CHECK} != quorum ]]; then
+    hints+=('To stop etcd anyway, run the same command with --ignore restart.')
+  fi
+  if [[ ${STOP_CHECK} == kubelet-start ]]; then
+    fail "${STOP_ERROR}" "${hints[@]}"
+  elif [[ ${HAS_RESTARTED_KUBELET} == yes ]]; then
+    die "${EXIT_PREFLIGHT}" "${STOP_ERROR}; kubelet was restarted, and nothing else was changed" "${hints[@]}"
+  fi
+  refuse "${STOP_ERROR}" "${hints[@]}"
 }
 
 # Stops kubelet just after the gate. If that has taken a while, asks about the quorum again, and exits with EXIT_FAILED
@@ -115,7 +122,10 @@ require_safe_restart() {
   # Reading the WAL takes seconds, and the preflight has just done it.
   local -a waived=(host images data)
   local -A NEXT_FILES=()
-  is_etcd_restart_needed || return 0
+  if ! is_etcd_restart_needed; then
+    require_safe_kubelet_restart
+    return 0
+  fi
   if [[ ${TASK} == @(trust_now|move) ]]; then
     # The other members already reject this member's certificates or its address.
     downtime=outage
@@ -142,6 +152,22 @@ require_safe_restart() {
   if [[ ${WAS_MEMBER_SERVING} == yes && ${RUNTIME_CHANGES} == no ]] && would_kubelet_restart_stop_etcd; then
     stop_outgoing_kubelet
   fi
+}
+
+# The gate of an install that is not meant to restart etcd. Exits with EXIT_FAILED if it has changed kubelet's files,
+# and kubelet must not restart.
+require_safe_kubelet_restart() {
+  if has_journaled_kubelet_file && ! can_restart_changed_kubelet; then
+    fail "${STOP_ERROR}" "${STOP_HINT}"
+  fi
+}
+
+# Takes the restart lock, and tests whether kubelet may restart with changed files, which can end a serving member.
+# Globals: those of find_kubelet_restart_obstacle.
+can_restart_changed_kubelet() {
+  is_local_member_in_service || return 0
+  take_restart_lock
+  ! find_kubelet_restart_obstacle
 }
 
 # Generates the Pod manifest that this install is about to write.

@@ -7,6 +7,9 @@ HAS_UPGRADED_KUBELET=no    # Whether that has started another binary than the on
 IS_REPLACING_KUBELET=no    # Whether this run has stopped kubelet, because the start of the next one stops etcd.
 HAS_RELOADED_UNITS=no      # Whether systemd has loaded the units that this run installed.
 
+# The output of print_kubelet_start_mark before a rollback started kubelet with other files for a Pod that stays.
+MARK_BEFORE_RESTORED_KUBELET=none
+
 # Makes systemd load the units that the etcd Pod depends on, and checks that kubelet will use the bundle's
 # configuration. Exits if the reload or the check fails.
 # Globals: those of reload_units_once
@@ -116,7 +119,9 @@ start_kubelet() {
     && { has_journaled_kubelet_file || { is_etcd_in_back_off && ! would_swap_stop_kubelet; }; }; then
     needs_restart=yes
   fi
-  if [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
+  if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no && ${WAS_MEMBER_SERVING} == yes ]]; then
+    restart_kubelet_beside_member
+  elif [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
     restart_kubelet
   fi
   if [[ ${HAS_UPGRADED_KUBELET} == yes && ${EXPECTED_RESTART} == no ]]; then
@@ -208,6 +213,13 @@ restart_kubelet() {
   request_kubelet_restart || fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
 }
 
+# Restarts kubelet while etcd is meant to keep running. Exits unless kubelet comes back and admits the member's Pod.
+# Globals: those of request_kubelet_restart
+restart_kubelet_beside_member() {
+  try_kubelet_restart || fail "kubelet does not keep running" "Last lines of its log:" "$(kubelet_log 5)"
+  wait_for_admission || fail "${ADMISSION_ERROR}" "$(print_admission_remedy)"
+}
+
 # Restarts kubelet with its present files, and waits until it has come back.
 # Globals: those of request_kubelet_restart
 # Returns: 1 if it has not.
@@ -217,6 +229,7 @@ try_kubelet_restart() {
     reload_systemd || true
   fi
   mark=$(print_kubelet_start_mark)
+  clear_admission_marks
   request_kubelet_restart && wait_for_kubelet_return "${mark}"
 }
 
@@ -273,7 +286,7 @@ wait_for_cgroup_exit() {
 
 # Returns kubelet.service to its journaled state during a rollback. Errors are printed, and the rollback continues.
 # Arguments: the previous output of `systemctl is-enabled` ("none" if unknown); that of `systemctl is-active`.
-# Globals: EXPECTED_RESTART, KUBELET_RESTART_BASELINE
+# Globals: EXPECTED_RESTART, KUBELET_RESTART_BASELINE, MARK_BEFORE_RESTORED_KUBELET
 restore_kubelet_state() {
   local enabled_state=$1 active_state=$2 was_running=no
   if ! is_live_system || [[ ${enabled_state} == @(none|not-found) ]] || is_runtime_removed_by_rollback; then
@@ -304,6 +317,11 @@ restore_kubelet_state() {
   if [[ ${RUNTIME_CHANGES} == yes ]] && ! is_expected_etcd_running; then
     stop_kubelet_and_etcd \
       || log_error "etcd did not stop in the container runtime that is being replaced" "Stop the etcd process manually."
+  fi
+  if [[ ${EXPECTED_RESTART} == no && ${active_state} == active && -n ${ORIGINAL_ETCD_CONTAINERS// /} ]] \
+    && [[ -e ${POD_MANIFEST} ]] && has_restart_effect kubelet "${!ORIGINAL_FILES[@]}"; then
+    MARK_BEFORE_RESTORED_KUBELET=$(print_kubelet_start_mark)
+    clear_admission_marks
   fi
   # The start below does not block, and systemd keeps reporting the old restart count until kubelet has started.
   get_kubelet_restart_count KUBELET_RESTART_BASELINE || true

@@ -19,7 +19,10 @@ try_next_pod() {
   local manifest=${NEXT_FILES[${POD_MANIFEST}]-${POD_MANIFEST}} port certificate_dir='' text HEALTH_REASON
   TRIAL_FAULT='' TRIAL_CGROUP='' LAST_KUBELET_QUERY=''
   port=$(choose_trial_port)
-  if ! create_trial_dir "${TRIAL_POD_PREFIX}-$$-${port}" \
+  if ! has_room_for_another_pod; then
+    note_trial_fault trial "kubelet has no room for a trial Pod" \
+      "Raise maxPods or podsPerCore in ${KUBELET_SETTINGS_PLACE}."
+  elif ! create_trial_dir "${TRIAL_POD_PREFIX}-$$-${port}" \
     || ! provide_next_certificates "${manifest}" certificate_dir; then
     note_trial_fault kubelet "cannot write the files of a trial Pod to /run" "Free up space there."
   elif ! text=$(render_trial_manifest "${manifest}" "${RUNNING_TRIAL}" "${port}" "${certificate_dir}"); then
@@ -30,8 +33,7 @@ try_next_pod() {
       "Look for a full disk (df), a read-only mount (findmnt) or an immutable attribute (lsattr -d)."
   elif ! retry "${TRIAL_POD_SECONDS}" 0.1 has_trial_pod_answered "${port}" "${certificate_dir}" \
     && [[ -z ${TRIAL_FAULT} ]]; then
-    note_trial_fault kubelet "after ${TRIAL_POD_SECONDS} seconds, ${HEALTH_REASON}" \
-      "Look for a disk that hangs, or an overloaded host. Last lines of the kubelet log:"$'\n'"$(kubelet_log 5)"
+    note_trial_timeout "${port}"
   fi
   stop_trial_pod
   [[ -z ${TRIAL_FAULT} ]] || return 1
@@ -55,6 +57,22 @@ provide_next_certificates() {
 # Arguments: the values of TRIAL_FAULT, TRIAL_ERROR and TRIAL_HINT.
 note_trial_fault() {
   TRIAL_FAULT=$1 TRIAL_ERROR=$2 TRIAL_HINT=$3
+}
+
+# Records that the trial has timed out, and names a stalled directory if there is one.
+# Arguments: its client port.
+# Globals: reads HEALTH_REASON; those of note_trial_fault.
+note_trial_timeout() {
+  local port=$1 error="after ${TRIAL_POD_SECONDS} seconds, ${HEALTH_REASON}" stall
+  if stall=$(describe_stalled_dir); then
+    note_trial_fault kubelet "${error}, and ${stall}" "$(print_stalled_dir_hint)"
+  elif [[ -n ${TRIAL_CGROUP} ]]; then
+    note_trial_fault kubelet "${error} at 127.0.0.1:${port}" \
+      "Let the firewall admit loopback connections to ports 20000 to 30000. If it does, this host may be overloaded."
+  else
+    note_trial_fault kubelet "${error}" \
+      "This host may be overloaded. Last lines of the kubelet log:"$'\n'"$(kubelet_log 5)"
+  fi
 }
 
 # Looks at the trial Pod once.
@@ -147,7 +165,7 @@ note_kubelet_refusal() {
   elif [[ ${error} == *@('deadline exceeded'|'is reserved'|timeout|'while dialing')* ]]; then
     HEALTH_REASON+=": ${error}"
   elif [[ ${error} == *'not admitted'*pods* ]]; then
-    note_trial_fault trial "${error}" "Raise maxPods in ${KUBELET_SETTINGS_PLACE}."
+    note_trial_fault trial "${error}" "Raise maxPods or podsPerCore in ${KUBELET_SETTINGS_PLACE}."
   else
     note_trial_fault kubelet "kubelet cannot start a trial Pod: ${error}" "$(print_pod_start_remedy "${error}")"
   fi

@@ -95,12 +95,33 @@ fail_unhealthy() {
   fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
 }
 
+# Waits for the kubelet that a rollback has started with its previous files, and tests whether that kubelet, or the one
+# that it replaces, has ended etcd.
+# Globals: those of wait_for_admission
+has_kubelet_restart_ended_etcd() {
+  local earlier_denial=${ADMISSION_ERROR} HEALTH_REASON='waiting for kubelet to start'
+  [[ ${MARK_BEFORE_RESTORED_KUBELET} != none ]] || return 1
+  if ! retry "${KUBELET_RETURN_SECONDS}" 0.1 has_kubelet_process \
+    || ! wait_for_kubelet_return "${MARK_BEFORE_RESTORED_KUBELET}"; then
+    warn "kubelet does not keep running with its previous files" "$(print_kubelet_failure_hint)"
+    return 1
+  elif ! wait_for_admission; then
+    ROLLBACK_HEALTH_ERROR=${ADMISSION_ERROR}
+    log_error "after the rollback, ${ADMISSION_ERROR}" "$(print_admission_remedy)"
+    return 1
+  fi
+  find_etcd_processes
+  [[ -n ${earlier_denial} || ${#ETCD_PIDS[@]} == 0 || " ${ETCD_CONTAINERS[*]} " != "${ETCD_BEFORE}" ]]
+}
+
 # Waits for etcd to become healthy again, if the rollback restarted it (see prepare_rollback_wait).
 # Globals: ROLLBACK_HEALTH_ERROR
 wait_for_etcd_after_rollback() {
   local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > ROLLBACK_WAIT_SECONDS ? SECONDS_TO_WAIT : ROLLBACK_WAIT_SECONDS))
   local STOPPED_SERVICE_GRACE_SECONDS=0 hint="Check again in a few minutes: ${SUDO}${CONF[HEALTH_COMMAND]}"
-  [[ ${EXPECTED_RESTART} != no ]] || return 0
+  if [[ ${EXPECTED_RESTART} == no ]] && ! has_kubelet_restart_ended_etcd; then
+    return 0
+  fi
   # The cluster may have had different members before the change, for example before a restore.
   load_members "$(installed_conf_value MEMBERS || printf '%s' "${CONF[MEMBERS]}")"
   # On a slow machine, the failed etcd may have crashed several times while the files were being restored.

@@ -28,6 +28,8 @@ find_pod_start_error() {
       error=''
     elif [[ ${line} == *'"Error syncing pod'*"kube-system/${component}-"* && ${line} != *CrashLoopBackOff* ]]; then
       error=${line%\" pod=*}
+    elif [[ ${line} == *'MountVolume.SetUp failed'*" pod \"${component}-"* ]]; then
+      error="cannot mount a volume: ${line##*') : '}"
     elif [[ ${line} == *@('Failed to admit pod'|'Pod admission denied')*"kube-system/${component}-"* ]]; then
       error="the Pod was not admitted: ${line##*=\"}"
     fi

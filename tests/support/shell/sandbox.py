@@ -29,7 +29,8 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload, encode_cert_
 
 SHELL_TESTS_DIR = Path(__file__).parents[2] / "shell"
 TREES = ("etc", "var/lib", "usr/local/bin", "usr/local/lib/bundlegen")
-KUBELET_PLUGIN_DIR, MANIFEST_DIR = "var/lib/kubelet/device-plugins", "etc/kubernetes/manifests"
+KUBELET_DIRS = ("var/lib/kubelet/device-plugins", "var/lib/kubelet/pods")
+MANIFEST_DIR = "etc/kubernetes/manifests"
 BUNDLE_PATH = "/media/infra0.run"
 BASE_ENV = {"PATH": "/usr/bin:/bin", **HUGE_PAGES_ENV}
 Tree = dict[str, tuple[str, ...]]
@@ -249,7 +250,7 @@ class Sandbox:
                     if receipts or not relative_path.endswith("/receipts"):
                         entries[relative_path] = describe_file(path, times=times)
         # kubelet creates these at each start.
-        entries = {path: entry for path, entry in entries.items() if not path.startswith(KUBELET_PLUGIN_DIR)}
+        entries = {path: entry for path, entry in entries.items() if not path.startswith(KUBELET_DIRS)}
         if not any(path.startswith("var/lib/kubelet/") for path in entries):
             entries.pop("var/lib/kubelet", None)
         # A trial Pod changes the time of this directory.
