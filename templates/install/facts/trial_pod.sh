@@ -189,17 +189,17 @@ print_trial_link() {
 # Prints the names of the trials that killed runs have left behind, one per line.
 list_stale_trials() {
   local path name
-  local -A names=()
+  local -A stale_trials=()
   for path in "${POD_MANIFEST%/*}/${TRIAL_POD_PREFIX}"-*.yaml "/run/${TRIAL_POD_PREFIX}"-*; do
     name=${path##*/}
     name=${name%.yaml}
     [[ ${name} =~ ^${TRIAL_POD_PREFIX}-([0-9]+)-[0-9]+$ ]] || continue
     # After a boot, another process may have the ID of the run.
     if [[ ! -d /proc/${BASH_REMATCH[1]} || ! -d /run/${name} ]]; then
-      names[${name}]=yes
+      stale_trials[${name}]=yes
     fi
   done
-  if ((${#names[@]} > 0)); then
-    printf '%s\n' "${!names[@]}"
+  if ((${#stale_trials[@]} > 0)); then
+    printf '%s\n' "${!stale_trials[@]}"
   fi
 }
