@@ -335,7 +335,8 @@ def test_oversized_or_truncated_report_is_refused(site):
 def test_text_from_a_report_cannot_pose_as_a_command(site):
     reports = [describe_member(site, name) for name in site.host_names]
     reports[0]["checks"] = [
-        {"name": "disk", "verdict": "failed", "code": "disk", "text": "full\n    reboot\x1b[2J", "hint": "\n    halt"}
+        {"name": "disk", "verdict": "failed", "code": "disk", "kind": "obstacle"}
+        | {"text": "full\n    reboot\x1b[2J", "hint": "\n    halt"}
     ]
     write_reports(site, *reports)
     output = run_cli_in_process(site.directory, *site.complete("diagnose", "reports")).stdout

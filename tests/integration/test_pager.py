@@ -36,7 +36,11 @@ def test_long_topic_goes_to_the_pager_which_may_quit_early(tmp_path: Path) -> No
     ("topic", "variables", "expected"),
     [
         ("13", {"PAGER": "false"}, "The run failed."),
-        ("signing", {"PAGER": "missing", "PATH": "/nonexistent", "PYTHONIOENCODING": "ascii"}, "Sealed bundles"),
+        (
+            "signatures",
+            {"PAGER": "missing", "PATH": "/nonexistent", "PYTHONIOENCODING": "ascii"},
+            "Approve a signed change",
+        ),
     ],
 )
 def test_text_is_printed_if_it_is_short_or_there_is_no_pager(

@@ -167,5 +167,5 @@ def test_terminal_is_asked_before_a_restore_is_rolled_back(member):
 )
 def test_terminal_is_told_what_a_serving_member_holds_before_the_question(member, payload, verb):
     output = decline_on_terminal(member, payload, verb)
-    assert "member 1 of cluster 4d at revision 42, with a database of 20 KiB" in output
+    assert "member 1 of cluster 4d at revision 42, with a database of 20 KiB" in " ".join(output.split())
     assert is_running(member)

@@ -301,8 +301,8 @@ def test_predicate_that_exits_leaves_no_gap_in_a_report():
     assert run_with_functions(build_install_script(), "print_json_boolean exit 1") == ["false"]
 
 
-@pytest.mark.parametrize(("verb", "is_fatal"), [("install", True), ("rollback", False)])
-def test_install_stops_waiting_when_the_manifest_is_deleted(tmp_path, verb, is_fatal):
+@pytest.mark.parametrize(("verb", "is_fatal"), [("install", True), ("rollback", True), ("health", False)])
+def test_run_stops_waiting_when_the_manifest_is_deleted(tmp_path, verb, is_fatal):
     script = """
         VERB=$1 POD_MANIFEST=$2
         count_etcd_exits() { :; }
@@ -321,6 +321,7 @@ def test_repair_restarts_kubelet_to_end_the_back_off_of_a_crashed_etcd(pids, exp
           eval "${name}() { :; }"
         done
         is_kubelet_upgrade_pending() { false; }
+        would_swap_stop_kubelet() { false; }
         list_etcd_pids() { printf %s "${PIDS}"; }
         kubelet_log() { echo 'back-off 5m0s restarting failed container=etcd pod=etcd-infra0'; }
         restart_kubelet() { echo restart; }

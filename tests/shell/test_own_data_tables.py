@@ -117,7 +117,8 @@ def test_health_fails_if_the_members_disagree():
         "answers m2 hash=8": "1 hash",
         "answers m2 compacted=2": "0 hash",
         "answers m2 compacted=2 revision=4999": "1 hash",
-        "lists m1 m2+learner": "1 voters",
+        "lists m1 m2+learner": "0 voters",
+        "lists m1 m2+learner; REQUIRE_ALL_MEMBERS=yes": "1 voters",
     }
     assert_decisions("report_cluster_consistency; show ${FAILED_CHECK_COUNT} ${CHECKS_WITH_PROBLEMS}", setup, table)
 

@@ -94,14 +94,15 @@ def test_health_refers_to_diagnose_when_quorum_is_lost(host):
     assert DIAGNOSE_HINT in hint
 
 
-def test_last_line_of_health_is_one_line_that_leads_to_diagnose(three):
+def test_last_line_of_health_is_one_line_that_names_the_check_with_the_remedy(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
     kill_peers(three, "infra1")
     for options, exit_code, start in (((), 0, "This member is healthy; 2 of 3"), (("--cluster",), 14, "The cluster")):
         result = three.execute(HEALTH, *options)
         last_line = result.stdout.splitlines()[-1]
         assert (result.returncode, last_line.startswith(start)) == (exit_code, True), result.stdout
-        assert last_line.endswith(DIAGNOSE_HINT)
+        assert last_line.endswith('See the check "members".')
+        assert DIAGNOSE_HINT in result.stdout
 
 
 @pytest.mark.long("tests only a hint")

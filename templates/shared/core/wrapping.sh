@@ -5,7 +5,7 @@
 # after a colon or after "run". It ends with the line or the sentence. Text in backticks is not broken either.
 
 readonly HINTED_COMMANDS=' apt ausearch bash cat cd chattr chmod chown cloud-init containerd cp crictl crio ctr df dnf
-  du echo find findmnt firewall-cmd grep groupadd hostnamectl ip iptables-save journalctl kubeadm kubectl ls lsattr
+  du echo find findmnt firewall-cmd grep groupadd hostnamectl ip iptables-save journalctl kill kubeadm kubectl ls lsattr
   lslocks mkdir mknod modprobe mount mv nft openssl ping pkill podman printf readlink restorecon rm scp sed semanage sh
   sha256sum ss ssh ssh-keygen sudo swapoff sysctl systemctl systemd-analyze tail tar timedatectl timeout touch truncate
   ufw umount useradd usermod vmstat '
