@@ -20,7 +20,7 @@ ANYTHING, NOTHING = r"(?s).*", "(?!)"
 REQUIRED_COMMANDS = {
     **dict.fromkeys(("cat", "df", "diff", "grep", "od", "readlink", "sha1sum", "sha256sum", "sleep"), ANYTHING),
     **dict.fromkeys(("ss", "stat", "tail", "uname"), ANYTHING),
-    "awk": r"(?s)(?!.*(system|print[^;}]*>|\| *\")).*",
+    "awk": r"(?s)(?!.*(system *\(|print[^;}]*>|\| *\")).*",
     "date": r"-d .*",
     "ip": r"-oneline (address show|route get) .*",
     "kill": r"\$",

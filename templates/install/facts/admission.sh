@@ -38,16 +38,16 @@ count_cpus() {
 
 # Tests whether the installed configuration lets kubelet run one more Pod than the manifest directory defines.
 has_room_for_another_pod() {
-  local path limit per_core cpus count=0
+  local path limit_text per_core_text limit per_core cpus count=0
   for path in "${POD_MANIFEST%/*}"/*; do
     if [[ -f ${path} ]]; then
       count=$((count + 1))
     fi
   done
-  FILES_IN_PLACE=yes get_kubelet_setting maxPods 0 limit
-  FILES_IN_PLACE=yes get_kubelet_setting podsPerCore 0 per_core
-  parse_number limit "${limit%% *}" || true
-  parse_number per_core "${per_core%% *}" || true
+  FILES_IN_PLACE=yes get_kubelet_setting maxPods 0 limit_text
+  FILES_IN_PLACE=yes get_kubelet_setting podsPerCore 0 per_core_text
+  parse_number limit "${limit_text%% *}" || true
+  parse_number per_core "${per_core_text%% *}" || true
   if ((per_core > 0)) && parse_number cpus "$(count_cpus)" && ((count >= per_core * cpus)); then
     return 1
   fi
