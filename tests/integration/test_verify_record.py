@@ -87,6 +87,14 @@ def test_modified_record_value_is_detected(change: Path) -> None:
     assert [finding for finding in check_record.check_change_record(files, checked_bundles) if finding.fatal] == []
     original = read_record_json(change)
     leaf_paths = [path for path in iter_leaf_paths(original) if ".".join(map(str, path)) not in UNVERIFIABLE_FIELDS]
+    # The ciphertext of a sealed key tells its size only to within a block.
+    key_sizes = {
+        ("hosts", host_index, "files", index, "size")
+        for host_index, host in enumerate(original["hosts"])
+        for index, file in enumerate(host["files"])
+        if file["path"].endswith(".key")
+    }
+    leaf_paths = [path for path in leaf_paths if path not in key_sizes]
     assert len(leaf_paths) > 800
     for path in random.Random(12).sample(leaf_paths, VALUE_SAMPLE_SIZE):
         tampered = json.loads(json.dumps(original))

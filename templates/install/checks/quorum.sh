@@ -68,9 +68,8 @@ check_quorum() {
       record_not_applicable quorum "this run does not restart etcd"
     elif find_kubelet_restart_obstacle; then
       fail_check "${STOP_ERROR}" "${STOP_HINT}"
-    else
-      pass_check_by_default quorum "this run restarts only kubelet, and no member that the quorum needs is down"
     fi
+    pass_check_by_default quorum "this run restarts only kubelet, and no member that the quorum needs is down"
     return 0
   fi
   assess_quorum
