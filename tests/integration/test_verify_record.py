@@ -94,7 +94,8 @@ def test_modified_record_value_is_detected(change: Path) -> None:
         for index, file in enumerate(host["files"])
         if file["path"].endswith(".key")
     }
-    leaf_paths = [path for path in leaf_paths if path not in key_sizes]
+    # Only the store knows which change brought an unlock code.
+    leaf_paths = [path for path in leaf_paths if path not in key_sizes and path[-1] != "unlockCodeNumber"]
     assert len(leaf_paths) > 800
     for path in random.Random(12).sample(leaf_paths, VALUE_SAMPLE_SIZE):
         tampered = json.loads(json.dumps(original))
