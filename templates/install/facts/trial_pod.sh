@@ -12,8 +12,8 @@ readonly TRIAL_MEMORY_KIB=524288         # Four times the two WAL files that etc
 # How the flags start that name the member, its addresses or the files that it writes. The trial Pod has its own.
 readonly MEMBER_FLAGS='name|wal-dir|initial-(cluster|adv)|listen-|advertise-|discovery|log-outputs='
 
-# The files that a run replaces before etcd starts again: the new content's file, or `absent`, by the installed path.
-# A caller of the gate declares this as a local variable.
+# The files that a run replaces before etcd starts again. Each key is an installed path. Its value is the file with the
+# new content, or `absent`. A caller of the gate declares this as a local variable.
 declare -A NEXT_FILES=()
 
 # Prints the first of two consecutive ports that no socket uses. They are below the usual range of source ports.
