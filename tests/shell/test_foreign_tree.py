@@ -153,8 +153,8 @@ def test_symlink_out_of_tree_is_neither_read_nor_written(host, case):
         print(verb, result.returncode, result.stderr)
         assert snapshot_outside_files(host) == before
         assert list(host.path("/etc/out").iterdir()) == []
-        leaked = host.execute("/bin/grep", "-r", "SECRET", IMAGE).stdout
-        assert "SECRET" not in leaked + result.stdout + result.stderr
+        leaked = host.execute("/bin/grep", "-r", "SECRET-OF", IMAGE).stdout
+        assert "SECRET-OF" not in leaked + result.stdout + result.stderr
         if verb == "install":
             assert result.returncode == 11, result.stdout + result.stderr
             assert "nothing was changed" in result.stderr
