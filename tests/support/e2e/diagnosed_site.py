@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -205,7 +206,11 @@ class DiagnosedSite:
         print(f"{diagnosis['strategy']}: {len(steps)} steps, {visits} visits to hosts")
         for step in steps:
             print(f"  {step['address'] or step['place']}: {(step['command'] or step['description'])[-100:]}")
-            if step["command"] is None and not step["description"].startswith("Allow TCP ports"):
+            tag = re.match(r"Set etcd\.imageTag to (\S+) ", step["description"])
+            if step["command"] is None and tag:
+                # An earlier test has left an etcd section in the file.
+                self.edit(etcd=self.spec["etcd"] | {"imageTag": tag[1]})
+            elif step["command"] is None and not step["description"].startswith("Allow TCP ports"):
                 assert by_hand is not None, step
                 by_hand(step)
             if step["place"] == "host":
