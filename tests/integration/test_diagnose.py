@@ -212,6 +212,17 @@ def test_two_of_five_members_are_removed_and_added_again(tmp_path):
     assert (tmp_path / SPEC_FILE).read_text() == spec
 
 
+def test_no_command_relies_on_a_line_number_after_an_edit_by_hand(tmp_path):
+    """Deleting the setting moves the hosts up, so that ``sed`` would comment out the wrong ones."""
+    site = create_site(tmp_path, PLAIN_SITE._replace(members=5))
+    write_reports(site, *(describe_member(site, f"infra{number}") for number in range(3)))
+    (tmp_path / SPEC_FILE).write_text(yaml.safe_dump(site.spec | {"etcd": {"extraArgs": {"max-wals": "6"}}}))
+    steps = diagnose(site, "reports", "--lost", "infra3", "--lost", "infra4")["steps"]
+    edits = [step for step in steps if f"in {SPEC_FILE}" in step["description"].lower()]
+    assert "undo the edits" in edits[0]["description"]
+    assert [step["command"] for step in edits[1:]] == [None] * 4
+
+
 def test_lost_passphrase_leads_to_a_new_ca(tmp_path):
     site = create_site(tmp_path, FULL_SITE._replace(ca="encrypted"))
     company_pki.write_private_file(tmp_path / "passphrase", "another passphrase\n")

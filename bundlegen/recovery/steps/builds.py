@@ -132,9 +132,8 @@ def _withdraw_unstarted_changes(runbook: Runbook) -> None:
     if fields and not runbook.survey.timeline.needs_adoption:
         runbook.forecast.undo_edits()
         remark = " trust.signers is what the allowed signers file contains." if "trust.signers" in fields else ""
-        runbook.add_workstation_step(
+        description = (
             f"In {runbook.site.spec}, undo the edits since {runbook.survey.timeline.current.name}: "
-            f"{', '.join(dict.fromkeys(fields))}.{remark} After the recovery, repeat those that you still want.",
-            None,
-            "These fields have their previous values.",
+            f"{', '.join(dict.fromkeys(fields))}.{remark} After the recovery, repeat those that you still want."
         )
+        runbook.steps.append(runbook.editor.edit_by_hand(description, "These fields have their previous values."))

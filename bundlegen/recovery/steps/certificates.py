@@ -82,7 +82,8 @@ def _undo_unproven_edits(runbook: Runbook) -> None:
                 f"In {runbook.site.spec}, undo the edits of {change}, if it has them. No report shows a member that "
                 "runs with them. After the recovery, repeat those that you still want."
             )
-            runbook.add_workstation_step(description, None, "The file has the settings that the other members use.")
+            expected = "The file has the settings that the other members use."
+            runbook.steps.append(runbook.editor.edit_by_hand(description, expected))
 
 
 def _keep_etcd_version(runbook: Runbook, *, is_adoption: bool) -> None:
@@ -95,10 +96,7 @@ def _keep_etcd_version(runbook: Runbook, *, is_adoption: bool) -> None:
     if not site.names_etcd_tag and tags - {default}:
         # In an unfinished upgrade, the older etcd may be unable to read the data of the newer one.
         tag = max(tags, key=lambda tag: [*map(int, re.findall(r"[0-9]+", tag))])
-        description = f"Set etcd.imageTag to {tag} in {site.spec}, so that the members keep the etcd that they have."
-        # No line number changes, on which the later edits rely.
-        command = f"printf '\\netcd: {{imageTag: {tag}}}\\n' >> {quote_path(site.spec)}"
-        runbook.add_workstation_step(description, command if site.can_append_etcd else None, "The field is set.")
+        runbook.steps.append(runbook.editor.set_etcd_tag(tag))
 
 
 def _set_outdated_files_aside(runbook: Runbook, suffix: str) -> None:
@@ -275,7 +273,7 @@ def _unpin_ca(runbook: Runbook) -> None:
     site = runbook.site
     if site.cluster.pki.ca_fingerprint not in (None, site.external_ca):
         description = f"Delete pki.ca.fingerprint from {site.spec}. Pin the new CA after the recovery."
-        runbook.add_workstation_step(description, None, "The field is gone.")
+        runbook.steps.append(runbook.editor.edit_by_hand(description, "The field is gone."))
 
 
 def _ask_for_external_ca(runbook: Runbook) -> None:

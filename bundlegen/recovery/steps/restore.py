@@ -46,7 +46,7 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
     builds.prepare_spec(runbook, dict(machine.target for machine in machines), machines)
     if site.cluster.etcd.initial_cluster_token is not None:
         description = f"Delete etcd.initialClusterToken from {site.spec}, because a restored cluster needs a new token."
-        runbook.add_workstation_step(description, None, "The field is gone.")
+        runbook.steps.append(runbook.editor.edit_by_hand(description, "The field is gone."))
         runbook.forecast.drop_cluster_token()
     builds.enroll(runbook, [machine for machine in machines if certificates.lacks_keys(runbook, machine)])
     request = Request(operation="restore", snapshot=make_placeholder_digest(snapshot.name))

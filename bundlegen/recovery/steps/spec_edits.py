@@ -10,7 +10,11 @@ from bundlegen.system.invocation import quote_path
 
 
 class SpecEditor:
-    """The state of the specification file during a recovery. No edit changes the number of a line."""
+    """The state of the specification file during a recovery.
+
+    The commands address lines by number, and never add or delete one. An edit by hand may move the lines, so all later
+    edits are made by hand too.
+    """
 
     def __init__(self, site: Site) -> None:
         self._site = site
@@ -18,6 +22,21 @@ class SpecEditor:
         self._values |= {(host.name, "machineID"): host.machine_id for host in site.cluster.hosts if host.machine_id}
         self._texts = {key: source.text for key, source in site.sources.items()}
         self._listed = dict.fromkeys(host.name for host in site.cluster.hosts)
+        self._has_known_layout = True
+
+    def edit_by_hand(self, description: str, expected: str) -> RecoveryStep:
+        """Return a step in which the operator edits the file."""
+        self._has_known_layout = False
+        return RecoveryStep(place="workstation", description=description, command=None, expected=expected)
+
+    def set_etcd_tag(self, tag: str) -> RecoveryStep:
+        """Return the step that sets ``etcd.imageTag``."""
+        spec, expected = self._site.spec, "The field is set."
+        description = f"Set etcd.imageTag to {tag} in {spec}, so that the members keep the etcd that they have."
+        if not (self._has_known_layout and self._site.can_append_etcd):
+            return self.edit_by_hand(description, expected)
+        command = f"printf '\\netcd: {{imageTag: {tag}}}\\n' >> {quote_path(spec)}"
+        return RecoveryStep(place="workstation", description=description, command=command, expected=expected)
 
     def set_members(self, members: Mapping[str, str]) -> Iterator[RecoveryStep]:
         """Yield the steps after which ``hosts`` lists exactly these members, with these addresses."""
@@ -42,14 +61,10 @@ class SpecEditor:
 
     def _edit(self, key: tuple[str, str], substitution: str, description: str) -> RecoveryStep:
         """Return an edit with sed, or one without a command if the layout of the file does not allow that."""
-        source, command = self._site.sources.get(key), None
-        if source is not None:
-            is_one_line = source.first_line == source.last_line
-            lines = f"{source.first_line}" if is_one_line else f"{source.first_line},{source.last_line}"
-            command = f"sed -i '{lines}{substitution}' {quote_path(self._site.spec)}"
-        return RecoveryStep(
-            place="workstation",
-            description=f"{description} in {self._site.spec}.",
-            command=command,
-            expected="The file is changed." if command is None else "No output.",
-        )
+        source, description = self._site.sources.get(key), f"{description} in {self._site.spec}."
+        if source is None or not self._has_known_layout:
+            return self.edit_by_hand(description, "The file is changed.")
+        is_one_line = source.first_line == source.last_line
+        lines = f"{source.first_line}" if is_one_line else f"{source.first_line},{source.last_line}"
+        command = f"sed -i '{lines}{substitution}' {quote_path(self._site.spec)}"
+        return RecoveryStep(place="workstation", description=description, command=command, expected="No output.")

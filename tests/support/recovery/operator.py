@@ -62,6 +62,11 @@ def _on_workstation(model: Model, step: RecoveryStep) -> None:
             model.settings = next((m.rollback_target.settings for m in model.machines if m.rollback_target), 0)
         elif "undo the edits" in step.description:
             model.settings = model.history[-1].settings
+        elif edit := re.match(r"(Leave|Put) (\S+) .* under hosts", step.description):
+            assert (edit[2] in model.commented_out) == (edit[1] == "Put")
+            model.commented_out ^= {edit[2]}
+        elif edit := re.match(r"Set the address of (\S+) to (\S+) in ", step.description):
+            model.spec[edit[1]] = edit[2]
         else:
             assert "certificate renewed" in step.description, "only a person could do this"
             model.ca_state = CaState.REPLACED
