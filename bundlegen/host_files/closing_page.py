@@ -45,6 +45,7 @@ def render_closing_page(cluster: str, state: Reconciliation) -> str:
         "Change window": ticket.window,
         f"Checksum of {layout.CHECKSUMS_FILE}, as in the approval": state.sums,
     }
+    open_items = [sanitize_line(f"* {item}") for item in _list_open_items(result, record)]
     header = ("HOST", "FINISHED (UTC)", "COMMAND", "OUTCOME", "EXIT STATUS", "RECEIPT DIGEST")
     lines = [
         sanitize_line(f"Closing report for change {state.change} of cluster {cluster}"),
@@ -53,12 +54,7 @@ def render_closing_page(cluster: str, state: Reconciliation) -> str:
         "",
         format_table(header, [_format_run(run) for run in state.runs]) if state.runs else "No run has a receipt.",
         "",
-        "Still open:",
-        *(
-            [sanitize_line(f"* {item}") for item in _list_open_items(result, record)]
-            or ["No step that leaves a receipt."]
-        ),
-        "",
+        *(["Still open:", *open_items, ""] if open_items else []),
         "Confirm by hand:",
         *(sanitize_line(f"* Not confirmed {describe_open_step(step)}") for step in unconfirmed),
     ]

@@ -38,7 +38,7 @@ def test_page_has_every_run_of_its_change_and_what_is_open(tmp_path: Path) -> No
         ["infra1", "2098-01-01", "00:00:00", "install", "rollback-incomplete", "13"],
         ["infra1", "2099-01-01", "00:00:00", "install", "installed", "0"],
     ]
-    assert not any(line.startswith("* infra") for line in page)
+    assert "Still open:" not in page
     assert run_cli_in_process(tmp_path, "verify").returncode == 0
 
 
