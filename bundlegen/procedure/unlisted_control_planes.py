@@ -152,6 +152,6 @@ def _install_files(archives: Sequence[str], files: Sequence[str], note: str = ""
         *(f"mv -f new/{file.rpartition('/')[2]} {file.rpartition('/')[0] or '.'}/" for file in files),
         "rmdir new",
     )
-    description = "Install the API server's new certificate files."
+    description = "Install the API server's new certificate files, if Kubernetes uses this cluster."
     note = f"Log in as the user that received them. {note}".strip()
     return do_at("control-planes", description, " && ".join(commands), kind="copy-credentials", note=note)
