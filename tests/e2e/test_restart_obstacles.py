@@ -165,6 +165,7 @@ CHECKS_WITHOUT_CONDITION = {
     "data-mount": "kubelet acts on such an edit at once; see test_manual_edits.py",
     "container": "it fails only for a member that is down",
     "ports": "it fails only for a member that is down",
+    "unfinished": "it needs an interrupted run; see shell/test_unfinished_work.py",
 }
 
 

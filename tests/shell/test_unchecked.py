@@ -56,6 +56,9 @@ def test_no_check_passes_without_a_tool_that_it_asks(request, host, tool):
         callers = set(host.read_stub("callers").split())
         if tool in ("containerd", "crio"):
             callers |= USERS_OF_RUNTIME_SETTINGS
+        elif tool in ("journalctl", "systemctl") and "health" in arguments:
+            # The answer of the trial Pod's etcd is the evidence. These tools could only explain its failure.
+            callers.discard("restart")
         assert "swap" in passed
         assert callers & passed == set(), arguments
         all_callers |= callers

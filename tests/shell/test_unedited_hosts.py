@@ -34,7 +34,10 @@ def test_control_plane_refuses_to_overwrite_an_edit(host, tmp_path):
     checks = json.loads(run_bundle(host, bundle, "preflight", "--json").stdout)["checks"]
     ignored = [word for check in checks if check["verdict"] == "failed" for word in ("--ignore", check["name"])]
     assert "edits" not in ignored
-    assert run_bundle(host, bundle, *ignored).returncode == 0
+    # The preflight cannot ask etcd, because the keys are sealed.
+    ignored += ["--ignore", "etcd"]
+    result = run_bundle(host, bundle, *ignored)
+    assert result.returncode == 0, result.stderr
     original = host.path(KUBEADM_CONFIG).read_text()
     host.write(KUBEADM_CONFIG, original + "# edited\n")
     result = run_bundle(host, bundle, *ignored)
