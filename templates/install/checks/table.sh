@@ -5,7 +5,7 @@
 #
 # The health checks that query etcd depend on each other, and are listed in run_health_checks instead.
 readonly CHECK_TABLE='
-unfinished         report_unfinished_work      preflight mandatory tree needs:root
+unfinished         report_unfinished_work      preflight mandatory tree needs:root,systemctl
 files              report_member_files
 destinations       report_destinations         preflight advisory tree
 expiry             report_certificate_expiry
