@@ -37,6 +37,7 @@ class Site:
     def type(self, command):
         result = run_cli_in_process(self.directory, *shlex.split(command)[1:])
         assert result.returncode == 0, f"{command}\n{result.stderr}"
+        return result.stdout
 
     def run(self, change, *arguments, expect=0):
         shutil.copy(self.directory / f"out/prod/{change}/infra0.run", self.host.path("/media"))
@@ -130,7 +131,9 @@ def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(site):
     site.run("create", expect=11)
     _, _, hint = site.apply("2-configure", OLD_TAG, expect=11).partition("error: history: ")
     for command in find_commands(hint.partition("error: ")[0]):
-        site.type(command)
+        output = site.type(command)
+    # The last withdrawal prints the command that builds the change again.
+    site.type(find_commands(output)[-1])
     site.run("3-create")
 
 
