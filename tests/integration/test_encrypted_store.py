@@ -173,5 +173,4 @@ def test_store_of_an_earlier_release_takes_the_feature(
     else:
         write_pki_spec(workdir, ca=write_pem(workdir / "ca.pem", make_ca("etcd CA", ROOT_CA)))
         run_ok(workdir, "rotate-ca", "cluster.yaml")
-        write_pki_spec(workdir)
     run_ok(workdir, "plan", "cluster.yaml", "renew", *WITH_PASSPHRASE)

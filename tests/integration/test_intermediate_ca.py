@@ -77,6 +77,10 @@ def test_rotation_from_an_encrypted_intermediate(tmp_path: Path, *, is_generated
     create_cluster(tmp_path, *WITH_PASSPHRASE, ca=previous)
     current = {} if is_generated else write_pkcs12(tmp_path / "new.pfx", LAST_CA, "another passphrase")
     write_pki_spec(tmp_path, ca={**current, "previous": previous})
+    if is_generated:
+        assert "set pki.encryptCaKey: true" in run_refused(tmp_path, 4, "rotate-ca", "cluster.yaml", *WITH_PASSPHRASE)
+        write_pki_spec(tmp_path, ca={"previous": previous}, encryptCaKey=True)
+        write_private_file(tmp_path / "passphrase", PASSPHRASE)
     write_private_file(tmp_path / "incomplete", "another passphrase")
     assert "old.pfx" in run_refused(tmp_path, 4, "rotate-ca", "cluster.yaml", "--ca-passphrase-file", "incomplete")
 

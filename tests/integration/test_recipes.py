@@ -128,7 +128,6 @@ def test_host_field_is_validated_and_recorded(checkout: Checkout) -> None:
         types.write(definition)
     checkout.insert(MODEL, "from bundlegen.spec.types import (\n", "Rack,\n")
     checkout.insert(MODEL, '    """A host that runs one etcd member."""\n', field)
-    checkout.add_to_latest_format('"change.spec.hosts.rack",')
     host = {"name": "infra0", "address": "10.0.0.6"}
     bundle = checkout.build(hosts=[host | {"rack": "r1"}])
     assert json.loads((bundle / "cluster.json").read_text())["hosts"][0]["rack"] == "r1"
@@ -146,7 +145,6 @@ def test_pod_setting_reaches_the_manifest_and_its_edit_restarts_etcd(checkout: C
     checkout.insert(MODEL, ETCD_FIELDS, field)
     kinds = '    (("etcd", "metricsOn"), "setting"),\n'
     checkout.insert("bundlegen/spec/differences.py", kinds, kinds.replace("metricsOn", "gracePeriod"), indent=0)
-    checkout.add_to_latest_format('"change.spec.etcd.gracePeriod",')
     checkout.insert("templates/manifests/etcd.yaml.j2", "\nspec:\n", setting, indent=0)
     (checkout.directory / "templates/manifests/etcd-patch.yaml.j2").write_text(patch)
     checkout.insert(FILE_TABLE, FILES, declaration)
