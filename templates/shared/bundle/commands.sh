@@ -155,6 +155,7 @@ print_diagnose_hint() {
 # Prints the command that withdraws a change. That command prints the one that builds it again.
 # It names the change, so that it cannot withdraw a newer one by mistake.
 # Arguments: the name of the change (default: this bundle's).
+# shellcheck disable=SC2120 # Only a member's installer passes a name.
 print_withdraw_command() {
   local change=${1-${CONF[CHANGE]}}
   if [[ ${CONF[CLUSTER]} == *-restore-test ]]; then

@@ -23,6 +23,7 @@ LISTENERS=() # the process IDs that find_listeners found
 # Reads the listening TCP sockets of this machine.
 # Arguments: optionally a filter for `ss`, with several states, which selects other sockets instead.
 # Globals: sets SOCKETS.
+# shellcheck disable=SC2120 # Only a member's installer passes a filter.
 read_sockets() {
   local host_port address processes pid
   SOCKETS=()

@@ -15,7 +15,7 @@ IMAGES_TO_REMOVE=() # The images of step 5.
 # Globals: leaves the entries of steps 1 and 2 in UNDO_LINES, and sets the arrays above.
 order_undo_entries() {
   local entry path index
-  local -a first=() others=()
+  local -a first_entries=() other_entries=()
   FILES_TO_REMOVE=() DIRS_TO_REMOVE=() IMAGES_TO_REMOVE=()
   for entry in "${UNDO_LINES[@]}"; do
     path=${entry##* }
@@ -38,15 +38,15 @@ order_undo_entries() {
           FILES_TO_REMOVE+=("${path}")
           continue
         elif [[ ! -e ${ROOT}${path} ]] && can_be_named "${path}" "${ORIGINAL_FILES[${path}]-}"; then
-          first+=("${entry}")
+          first_entries+=("${entry}")
           continue
         fi
         ;;
       *) ;;
     esac
-    others+=("${entry}")
+    other_entries+=("${entry}")
   done
-  UNDO_LINES=("${first[@]}" "${others[@]}")
+  UNDO_LINES=("${first_entries[@]}" "${other_entries[@]}")
 }
 
 # Tests whether a unit or a Pod manifest can depend on a file. Units and manifests are found by their directory instead.
