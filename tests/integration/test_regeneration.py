@@ -166,7 +166,8 @@ def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(
     original = "cluster.yaml --base --split 9M --sign-key key"
     OldRelease(tmp_path / "old", version).run(["build", *original.split()], tmp_path)
     before = read_tree(tmp_path / "out")
-    for command in ("plan", "build"):
+    # Only a build adds the history that a store of 0.1 lacks.
+    for command in ("build", "plan") if version == "0.1.0" else ("plan", "build"):
         for arguments in (original, "cluster.yaml"):
             assert run_json(tmp_path, f"{command} {arguments}")["outcome"] == "keep"
 

@@ -22,7 +22,7 @@ from bundlegen.pki import sealing
 from bundlegen.pki.issuance import key_pem
 from bundlegen.store import unlock_codes
 from bundlegen.verify.reader import read_bundle
-from tests.support.builds import call_main, make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import STANDALONE_BINARY, call_main, make_spec_data, run_cli_in_process, write_spec
 from tests.support.bundle_tampering import plant_file
 from tests.support.bundle_verification import SPEC, build_first_change, fatal_findings, repack_bundle
 from tests.support.manual import inline_commands_for
@@ -120,6 +120,7 @@ def test_verify_rejects_a_file_that_is_not_this_sealed_key(workdir: Path, tmp_pa
     assert any("is not a valid sealed key" in str(finding) for finding in fatal_findings(tmp_path / "infra0.run"))
 
 
+@pytest.mark.skipif(bool(STANDALONE_BINARY), reason="it counts the calls in this process")
 def test_later_change_seals_only_its_own_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_spec(tmp_path, make_spec_data(1))
     assert run_cli_in_process(tmp_path, "build").returncode == 0
