@@ -1,11 +1,11 @@
-"""Other versions of Python, with bundlegen's dependencies, from conda-forge. Each is installed once."""
+"""Other versions of Python from conda-forge, with bundlegen's dependencies from pip. Each is installed once."""
 
 import asyncio
 import configparser
-import re
 from pathlib import Path
 
 from tests.e2e.rig import cache
+from tests.e2e.rig.commands import run
 from tests.e2e.rig.conda_forge import CHANNEL
 from tests.support.builds import ROOT
 from tests.support.prerequisites import skip_or_fail_in_ci
@@ -17,7 +17,7 @@ def obtain_oldest_python() -> Path:
 
 
 def obtain_newest_python() -> Path:
-    """Return the interpreter of the newest version for which the dependencies could be installed."""
+    """Return the interpreter of the newest version."""
     return _obtain_python("python")
 
 
@@ -28,12 +28,16 @@ def _read_option(name):
 
 
 def _obtain_python(version):
-    specs = [version, *(re.sub("(?=[<>=])", " ", item, count=1) for item in _read_option("install_requires").split())]
-    specs = [spec.lower() for spec in specs]
+    requirements = _read_option("install_requires").split()
+
+    def install(target):
+        asyncio.run(_install([version, "pip"], target))
+        run([target / "bin/python", "-m", "pip", "install", "--only-binary=:all:", *requirements])
+
     try:
-        return cache.made_once("python", specs, lambda target: asyncio.run(_install(specs, target))) / "bin/python"
+        return cache.made_once("python", [version, *requirements], install) / "bin/python"
     except Exception as error:  # The exceptions of rattler have no common base class.
-        skip_or_fail_in_ci(f"{version} cannot be installed from {CHANNEL}: {error}")
+        skip_or_fail_in_ci(f"{version} from {CHANNEL}, or a dependency, cannot be installed: {error}")
 
 
 async def _install(specs, target):
