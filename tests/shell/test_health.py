@@ -12,7 +12,7 @@ from tests.support.shell.members import LOCAL_MEMBER_ID, member_list_json
 from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 THREE_MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
-BASIC_CHECKS = ["files", "expiry", "kubelet", "container", "data", "member", "members"]
+BASIC_CHECKS = ["unfinished", "files", "expiry", "kubelet", "container", "data", "member", "members"]
 HOST_CHECKS = [
     "kubelet-flags", "kubelet-files", "kubelet-host", "drop-ins", "runtime", "cri", "cgroup-driver", "cgroup-version",
     "swap", "tools", "hostname", "clock", "ports", "source", "leftovers", "boot", "disk", "data-dir", "data-mount",
@@ -22,7 +22,7 @@ DETAILED_CHECKS = [
     "member-list", "alarms", "leader", "database", "fragmentation", "disk-latency", "maintenance", "past", "cluster-id",
     "one-leader", "voters", "hash",
 ]  # fmt: skip
-OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "sed", "find", "ps")
+OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "find", "ps")
 
 
 def run_health(host, *arguments):
