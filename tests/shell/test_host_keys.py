@@ -178,7 +178,7 @@ def test_switch_keeps_the_workstation_keys_and_removes_the_ca_key(host):
     result = host.run(f"{CLUSTER_STATE_DIR}/bundle", "rollback", "--to", "create", "--yes")
     assert result.returncode == 0, result.stderr
     assert read_installed_keys(host) == workstation_keys
-    assert host.path(f"{PKI}/etcd/ca.key").exists()
+    assert not host.path(f"{PKI}/etcd/ca.key").exists()
 
 
 @LONG
