@@ -222,7 +222,7 @@ INSTALL_STEPS = (
 )  # fmt: skip
 UNINSTALL_STEPS = (
     "systemctl disable kubelet", "systemctl stop containerd", "systemctl disable containerd",
-    f"rm -f -- {BINARY_DIR}/ctr", "rm -rf --one-file-system -- /var/lib/containerd",
+    "rm -rf --one-file-system -- /var/lib/containerd", f"rm -f -- {BINARY_DIR}/ctr",
 )  # fmt: skip
 UPGRADE_STEPS = (
     f"cp --archive --no-target-directory -- {BINARY_DIR}/kubelet", f".kubelet.bundlegen {BINARY_DIR}/kubelet",
