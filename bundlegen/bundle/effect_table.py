@@ -23,8 +23,9 @@ class EffectRow(NamedTuple):
 
 
 _RENEWAL: Final = "leftovers records journal files keys timers"
-_RESTART: Final = f"""{_RENEWAL} unpack configuration profile images services runtime leadership stop-etcd pause-etcd
-    snapshots trial-pod"""
+_STOP: Final = f"""{_RENEWAL} unpack configuration profile images services runtime leadership stop-etcd pause-etcd
+    snapshots"""
+_RESTART: Final = f"{_STOP} trial-pod"
 _NEW_MEMBER: Final = f"{_RESTART} new-data move-data temporary-etcd"
 
 _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
@@ -63,7 +64,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "adopt": EffectRow("Taking over a running member", f"{_RENEWAL} unpack configuration profile services leadership"),
     "create": EffectRow("Installing a new cluster, or reinstalling an uninstalled member", f"{_NEW_MEMBER} members"),
     "join": EffectRow("Adding a member", f"{_NEW_MEMBER} members"),
-    "replace": EffectRow("Replacing a lost member", f"{_NEW_MEMBER} members alarms"),
+    "replace": EffectRow("Replacing a lost member", f"{_STOP} new-data move-data temporary-etcd members alarms"),
     "move": EffectRow("Changing a member's address", f"{_RESTART} members"),
     "restore": EffectRow("Restoring a snapshot", f"{_NEW_MEMBER} restore unseal alarms etcdctl"),
     "leave": EffectRow(

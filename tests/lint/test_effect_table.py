@@ -63,7 +63,10 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ),
     ("start_kubelet", "stop_kubelet_and_etcd"): Condition("the task property no-restart fails first", never="adopt"),
     ("start_kubelet", "wait_for_old_pod_exit"): Condition("an adoption keeps the Pod manifest as it is", never="adopt"),
-    ("can_stop_member", "try_next_start"): Condition("the repair waives the question containers", never="repair"),
+    ("can_stop_member", "try_next_start"): Condition(
+        "the repair waives the question containers, and a replacement asks only about the quorum",
+        never="repair replace",
+    ),
     ("try_next_start", "try_kubelet_restart"): Condition("the removal waives the question kubelet", never="leave"),
     ("write_files", "require_effect_of_file"): Condition(
         "is_installed_by_task leaves out the same files that it asks about", never="renew remove-lost"

@@ -82,6 +82,47 @@ def repair_leader(site, payload, *arguments, member_id=LOCAL_MEMBER_ID):
     site.run(payload, *IGNORE_RESTART, "--ignore", "edits", *arguments)
 
 
+def undo_edit_of_manifest(site, payload, *arguments):
+    """Repeat an installed bundle on a serving member whose manifest was edited, which passes the whole gate."""
+    site.edit_manifest()
+    site.run(payload, "--ignore", "edits", *arguments)
+
+
+def wake_up_during_the_run(site, mode):
+    site.host.set_stub("etcd-mode", mode)
+    site.before("create_journal", "rm /var/stub/etcd-mode")
+
+
+@scenario(member="create configure upgrade leave")
+def pass_the_gate(site):
+    site.start_cluster()
+    undo_edit_of_manifest(site, Payload(members=THREE_MEMBERS))
+    site.run(configure_payload(members=THREE_MEMBERS))
+    site.run(upgrade_payload("3-upgrade", ETCD_IMAGE, after="2-configure", members=THREE_MEMBERS))
+    site.run(remove_payload("infra0", "4-remove", conf={"AFTER_CHANGE": "3-upgrade"}))
+
+
+@scenario(member="trust")
+def pass_the_gate_for_a_new_ca(site):
+    site.start_cluster()
+    site.run(rotate_ca_payload("1"))
+    for name in PEER_NAMES:
+        simulate_peer_rotation(site.host, name, "1")
+    site.run(rotate_ca_payload("2"), CONTROL_PLANES_READY)
+
+
+@scenario(member="revive")
+def pass_the_gate_after_waking_up(site):
+    site.start_cluster()
+    wake_up_during_the_run(site, "waiting")
+    site.run(configure_payload("3-configure", after="2-add", required="2-add", members=THREE_MEMBERS))
+
+
+@scenario(member="move")
+def pass_the_gate_for_a_move(site):
+    site.run(prepare_move(site, etcd_argument="--snapshot-count=2000"))
+
+
 @scenario(member="configure")
 def configure(site):
     site.start_cluster(*EVERYTHING)
@@ -122,8 +163,7 @@ def repair_leader_after_ca_replacement(site):
 @scenario(member="revive")
 def revive_member_that_missed_a_change(site):
     site.start_cluster(*EVERYTHING)
-    site.host.set_stub("etcd-mode", "waiting")
-    site.before("create_journal", "rm /var/stub/etcd-mode")
+    wake_up_during_the_run(site, "waiting")
     payload = upgrade_payload("3-upgrade", ETCD_IMAGE, after="2-add", required="2-add", **SAME_POD)
     run_on_failing_member(site, site.build(payload, **NEW_RUNTIME))
 
@@ -151,6 +191,7 @@ def repair_and_reinstall_new_member(site):
     start_peers(site.host)
     site.host.set_stub("members", member_list_json())
     site.run(add_payload())
+    undo_edit_of_manifest(site, add_payload())
     repair_leader(site, add_payload(), member_id=site.edit_member())
     site.edit_member(isLearner=True)
     stop_local_member(site.host)
@@ -187,8 +228,7 @@ def replace_leader_that_wakes_up(site):
     site.lead()
     site.replace_open_database()
     site.stop_kubelet()
-    site.host.set_stub("etcd-mode", "mute")
-    site.before("create_journal", "rm /var/stub/etcd-mode")
+    wake_up_during_the_run(site, "mute")
     site.run(replace_payload())
 
 
@@ -230,6 +270,7 @@ def restore(site):
     site.run(payload, *snapshot)
     site.host.set_stub("alarms", "77 CORRUPT\n")
     site.run(payload)
+    undo_edit_of_manifest(site, payload, "--accept-downtime")
     repair_leader(site, payload, "--accept-downtime")
 
 
