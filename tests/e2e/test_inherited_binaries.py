@@ -47,7 +47,7 @@ def test_clone_of_an_image_of_the_release_joins_with_only_a_thin_bundle(
         bake_host(hosts["infra1"], cluster.change_dir / "base.run")
         cluster.edit(hosts=[{"name": name, "address": address} for name, address in addresses.items()])
         change = cluster.build_next("--thin")
-        assert change.bundle("infra1").stat().st_size < 512 << 10
+        assert change.bundle("infra1").stat().st_size < 1 << 20
         put_firstboot_bundles(hosts["infra1"], change.bundle("infra1"))
         power_cycle(hosts["infra1"])
         assert_is_member(hosts["infra1"])

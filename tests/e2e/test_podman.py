@@ -28,12 +28,17 @@ ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 # overlayfs cannot be stacked on a host's root, but this directory is a bind mount.
 STORE = "/var/lib/containerd/crio"
 PODMAN = ["podman", f"--root={STORE}", "--runroot=/run/crio/storage", "--storage-driver=overlay"]
+RUNTIME_MARK = "/run/crio/runtime-was-used"
 
 
 def install_cri_o(host: Host) -> None:
     cri_o.install_programs(host)
     host.put(SHELL_TESTS_DIR / "stubs/crio", "/usr/bin/")
-    host.write(cri_o.SITE_CONFIG, f'[crio]\nroot = "{STORE}"\nrunroot = "/run/crio/storage"\n')
+    runc = host.exec(["sh", "-c", "command -v runc"]).stdout.strip()
+    host.write("/opt/crio/runc", f'#!/bin/sh\n: > {RUNTIME_MARK}\nexec {runc} "$@"\n')
+    host.path("/opt/crio/runc").chmod(0o755)
+    storage = f'[crio]\nroot = "{STORE}"\nrunroot = "/run/crio/storage"\n'
+    host.write(cri_o.SITE_CONFIG, f'{storage}[crio.runtime]\ndefault_runtime = "runc"\n')
     host.write("/etc/systemd/system/crio.service", "[Service]\nExecStart=/usr/bin/crio\n")
     host.exec(["mkdir", "-p", STORE, "/run/crio"])
     host.exec(["ln", "-s", "/run/containerd/containerd.sock", "/run/crio/crio.sock"])
@@ -71,6 +76,7 @@ def test_life_of_a_member_uses_podman_on_the_image_store_of_cri_o(
     # The stub is no daemon that systemd could restart.
     type_on_host(host, remedy.replace(" && systemctl restart crio", ""))
     run_bundle(host, cluster.bundle(0))
+    assert host.path(RUNTIME_MARK).exists()
     list_images = [*PODMAN, "images", "--format", "{{.Repository}}:{{.Tag}}"]
     bundled_names = {binaries.etcd_image, name_default_image(binaries.etcd_image), binaries.pause_image}
     assert set(host.exec(list_images).stdout.split()) == bundled_names
