@@ -33,9 +33,8 @@ def run_everywhere(running, change, *arguments, names=None):
     return at_once([partial(running.run, change, name, *arguments) for name in names or running.hosts])
 
 
-def restore_write_and_roll_back(running, directory, write_count=1):
+def restore_write_and_roll_back(running, snapshot, write_count=1):
     """Return the restore, whose data with the writes is left only on infra2."""
-    snapshot = take_snapshot(running, directory)
     change = running.cluster.restore(snapshot)
     copy_snapshot_to_hosts(running.hosts, snapshot)
     run_everywhere(running, change, "stop")
@@ -50,14 +49,16 @@ def restore_write_and_roll_back(running, directory, write_count=1):
 
 def test_restore_whose_data_was_deleted_is_refused_before_the_downtime_and_a_new_build_works(run_three, tmp_path):
     running = run_three("repeated")
-    change = restore_write_and_roll_back(running, tmp_path)
+    snapshot = take_snapshot(running, tmp_path)
+    change = restore_write_and_roll_back(running, snapshot)
     pids = running.pids()
     for verb in ("prepare", "stop", "install"):
         refused = running.run(change, "infra0", verb, expect=PREFLIGHT_FAILED)
     assert running.pids() == pids
     run_cli_in_process(change.directory, "reconcile", "cluster.yaml", collect_receipts(change, running.hosts))
-    run_bundlegen(shlex.split(re.search(r"run: bundlegen (restore .*)", refused.stderr)[1]), change.directory)
-    change = change.with_change("3-restore")
+    withdrawal = run_bundlegen(shlex.split(re.search(r"bundlegen (withdraw .*)", refused.stderr)[1]), change.directory)
+    assert "bundlegen restore cluster.yaml --snapshot FILE" in withdrawal.stdout
+    change = change.restore(snapshot)
     run_everywhere(running, change, "stop")
     install_all(change, running.hosts)
     assert [read_all_keys(running, index) for index in range(3)] == [{}] * 3
@@ -66,7 +67,7 @@ def test_restore_whose_data_was_deleted_is_refused_before_the_downtime_and_a_new
 @pytest.mark.parametrize("write_count", [1, 3, 40], ids=["etcd notices", "etcd does not notice", "etcd never serves"])
 def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_three, tmp_path, write_count):
     running = run_three("split")
-    change = restore_write_and_roll_back(running, tmp_path, write_count)
+    change = restore_write_and_roll_back(running, take_snapshot(running, tmp_path), write_count)
     late = running.hosts["infra2"]
     # Reinstalled hosts remember nothing, and a slow run passes its preflight before they start.
     for name in ("infra0", "infra1"):
