@@ -1,4 +1,4 @@
-"""Changing a cluster that release 0.4 installed on bare hosts, with `binaries`, `images` and a golden image."""
+"""Changing a cluster that an earlier release installed on bare hosts, with `binaries`, `images` or a golden image."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ pytestmark = pytest.mark.long("tests/integration/test_releases.py compares the f
 REFUSED = 11
 PKI = {"encryptionAlgorithm": "ECDSA-P256"}
 IMAGES_FILE = "images.tar.gz"
+OLDEST_IMAGE_RELEASE = "0.9.0"  # The changelog says to bake the images of earlier releases again.
 
 
 @pytest.fixture(scope="module")
@@ -28,14 +29,14 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
     return OldRelease(tmp_path_factory.mktemp("release"), "0.4.0")
 
 
-def test_clone_of_an_image_of_the_release_joins_with_only_a_thin_bundle(
+def test_clone_of_an_earlier_image_joins_with_only_a_thin_bundle(
     make_cluster: Callable[..., BuiltCluster],
-    release: OldRelease,
     session: Session,
     binaries: Binaries,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     """This test is the first, because the cluster of the other tests keeps its host names until the end."""
+    release = OldRelease(tmp_path_factory.mktemp("image-release"), OLDEST_IMAGE_RELEASE)
     fields = release_spec_fields(binaries, tmp_path_factory.mktemp("downloads"))
     cluster = make_cluster(
         "baked", addresses=["10.0.0.6"], pki=PKI, build_options=["--base"], built_by=release.run, **fields
