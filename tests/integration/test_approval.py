@@ -73,6 +73,18 @@ def test_summary_names_a_new_installer_until_the_host_is_known_to_have_it(site):
     assert ("New installer" in rows, rows["Risk"]) == (False, "Low: nothing restarts.")
 
 
+@pytest.mark.parametrize(("members", "affected"), [(1, "the cluster"), (3, "that member")])
+def test_summary_states_that_new_settings_of_kubelet_can_stop_etcd(tmp_path, members, affected):
+    for settings in ({}, {"kubelet": {"extraConfig": {"maxPods": 50}}}):
+        write_spec(tmp_path, make_spec_data(members, **settings))
+        succeed(tmp_path, "build")
+    rows = read_rows(tmp_path, "2-configure")
+    assert rows["Risk"].startswith("Medium: kubelet restarts")
+    assert f"{affected} is unavailable" in rows["Risk"]
+    assert "one host at a time" in rows["Downtime"]
+    assert "No member stops" not in (tmp_path / "out/prod/2-configure/CHANGE.md").read_text()
+
+
 def test_regenerated_change_does_not_hide_the_new_installer(site):
     shutil.rmtree(site / "out")
     succeed(site, "build")

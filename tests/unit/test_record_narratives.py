@@ -57,7 +57,7 @@ def test_rollback_targets_the_previous_change(record: dict[str, Any]) -> None:
     ("count", "effect", "risk", "has_downtime"),
     [
         (3, "pod", "Medium", False),
-        (3, "kubelet", "Low", False),
+        (3, "kubelet", "Medium", False),
         (3, "none", "Low", False),
         (2, "etcd", "High", True),
         (1, "pod", "High", True),
