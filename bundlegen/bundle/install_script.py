@@ -116,3 +116,9 @@ def build_control_plane_script() -> bytes:
     """Return the install.sh for control planes."""
     parts = load_control_plane_parts()
     return f"{join_script_parts(parts, parts)}\n{CALL}".encode()
+
+
+def build_host_selector() -> bytes:
+    """Return the script that enroll.run and report.run start, which chooses one of the installers."""
+    wrapping = read_template("shared/core/wrapping.sh").removeprefix(_SHELLCHECK_DIRECTIVE)
+    return "\n".join((read_template("enroll/select_host.sh"), wrapping, CALL)).encode()

@@ -29,7 +29,6 @@ from bundlegen.spec.model import Cluster
 from bundlegen.store.payload import StoredArchive
 from bundlegen.system.files import translate_write_errors
 from bundlegen.system.invocation import SPEC, Command
-from bundlegen.system.resources import read_template
 from bundlegen.verify import signature
 
 _UNUSED_FILES: Final = (layout.IMAGE_SCRIPT, layout.SPEC_FILE)
@@ -92,7 +91,7 @@ def _list_entries(
 ) -> Iterator[BundleEntry]:
     """Yield the files of the payload."""
     files = {
-        layout.INSTALLER: read_template("enroll/select_host.sh").encode(),
+        layout.INSTALLER: install_script.build_host_selector(),
         "verb": f"{verb}\n".encode(),
         "state-dir": f"{layout.state_dir(cluster.name)}\n".encode(),
         layout.BUNDLE_CONF: _render_verifier_conf(cluster.name),

@@ -8,6 +8,9 @@
 #   hosts/NAME  The files of that host's payload, except for the installer.
 #   bundle.conf What bundlegen-apply requires of a signed file before it starts this script.
 #   member.sh, control-plane.sh   The installers.
+#
+# The generator adds shared/core/wrapping.sh, and then the call of main.
+# shellcheck disable=SC2310 # The functions that are called in conditions only test something.
 set -Eeuo pipefail
 shopt -s inherit_errexit
 
@@ -79,14 +82,19 @@ OWN_COMMAND='' # the command that starts this script, for hints
 LOCAL_HOSTS=() # the hosts whose addresses this machine has
 COMMAND=()     # a verb for the installer other than VERB, with its options
 
-# Prints an error and a hint, and exits.
-# Arguments: exit status, message, hint.
+# Prints an error and its hints, and exits.
+# Arguments: exit status, message, any number of hints.
 die() {
-  local status=$1 message=$2 hint=$3 label=error:
+  local status=$1 message=$2 hint label=error:
   if [[ -t 2 && -z ${NO_COLOR-} && ${TERM:-dumb} != dumb ]]; then
     label=$'\e[1;31merror:\e[0m'
   fi
-  printf '%s %s\n       %s\n' "${label}" "${message//[[:cntrl:]]/?}" "${hint}" >&2
+  wrap_for_terminal "error: ${message//[[:cntrl:]]/?}" >&2
+  printf '%s%s\n' "${label}" "${WRAPPED_TEXT#error:}" >&2
+  for hint in "${@:3}"; do
+    wrap_for_terminal "       ${hint}" >&2
+    printf '%s\n' "${WRAPPED_TEXT}" >&2
+  done
   exit "${status}"
 }
 
@@ -200,17 +208,20 @@ choose_host_without_address() {
 # Asks which host a machine without any host's address will be. Exits if there is no terminal, or no such host.
 # Globals: sets HOST.
 ask_for_future_host() {
-  local hosts hint
+  local hosts
   hosts=$(sed -E 's/ (.*)/ (\1)/' addresses | paste -s -d ' ')
-  hint="If it will get its address later, name its host: ${OWN_COMMAND} --output ${OUTPUT_DIR@Q} --host NAME"
-  hint+=$'\n       If its host is not listed, add that to the specification and run: bundlegen enroll cluster.yaml'
+  local -a hints=(
+    "If it will get its address later, name its host: ${OWN_COMMAND} --output ${OUTPUT_DIR@Q} --host NAME"
+    'If its host is not listed, add that to the specification and run: bundlegen enroll cluster.yaml'
+  )
   if [[ ! -t 0 ]]; then
-    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts: ${hosts}" "${hint}"
+    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts: ${hosts}" "${hints[@]}"
   fi
-  printf 'This machine has the address of none of these hosts: %s\n' "${hosts}" >&2
+  wrap_for_terminal "This machine has the address of none of these hosts: ${hosts}" >&2
+  printf '%s\n' "${WRAPPED_TEXT}" >&2
   read -r -p 'Which host will it be? ' HOST || true
   if [[ ! ${HOST} =~ ^[a-z0-9][a-z0-9.-]*$ || ! -d hosts/${HOST} ]]; then
-    die "${EXIT_WRONG_HOST}" "the cluster has no host named \"${HOST}\"" "${hint}"
+    die "${EXIT_WRONG_HOST}" "the cluster has no host named \"${HOST}\"" "${hints[@]}"
   fi
 }
 
@@ -292,5 +303,3 @@ main() {
   BUNDLEGEN_SCRIPT=${VERB} USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/payload/install.sh" \
     "${COMMAND[@]:-${VERB}}"
 }
-
-main "$@"

@@ -66,7 +66,7 @@ def rendered() -> dict[str, str]:
         "maintain-command.sh": Renderer(cluster, "token").render_template("maintain-command.sh.j2"),
         "control-plane.sh": install_script.build_control_plane_script().decode(),
         "join-command.sh": Renderer(cluster, "token").render_template("control-plane/join-command.sh.j2"),
-        "select_host.sh": resources.read_template("enroll/select_host.sh"),
+        "select_host.sh": install_script.build_host_selector().decode(),
     }
 
 

@@ -8,6 +8,7 @@ import termios
 
 import pytest
 
+from bundlegen.bundle.install_script import build_host_selector
 from bundlegen.system.resources import list_templates, read_template
 from tests.support.shell.decision_tables import load_installer
 
@@ -19,6 +20,18 @@ WRAPPING = read_template("shared/core/wrapping.sh")
 def run_bash(code, *arguments):
     argv = ["bash", "-euc", WRAPPING + code, "_", *arguments]
     return subprocess.run(argv, capture_output=True, text=True, check=True).stdout.splitlines()
+
+
+def run_with_errors_on_terminal(argv, columns):
+    """Return the result of a command, and the lines that it has printed on a terminal of this width."""
+    controller, terminal = pty.openpty()
+    termios.tcsetwinsize(terminal, (25, columns))
+    env = {"PATH": os.environ["PATH"], "TERM": "xterm", "NO_COLOR": "1"}
+    result = subprocess.run(argv, env=env, stdout=subprocess.PIPE, stderr=terminal, text=True, check=False)
+    os.close(terminal)
+    lines = os.read(controller, 4096).decode().splitlines()
+    os.close(controller)
+    return result, lines
 
 
 @pytest.mark.parametrize(
@@ -49,15 +62,16 @@ def test_every_command_for_root_is_recognized_without_sudo():
 def test_only_a_terminal_gets_wrapped_lines(tmp_path, columns, width):
     script = tmp_path / "script"
     script.write_text(load_installer(False) + 'log_error "$1" "Run: $2"; warn "$1" 2>&1; echo "${FIRST_ERROR}"')
-    controller, terminal = pty.openpty()
-    termios.tcsetwinsize(terminal, (25, columns))
-    env = {"PATH": os.environ["PATH"], "TERM": "xterm", "NO_COLOR": "1"}
-    result = subprocess.run(
-        ["bash", script, PROSE, COMMAND], env=env, stdout=subprocess.PIPE, stderr=terminal, text=True, check=True
-    )
-    os.close(terminal)
-    *prose, command = os.read(controller, 4096).decode().splitlines()
-    os.close(controller)
+    result, (*prose, command) = run_with_errors_on_terminal(["bash", script, PROSE, COMMAND], columns)
     assert width - 10 < max(map(len, prose)) <= width
     assert (" ".join(prose).split(), command.strip()) == (f"error: {PROSE} Run:".split(), COMMAND)
     assert result.stdout == f"warning: {PROSE}\n{PROSE}\n"
+
+
+def test_enroll_script_wraps_its_errors_but_not_their_commands(tmp_path):
+    (tmp_path / "install.sh").write_bytes(build_host_selector())
+    (tmp_path / "verb").write_text("enroll\n")
+    result, lines = run_with_errors_on_terminal(["bash", tmp_path / "install.sh", "--host", PROSE], 40)
+    assert (result.returncode, lines[-1].strip()) == (2, "sh enroll.run -- --help")
+    assert max(map(len, lines)) <= 40
+    assert PROSE in " ".join(" ".join(lines).split())

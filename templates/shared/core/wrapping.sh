@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The wrapping of prose to the width of a terminal. The installers and bundlegen-apply share this code.
+# The wrapping of prose to the width of a terminal. The installers, enroll.run and bundlegen-apply share this code.
 #
 # A command is never broken, so that it can be copied. It begins with one of the names below, at the start of a line,
 # after a colon or after "run". It ends with the line or the sentence. Text in backticks is not broken either.
