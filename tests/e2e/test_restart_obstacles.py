@@ -240,8 +240,11 @@ def test_every_check_of_the_next_start_has_a_condition():
 
 
 @pytest.mark.parametrize("condition", CONDITIONS.values(), ids=CONDITIONS)
-def test_member_keeps_serving(member, condition):
+def test_member_keeps_serving(running, member, condition):
     host, repair = member.host, condition.repair
+    if condition.check == "quorum":
+        # A member that cannot reach the leader is already out of service.
+        running.move_leader("infra0")
     host.exec(["bash", "-ec", condition.cause])
     try:
         assert condition.check in list_reboot_failures(host)
@@ -258,6 +261,19 @@ def test_member_keeps_serving(member, condition):
         host.exec(["bash", "-ec", f"{repair}; systemctl daemon-reload; systemctl start kubelet"])
         member.reset()
         wait_until(lambda: list_reboot_failures(host) == [], timeout=60)
+
+
+def test_member_that_cannot_reach_the_leader_stops_while_the_others_keep_serving(running, member):
+    condition = CONDITIONS["unreachable member"]
+    running.move_leader("infra1")
+    member.host.exec(["bash", "-ec", condition.cause])
+    try:
+        wait_until(lambda: "member" in list_reboot_failures(member.host), timeout=60)
+        running.run_installed_script(NAME, "stop", "--local")
+        assert [running.accepts_client(index, running.credentials) for index in range(3)] == [True, True, False]
+    finally:
+        member.host.exec(["bash", "-ec", f"{condition.repair}; systemctl start kubelet"])
+        wait_until(lambda: list_reboot_failures(member.host) == [], timeout=60)
 
 
 def test_each_caller_stops_etcd_without_any_condition(running, member):

@@ -13,13 +13,12 @@ from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.watcher import etcdctl_argv
 from tests.support.e2e.frozen_client import frozen_watch
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
+from tests.support.e2e.running_cluster import ETCDCTL, HEALTH, RunningCluster, wait_until
 from tests.support.e2e.shutdown import shut_down, stop_network_at_shutdown
 
 pytestmark = pytest.mark.long("test_cluster.py stops etcd with a frozen client, through the same function")
 
 KILLED = "sent SIGKILL to etcd"
-ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 
 
 @pytest.fixture(scope="module")
@@ -38,8 +37,7 @@ def list_etcd_pids(host: Host) -> list[str]:
 @contextmanager
 def stopping_unnoticed(running: RunningCluster, host: Host) -> Iterator[None]:
     """Make ``host`` the leader, and assert that clients do not notice the block. It must leave etcd starting."""
-    status = json.loads(host.exec([ETCDCTL, "endpoint", "status", "-w", "json"]).stdout)[0]["Status"]
-    running.hosts[running.leader()].exec([ETCDCTL, "move-leader", f"{status['header']['member_id']:x}"])
+    running.move_leader(host.name)
     frozen = frozen_watch(running.session, find_endpoint(running, host), running.credentials)
     with frozen, running.background_writer() as writer:
         yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import time
 from collections.abc import Callable, Mapping
@@ -21,6 +22,7 @@ from tests.support.builds import read_installed_file
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, USB_DIR, BuiltCluster, ClusterHost, run_bundle
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
+ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 CONTROL_PLANES_READY = "--control-planes-ready"
 PKI = "/etc/kubernetes/pki"
 _PORTS = {2379: "server", 2380: "peer"}
@@ -97,6 +99,12 @@ class RunningCluster:
         leaders = [name for name, host in self.hosts.items() if "\netcd_server_is_leader 1\n" in host.exec(argv).stdout]
         assert len(leaders) == 1
         return leaders[0]
+
+    def move_leader(self, name: str) -> None:
+        """Make the member on this host the leader."""
+        (endpoint,) = json.loads(self.hosts[name].exec([ETCDCTL, "endpoint", "status", "--write-out=json"]).stdout)
+        self.hosts[self.leader()].exec([ETCDCTL, "move-leader", f"{endpoint['Status']['header']['member_id']:x}"])
+        assert self.leader() == name
 
     def snapshot(self, name: str, *, times: bool) -> Tree:
         """Return a host's file tree without etcd's data, the member record, receipts and the USB drive."""
