@@ -90,10 +90,10 @@ die() {
     label=$'\e[1;31merror:\e[0m'
   fi
   wrap_for_terminal "error: ${message//[[:cntrl:]]/?}" >&2
-  printf '%s%s\n' "${label}" "${WRAPPED_TEXT#error:}" >&2
+  printf '%s%s\n' "${label}" "${WRAPPED_TEXT#error:}" >&2 || true
   for hint in "${@:3}"; do
     wrap_for_terminal "       ${hint}" >&2
-    printf '%s\n' "${WRAPPED_TEXT}" >&2
+    printf '%s\n' "${WRAPPED_TEXT}" >&2 || true
   done
   exit "${status}"
 }
@@ -208,18 +208,23 @@ choose_host_without_address() {
 # Asks which host a machine without any host's address will be. Exits if there is no terminal, or no such host.
 # Globals: sets HOST.
 ask_for_future_host() {
-  local hosts
-  hosts=$(sed -E 's/ (.*)/ (\1)/' addresses | paste -s -d ' ')
+  local name address
+  local -a hosts=()
+  while read -r name address; do
+    hosts+=("  ${name} (${address})")
+  done < addresses
   local -a hints=(
     "If it will get its address later, name its host: ${OWN_COMMAND} --output ${OUTPUT_DIR@Q} --host NAME"
     'If its host is not listed, add that to the specification and run: bundlegen enroll cluster.yaml'
   )
   if [[ ! -t 0 ]]; then
-    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts: ${hosts}" "${hints[@]}"
+    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts:" "${hosts[@]}" "${hints[@]}"
   fi
-  wrap_for_terminal "This machine has the address of none of these hosts: ${hosts}" >&2
-  printf '%s\n' "${WRAPPED_TEXT}" >&2
-  read -r -p 'Which host will it be? ' HOST || true
+  wrap_for_terminal 'This machine has the address of none of these hosts:' >&2
+  printf '%s\n' "${WRAPPED_TEXT}" "${hosts[@]}" >&2 || true
+  if ! read -r -p 'Which host will it be? ' HOST; then
+    printf '\n' >&2 || true
+  fi
   if [[ ! ${HOST} =~ ^[a-z0-9][a-z0-9.-]*$ || ! -d hosts/${HOST} ]]; then
     die "${EXIT_WRONG_HOST}" "the cluster has no host named \"${HOST}\"" "${hints[@]}"
   fi
@@ -229,6 +234,7 @@ ask_for_future_host() {
 # may follow its loss.
 # Globals: sets HOST, and BUNDLEGEN_HOST_CHOICE for the installer unless the address has decided.
 choose_host() {
+  local options="--output ${OUTPUT_DIR@Q}"
   unset BUNDLEGEN_HOST_CHOICE
   if [[ ${VERB} == report && -n ${HOST} ]]; then
     export BUNDLEGEN_HOST_CHOICE=named
@@ -243,8 +249,11 @@ choose_host() {
     fi
     export BUNDLEGEN_HOST_CHOICE=future
   elif [[ -z ${HOST} ]] && ((${#LOCAL_HOSTS[@]} > 1)); then
+    if ((${#COMMAND[@]} > 0)); then
+      options=${COMMAND[*]@Q}
+    fi
     die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${LOCAL_HOSTS[*]}" \
-      "Choose one, for example: ${OWN_COMMAND} -- --host ${LOCAL_HOSTS[0]}"
+      "Choose one, for example: ${OWN_COMMAND} -- --host ${LOCAL_HOSTS[0]} ${options}"
   else
     HOST=${HOST:-${LOCAL_HOSTS[0]}}
   fi

@@ -58,7 +58,10 @@ def test_host_is_selected_by_its_address(host):
     assert "Wrote /media/a b/infra0.enroll.json" in run_file(host, "enroll.run", "--output", "a b")
     run_file(host, "enroll.run", "--host", "cp0", expect=10)
     set_address(host, "add", "10.0.1.21")
-    assert "--host infra0" in run_file(host, "enroll.run", expect=2)
+    host.path("/media/a b/infra0.enroll.json").unlink()
+    hint = run_file(host, "enroll.run", "--output", "a b", expect=2).partition("for example: ")[2]
+    assert host.execute("/bin/sh", "-c", hint, env=ENV).returncode == 0
+    assert host.path("/media/a b/infra0.enroll.json").exists()
     run_file(host, "enroll.run", "--host", "cp0")
     document = json.loads(host.path("/media/cp0.enroll.json").read_text())
     assert list(read_offer(document, "enroll", document["keys"])) == ["apiserver-etcd-client"]

@@ -5,6 +5,7 @@ import pty
 import re
 import subprocess
 import termios
+from pathlib import Path
 
 import pytest
 
@@ -27,7 +28,7 @@ def run_with_errors_on_terminal(argv, columns):
     controller, terminal = pty.openpty()
     termios.tcsetwinsize(terminal, (25, columns))
     env = {"PATH": os.environ["PATH"], "TERM": "xterm", "NO_COLOR": "1"}
-    result = subprocess.run(argv, env=env, stdout=subprocess.PIPE, stderr=terminal, text=True, check=False)
+    result = subprocess.run(argv, env=env, input="", stdout=subprocess.PIPE, stderr=terminal, text=True, check=False)
     os.close(terminal)
     lines = os.read(controller, 4096).decode().splitlines()
     os.close(controller)
@@ -68,10 +69,28 @@ def test_only_a_terminal_gets_wrapped_lines(tmp_path, columns, width):
     assert result.stdout == f"warning: {PROSE}\n{PROSE}\n"
 
 
-def test_enroll_script_wraps_its_errors_but_not_their_commands(tmp_path):
+@pytest.fixture
+def selector(tmp_path):
+    """Return the command that starts an unpacked enroll.run, whose hosts have addresses that no machine has."""
     (tmp_path / "install.sh").write_bytes(build_host_selector())
     (tmp_path / "verb").write_text("enroll\n")
-    result, lines = run_with_errors_on_terminal(["bash", tmp_path / "install.sh", "--host", PROSE], 40)
+    (tmp_path / "addresses").write_text("".join(f"etcd-{number} 2001:db8::{number}\n" for number in range(1, 7)))
+    return ["bash", tmp_path / "install.sh"]
+
+
+def test_enroll_script_wraps_its_errors_but_not_their_commands(selector):
+    result, lines = run_with_errors_on_terminal([*selector, "--host", PROSE], 40)
     assert (result.returncode, lines[-1].strip()) == (2, "sh enroll.run -- --help")
     assert max(map(len, lines)) <= 40
     assert PROSE in " ".join(" ".join(lines).split())
+
+
+def test_enroll_script_keeps_each_address_beside_its_host(selector):
+    result, lines = run_with_errors_on_terminal(selector, 40)
+    assert result.returncode == 10
+    assert {f"etcd-{number} (2001:db8::{number})" for number in range(1, 7)} <= {line.strip() for line in lines}
+
+
+def test_enroll_script_keeps_its_exit_status_if_the_error_cannot_be_written(selector):
+    with Path("/dev/full").open("w") as full:
+        assert subprocess.run([*selector, "--unknown"], stderr=full, check=False).returncode == 2
