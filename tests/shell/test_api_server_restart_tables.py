@@ -37,11 +37,13 @@ def test_signal_for_one_process_spares_its_successor():
 def test_kubelet_of_the_only_control_plane_must_come_back_before_the_api_server_stops():
     setup = """
     VERB=link CONTROL_PLANES=(cp0); given can_restart_kubelet print_kubelet_start_mark wait_for_kubelet_return
-    spy control_unit
+    spy control_unit; sleep() { show "slept-$1"; }; prints print_kubelet_service_pid 7
     """
     table = {
-        "": "control_unit yes",
-        "VERB=apply-config": "control_unit yes",
+        "": "control_unit slept-5 yes",
+        "VERB=apply-config": "control_unit slept-5 yes",
+        "sleep() { prints print_kubelet_service_pid 8; }": "control_unit unhealthy",
+        "prints print_kubelet_service_pid 0": "control_unit slept-5 unhealthy",
         "VERB=rollback": "no",
         "CONTROL_PLANES=(cp0 cp1)": "no",
         "without can_restart_kubelet": "no",

@@ -5,7 +5,8 @@
 # backOffPeriod), and 10 to 300 seconds before it starts a container that has recently exited. A restart of kubelet ends
 # both waits. It also makes the host's Pods unready for a moment, so it is done only if no other API server can serve.
 
-readonly DRAIN_SECONDS=2 # How long the requests in flight have to finish.
+readonly DRAIN_SECONDS=2    # How long the requests in flight have to finish.
+readonly ADOPTION_SECONDS=5 # The longest pause of kubelet's loop at its start (pkg/kubelet/kubelet.go, syncLoop).
 
 HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a restart.
 STOPPING_API_SERVER_PID=none # The API server that was told to stop, until this run has ended it.
@@ -25,13 +26,24 @@ prepare_api_server_restart() {
   fi
   log_info "Restarting kubelet first, so that it starts the API server without delay."
   mark=$(print_kubelet_start_mark)
-  if control_unit kubelet.service restart && wait_for_kubelet_return "${mark}"; then
+  if control_unit kubelet.service restart && wait_for_kubelet_return "${mark}" && let_kubelet_adopt_pods; then
     HAS_RESTARTED_KUBELET=yes
     return 0
   fi
   die "${EXIT_UNHEALTHY}" "kubelet did not keep running after a restart, so the API server was left running as it is" \
-    "To see why, run: ${SUDO}journalctl -u kubelet -n 50" \
+    "It has failed, or something else has restarted it. To see which, run: ${SUDO}journalctl -u kubelet -n 50" \
     "When kubelet keeps running, run this command again."
+}
+
+# Gives a restarted kubelet the time to take over the running Pods, which it does only after it has completed its start.
+# If a manifest changes before that, kubelet does not stop the previous Pod. The API server serves during this wait.
+# Returns:
+#   1 if kubelet has ended or restarted meanwhile.
+let_kubelet_adopt_pods() {
+  local pid
+  pid=$(print_kubelet_service_pid)
+  sleep "${ADOPTION_SECONDS}"
+  [[ ${pid} == [1-9]* && $(print_kubelet_service_pid) == "${pid}" ]]
 }
 
 # Makes kubelet start the Pod of a changed manifest at once, if prepare_api_server_restart has shown that to be safe,
