@@ -117,7 +117,7 @@ CONTROL_PLANE_ROWS: Final[Mapping[str, EffectRow]] = {
     "upgrade": EffectRow("The part that apply-config --upgrade adds", "records journal kubeadm-upgrade"),
     "join": EffectRow("The verb", "join-token"),
     "snapshot": EffectRow("The verb", "snapshots etcdctl"),
-    "stop": EffectRow("The verb", "unpack records journal snapshots etcdctl stop-kubernetes"),
+    "stop": EffectRow("The verb", "unpack records journal snapshots etcdctl services stop-kubernetes"),
     "rollback": EffectRow(
         "Every rollback and uninstall. This row only informs, because a rollback is never refused",
         """lock leftovers unpack records journal files timers images services runtime manifests stop-kubernetes

@@ -29,6 +29,7 @@ main() {
   if [[ ${VERB} == @(link|apply-config) ]]; then
     at_exit write_step_receipt
   fi
+  locate_kubelet_and_runtime
   if verb_requires lock; then
     EFFECT_ROW=resume settle_pending_edits
   fi
@@ -39,7 +40,6 @@ main() {
   fi
   cache_api_server_flags
   exclude_edited_kubeadm_file
-  locate_kubelet_and_runtime
   EFFECT_ROW=${VERB/#uninstall/rollback}
   if [[ ${VERB} == rollback ]] && has_only_stopped; then
     cancel_stop

@@ -20,13 +20,14 @@ from tests.e2e.rig.session import Session
 from tests.support.builds import run_cli
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle
 from tests.support.e2e.control_planes import ETCD_SUITE
-from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.running_cluster import HEALTH, wait_until
 
 pytestmark = pytest.mark.long("takes ten minutes; shell/test_apply_config.py covers the same with a fake kubelet")
 
 OLDER_VERSION = "v1.33.4"
 ETCD_TAG = "3.5.30-0"
 KUBECTL = ("kubectl", "--kubeconfig=/etc/kubernetes/admin.conf")
+INSTALLER = ("env", "--default-signal", "bash", "/var/lib/bundlegen/shop/bundle/install.sh")
 COMPONENTS = {
     "apiServer": "kube-apiserver",
     "controllerManager": "kube-controller-manager",
@@ -155,6 +156,25 @@ def test_api_server_that_fails_its_probes_gets_its_previous_manifest(site: Site,
     site.assert_working()
 
 
+def test_api_server_that_refuses_kubelet_gets_its_previous_manifest(site: Site) -> None:
+    manifest = site.read_manifest("kube-apiserver")
+    site.install_flag("apiServer", "client-ca-file", "/etc/kubernetes/pki/front-proxy-ca.crt")
+    result = run_bundle(site.hosts["cp0"], site.change.bundle("cp0"), "apply-config", expect=13)
+    assert "kube-apiserver works with its previous manifest" in result.stdout + result.stderr
+    assert site.read_manifest("kube-apiserver") == manifest
+    site.assert_working()
+
+
+def test_link_repairs_an_api_server_that_kubelet_has_never_reached(site: Site) -> None:
+    plane, manifest = site.hosts["cp0"], site.read_manifest("kube-apiserver")
+    plane.exec(["sh", "-c", "systemctl stop kubelet && pkill -KILL --exact kube-apiserver"])
+    plane.write("/etc/kubernetes/manifests/kube-apiserver.yaml", manifest.replace("//10.0.0.6:", "//10.0.0.7:"))
+    plane.exec(["systemctl", "start", "kubelet"])
+    wait_until(lambda: plane.exec(["pgrep", "--full", "etcd-servers=https://10.0.0.7"], check=False).returncode == 0)
+    plane.exec([*INSTALLER, "link"], timeout=500)
+    site.assert_working()
+
+
 def test_health_reports_a_kubeconfig_with_a_wrong_address(site: Site) -> None:
     plane, path = site.hosts["cp0"], "/etc/kubernetes/scheduler.conf"
     kubeconfig = plane.read(path)
@@ -169,15 +189,16 @@ def test_health_reports_a_kubeconfig_with_a_wrong_address(site: Site) -> None:
 def test_interruption_ends_with_a_working_control_plane(site: Site, signal: str) -> None:
     plane, manifest = site.hosts["cp0"], site.read_manifest("kube-apiserver")
     site.install_flag("apiServer", f"misspelled-{signal.lower()}")
-    installer = ["env", "--default-signal", "bash", "/var/lib/bundlegen/shop/bundle/install.sh"]
-    with plane.start([*installer, "apply-config"]) as process:
-        while plane.exec(["pgrep", "--exact", "kube-apiserver"], check=False).returncode == 0:
+    # By the first crash, the restarted kubelet has taken over the Pod with the misspelled flag.
+    find_crash = ["grep", "--recursive", "--quiet", f"unknown flag: --misspelled-{signal.lower()}", "/var/log/pods"]
+    with plane.start([*INSTALLER, "apply-config"]) as process:
+        while plane.exec(find_crash, check=False).returncode != 0:
             assert process.poll() is None
-            time.sleep(0.5)
+            time.sleep(0.1)
         plane.exec(["sh", "-c", f"kill -{signal} $(cat /run/bundlegen/lock)"])
     if signal == "KILL":
         assert site.read_manifest("kube-apiserver") != manifest
         plane.exec(["flock", "/run/bundlegen/lock", "true"])
-        plane.exec([*installer, "link"], timeout=900)
+        plane.exec([*INSTALLER, "link"], timeout=900)
     assert site.read_manifest("kube-apiserver") == manifest
     site.assert_working()

@@ -141,6 +141,11 @@ def test_component_is_not_stopped_while_kubelet_keeps_failing():
     assert_control_plane("require_running_kubelet kube-apiserver", "given is_kubelet_running", table)
 
 
+def test_back_off_is_skipped_once_for_each_trial_restart():
+    setup = "given can_restart_kubelet; HAS_RESTARTED_KUBELET=yes"
+    assert_control_plane("skip_pod_back_off; skip_pod_back_off", setup, {"": "control_unit"})
+
+
 def test_kubelet_is_not_restarted_again_after_its_files_have_changed():
     table = {"": "control_unit", "without can_restart_kubelet": "ok", "HAS_RESTARTED_KUBELET=no": "ok"}
     assert_control_plane("skip_pod_back_off", "given can_restart_kubelet; HAS_RESTARTED_KUBELET=yes", table)

@@ -8,7 +8,7 @@
 readonly DRAIN_SECONDS=2    # How long the requests in flight have to finish.
 readonly ADOPTION_SECONDS=5 # The longest pause of kubelet's loop at its start (pkg/kubelet/kubelet.go, syncLoop).
 
-HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a restart.
+HAS_RESTARTED_KUBELET=no     # Whether this run has seen kubelet come back from a trial restart.
 STOPPING_API_SERVER_PID=none # The API server that was told to stop, until this run has ended it.
 HAS_SIGNALED_API_SERVER=no   # Whether this run has sent SIGTERM to the API server.
 
@@ -49,8 +49,11 @@ let_kubelet_adopt_pods() {
 # Makes kubelet start the Pod of a changed manifest at once, if prepare_api_server_restart has shown that to be safe,
 # and nothing has changed since.
 # A restarted kubelet does not wait for the previous Pod, so that Pod must have closed its port.
+# Globals:
+#   Clears HAS_RESTARTED_KUBELET, because revert_edit decides by itself whether kubelet restarts again.
 skip_pod_back_off() {
   if [[ ${HAS_RESTARTED_KUBELET} == yes ]] && can_restart_kubelet; then
+    HAS_RESTARTED_KUBELET=no
     control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: ${SUDO}systemctl restart kubelet"
   fi
 }

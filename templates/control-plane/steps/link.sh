@@ -58,8 +58,14 @@ replace_api_server_manifest() {
 # Arguments:
 #   The file with the new manifest.
 replace_idle_manifest() {
-  local source=$1
+  local source=$1 is_failing=no
+  if ! is_api_server_parked && ! is_api_server_ready; then
+    is_failing=yes
+  fi
   replace_site_file "$(print_api_server_manifest_path)" "${source}"
+  if [[ ${is_failing} == yes ]]; then
+    remove_outdated_api_server_pod
+  fi
 }
 
 # Sets the link in the API server's manifest, which may be parked, and in kubeadm's configuration file.

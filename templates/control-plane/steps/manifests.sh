@@ -170,6 +170,10 @@ revert_edit() {
   elif is_pending_edit_in_place; then
     overwrite_site_file "${EDITED_MANIFEST}" "${PREVIOUS_MANIFEST}"
     log_effect "put the previous ${EDITED_MANIFEST} back"
+    if [[ ${component} == kube-apiserver ]] && has_kubelet_started_during_edit \
+      && has_stopped_listening "${PREVIOUS_PID}"; then
+      reload_api_server_pod
+    fi
     status=0
   elif [[ ! -f ${EDITED_MANIFEST} || $(< "${EDITED_MANIFEST}") != "$(< "${PREVIOUS_MANIFEST}")" ]]; then
     warn "${EDITED_MANIFEST} was changed outside bundlegen in the meantime, and was left as it is" \

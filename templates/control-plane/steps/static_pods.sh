@@ -3,11 +3,16 @@
 
 # Parks the API server's manifest and waits until the process has ended. Exits with EXIT_UNHEALTHY if it does not.
 stop_api_server() {
+  local is_failing=no
+  is_api_server_ready || is_failing=yes
   if has_api_server_manifest; then
     if [[ -f ${PARKED_API_SERVER_MANIFEST} ]]; then
       save_edited_copy "${PARKED_API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}" || exit "${EXIT_FAILED}"
     fi
     move_api_server_manifest "${API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}"
+  fi
+  if [[ ${is_failing} == yes ]]; then
+    remove_outdated_api_server_pod
   fi
   HEALTH_REASON='waiting for kubelet to stop the API server'
   if wait_for_kubelet_action "${API_SERVER_STOP_SECONDS}" 0.1 is_api_server_port_closed; then

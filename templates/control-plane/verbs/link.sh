@@ -28,6 +28,10 @@ do_link() {
     fi
     link_files replace_api_server_manifest
   else
+    # An interrupted run, or the operator, may have corrected the manifest already.
+    if has_link_flags "${API_SERVER_MANIFEST}"; then
+      remove_outdated_api_server_pod
+    fi
     link_files replace_idle_manifest
   fi
   link_running_api_server

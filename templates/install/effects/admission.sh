@@ -5,7 +5,7 @@
 clear_admission_marks() {
   require_effect services
   local mark
-  for mark in $(list_admission_marks); do
+  for mark in $(list_admission_marks etcd); do
     rmdir -- "${mark}" 2> /dev/null || true
   done
 }

@@ -1,26 +1,11 @@
 # shellcheck shell=bash
 # kubelet's admission of Pods. A restarted kubelet admits every Pod again, and kills the running ones that it denies.
 
-readonly KUBELET_PODS_DIR=/var/lib/kubelet/pods
-
-# Prints the directories that show kubelet's admission of the member's Pod, one per line. They need not exist.
-#
-# kubelet's API is closed on these hosts, and it logs only a denial. But whenever it synchronizes an admitted Pod, it
-# creates this empty directory if that is missing (kubernetes pkg/kubelet/kubelet_pods.go, makePodDataDirs).
-list_admission_marks() {
-  local dir
-  for dir in "${KUBELET_PODS_DIR}"/*/containers/etcd; do
-    if [[ -d ${dir} ]]; then
-      printf '%s\n' "${dir%/containers/etcd}/plugins"
-    fi
-  done
-}
-
-# Prints what the marks say since kubelet's last start: `admitted`, `pending`, or `unknown` if a mark is older than that
-# start, as for a Pod whose volumes keep files in it.
+# Prints what the admission marks say since kubelet's last start: `admitted`, `pending`, or `unknown` if a mark is older
+# than that start, as for a Pod whose volumes keep files in it.
 classify_admission() {
   local mark state=pending
-  for mark in $(list_admission_marks); do
+  for mark in $(list_admission_marks etcd); do
     if [[ -d ${mark} && ! ${mark} -ot ${KUBELET_PLUGIN_SOCKET} ]]; then
       state=admitted
       break

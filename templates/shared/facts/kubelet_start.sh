@@ -6,6 +6,7 @@
 # initializeRuntimeDependentModules).
 
 readonly KUBELET_PLUGIN_SOCKET=/var/lib/kubelet/device-plugins/kubelet.sock # --root-dir does not move it.
+readonly KUBELET_PODS_DIR=/var/lib/kubelet/pods
 readonly DEFAULT_KUBELET_HEALTH_PORT=10248
 readonly KUBELET_RETURN_SECONDS=120
 
@@ -46,6 +47,20 @@ has_kubelet_returned() {
     get_kubelet_setting healthzPort "${DEFAULT_KUBELET_HEALTH_PORT}" port
     is_port_open 127.0.0.1 "${port}" || return 1
   fi
+}
+
+# Prints the directories that show kubelet's admission of a Pod, one per line. They need not exist.
+#
+# kubelet's API may be closed, and it logs only a denial. But whenever it synchronizes an admitted Pod, it creates this
+# empty directory if that is missing (kubernetes pkg/kubelet/kubelet_pods.go, makePodDataDirs).
+# Arguments: the name of the Pod's container.
+list_admission_marks() {
+  local container=$1 dir
+  for dir in "${KUBELET_PODS_DIR}"/*/containers/"${container}"; do
+    if [[ -d ${dir} ]]; then
+      printf '%s\n' "${dir%/containers/*}/plugins"
+    fi
+  done
 }
 
 # Tests whether this host uses swap. /proc/swaps has a header line, followed by one line for each active swap area.
