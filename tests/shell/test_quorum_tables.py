@@ -278,6 +278,7 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
     {QUORUM_ONLY}; given is_same_host_installed is_local_member_serving describe_serving_member hand_over_leadership
     given take_restart_lock release_restart_lock_at; spy stop_member_processes
     """
+    electing = """returns is_local_member_serving 1 0 0 0; stub retry '"${@:3}" || "${@:3}"'"""
     table = {
         "": "watch_run stop_member_processes",
         "down m2": "refused",
@@ -287,6 +288,8 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
         "stub hand_over_leadership 'down m2'": "refused",
         "down m2; DOWNTIME=yes": "watch_run stop_member_processes",
         "down m2; without is_local_member_serving": "watch_run stop_member_processes note_restart",
+        f"down m2; {electing}": "refused",
+        f"down m2; {electing}; DOWNTIME=yes": "watch_run stop_member_processes note_restart",
         "without is_local_member_serving; given list_etcd_pids": "watch_run stop_member_processes",
         "down m2; spy take_restart_lock": "refused",
         "declining": "declined",

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # The "stop" verb. It precedes a restore on every host or, with --local, only stops the member.
 
+readonly ELECTION_SECONDS=5 # How long a member without a leader has to find one, before it counts as stuck.
+
 # Implements the `stop` verb.
 do_stop() {
   if [[ ${ACTS_LOCALLY} == yes ]]; then
@@ -21,7 +23,7 @@ stop_locally() {
     log_info "No member of ${CONF[CLUSTER]} is installed or running on this machine; nothing was changed."
     return 0
   fi
-  if is_local_member_serving; then
+  if is_local_member_serving || has_leader_after_election; then
     if [[ ${DOWNTIME} != yes ]]; then
       downtime=none
     fi
@@ -43,6 +45,12 @@ stop_locally() {
     fi
   done
   log_info "kubelet and etcd are stopped until the next boot. To start them again, run: ${SUDO}systemctl start kubelet"
+}
+
+# Tests whether a running member serves after an election, in which its vote may be needed. With --accept-downtime, the
+# quorum does not matter.
+has_leader_after_election() {
+  [[ ${DOWNTIME} != yes && -n $(list_etcd_pids) ]] && retry "${ELECTION_SECONDS}" 0.5 is_local_member_serving
 }
 
 # Asks for confirmation, and exits unless the serving member passes the gate.
