@@ -11,6 +11,7 @@ from bundlegen.bundle import install_script
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
 from bundlegen.system import resources
+from tests.lint.syntax import parse_calls
 from tests.lint.tree import ROOT, check, shell_scripts
 from tests.lint.variables import find_variable_problems
 
@@ -154,6 +155,14 @@ def test_no_timeout_uses_the_wall_clock(rendered: dict[str, str]) -> None:
     """$SECONDS jumps when the clock is set during a first boot, which would shorten or extend a wait."""
     for name, text in rendered.items():
         assert not re.search(r"[({]SECONDS\b", text), name
+
+
+@pytest.mark.parametrize("name", JOINED)
+def test_no_warning_has_a_second_hint(rendered: dict[str, str], name: str) -> None:
+    """Unlike the functions that print errors, these would drop it."""
+    warnings = [call for call in parse_calls(rendered[name]) if call.words[0] in {"warn", "warn_unconfirmed"}]
+    assert warnings
+    assert [call.function for call in warnings if len(call.words) > 3] == []
 
 
 @pytest.mark.parametrize("name", JOINED)

@@ -18,6 +18,7 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
     rest = "link_running_api_server link_stored_config linked"
     refuses_urls = "stub require_current_members '[[ -z $1 ]] || refuse stub'"
     sources = ("list_configured_etcd_urls", "list_config_endpoints")
+    failing_with_link = "without is_api_server_ready; given has_link_flags; spy remove_outdated_api_server_pod"
     table = {
         "": f"replace_manifest {rest}",
         "without is_same_host_installed": "refused",
@@ -29,9 +30,8 @@ def test_working_api_server_is_linked_only_to_reachable_members_after_a_complete
         "MEMBER_ERRORS=([m1]=timeout [m2]=timeout)": "refused",
         "MEMBER_ERRORS=([m1]=timeout [m2]=timeout); without is_api_server_ready": f"replace_site_file {rest}",
         "MEMBER_ERRORS=([m1]=timeout [m2]=timeout); given is_link_in_effect has_link_flags": rest,
-        "without is_api_server_ready; given has_link_flags; spy remove_outdated_api_server_pod": (
-            f"remove_outdated_api_server_pod {rest}"
-        ),
+        failing_with_link: rest,
+        f"{failing_with_link}; given has_ignored_manifest_edit": f"remove_outdated_api_server_pod {rest}",
         "stub check_proxy 'fail_check problem'": "refused",
         "given is_api_server_parked": "replace_site_file parked",
         "without write_private_file": "refused",

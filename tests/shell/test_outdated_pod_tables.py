@@ -12,22 +12,52 @@ from tests.support.shell.functions import run_with_functions
 
 assert_control_plane = partial(assert_decisions, control_plane=True)
 
+REVERT = """
+given load_pending_edit is_pending_edit_in_place log_effect has_stopped_listening is_kubelet_running
+without is_component_working is_admin_locked_out; name=kube-apiserver
+prints print_kubelet_start_time 100; prints print_modification_time 100; files same; EDITED_MANIFEST=same
+PREVIOUS_MANIFEST=same; spy overwrite_site_file discard_pending_edit reload_api_server_pod signal_host_processes
+"""
+
 
 def test_revert_restarts_a_kubelet_that_has_started_with_the_failed_manifest():
-    setup = """
-    given load_pending_edit is_pending_edit_in_place log_effect has_stopped_listening; name=kube-apiserver
-    prints print_kubelet_start_time 100; prints print_change_time 100; EDITED_MANIFEST=${API_SERVER_MANIFEST}
-    spy overwrite_site_file discard_pending_edit reload_api_server_pod
-    """
-    reverted = "overwrite_site_file discard_pending_edit"
+    reverted = "overwrite_site_file discard_pending_edit yes"
     table = {
-        "": "overwrite_site_file reload_api_server_pod discard_pending_edit",
+        "": "overwrite_site_file reload_api_server_pod discard_pending_edit yes",
+        "given is_component_working": "overwrite_site_file reload_api_server_pod discard_pending_edit yes",
+        "without reload_api_server_pod": "overwrite_site_file no",
         "prints print_kubelet_start_time 99": reverted,
         "given print_kubelet_start_time": reverted,
         "without has_stopped_listening": reverted,
         "name=kube-scheduler": reverted,
+        "EDITED_MANIFEST=${PARKED_API_SERVER_MANIFEST}": "overwrite_site_file discard_pending_edit no",
     }
-    assert_control_plane("revert_edit ${name}", setup, table)
+    assert_control_plane("ask revert_edit ${name}", REVERT, table)
+
+
+def test_revert_that_was_killed_after_its_write_is_completed_unless_the_api_server_works():
+    reloaded = "reload_api_server_pod discard_pending_edit yes"
+    table = {
+        "": reloaded,
+        "given is_component_working is_admin_locked_out": reloaded,
+        "given is_component_working": "discard_pending_edit no",
+        "prints print_kubelet_start_time 99": "discard_pending_edit no",
+        "name=kube-scheduler": "discard_pending_edit no",
+        "without reload_api_server_pod": "no",
+    }
+    assert_control_plane("ask revert_edit ${name}", f"{REVERT}without is_pending_edit_in_place", table)
+
+
+def test_revert_without_kubelet_frees_the_port_of_a_failed_api_server_and_promises_no_restart():
+    spared = "overwrite_site_file warning discard_pending_edit"
+    table = {
+        "": "overwrite_site_file signal_host_processes warning discard_pending_edit",
+        "given is_component_working": spared,
+        "without has_stopped_listening": spared,
+        "name=kube-scheduler": spared,
+    }
+    setup = f"{REVERT}without is_kubelet_running print_kubelet_start_time; log_info() {{ show promise; }}"
+    assert_control_plane("COMPONENT_IN_PROGRESS=${name}; revert_edit_in_progress", setup, table)
 
 
 def test_api_server_is_killed_only_after_a_safe_restart_of_kubelet():
@@ -35,20 +65,20 @@ def test_api_server_is_killed_only_after_a_safe_restart_of_kubelet():
     given is_kubelet_healthy can_restart_kubelet; spy_arguments control_unit; spy_arguments signal_host_processes
     stub retry '"${@:3}" || "${@:3}"'
     """
-    reloaded = "kubelet.service restart KILL kube-apiserver"
+    reloaded = "kubelet.service restart KILL kube-apiserver yes"
     table = {
         "": reloaded,
         "returns is_kubelet_healthy 1 0": reloaded,
-        "without is_kubelet_healthy": "warning",
-        "without can_restart_kubelet": "warning",
-        "without control_unit": "warning",
+        "without is_kubelet_healthy": "warning no",
+        "without can_restart_kubelet": "warning no",
+        "without control_unit": "warning no",
     }
-    assert_control_plane("reload_api_server_pod", setup, table)
+    assert_control_plane("ask reload_api_server_pod", setup, table)
 
 
 def test_pod_is_outdated_if_both_it_and_kubelet_are_older_than_the_manifest():
     setup = """
-    prints print_api_server_manifest_path 100; stub print_change_time 'echo ${1##*/}'
+    without is_api_server_parked; stub print_modification_time '[[ $1 == *.yaml ]] && echo 100 || echo ${1##*/}'
     prints list_admission_marks a1/99; prints print_kubelet_start_time 101
     """
     table = {
@@ -60,13 +90,21 @@ def test_pod_is_outdated_if_both_it_and_kubelet_are_older_than_the_manifest():
         "given list_admission_marks": "no",
         "prints print_kubelet_start_time 102": "no",
         "given print_kubelet_start_time": "no",
+        "given is_api_server_parked; prints print_kubelet_start_time 200; stat() { echo 300; }": "yes",
     }
     assert_control_plane("ask has_outdated_api_server_pod", setup, table)
 
 
+def test_earlier_edit_counts_as_ignored_only_if_etcd_works_and_kubelet_has_not_started_since():
+    setup = "given has_outdated_api_server_pod load_live_members has_kubelet_returned_before"
+    facts = ("has_outdated_api_server_pod", "load_live_members", "has_kubelet_returned_before")
+    table = {"": "yes", **{f"without {fact}": "no" for fact in facts}}
+    assert_control_plane("ask has_ignored_manifest_edit", setup, table)
+
+
 def test_kubelet_is_restarted_only_if_it_does_not_remove_the_outdated_pod_itself():
     setup = """
-    given has_outdated_api_server_pod; prints get_api_server_pid 7
+    given has_outdated_api_server_pod; prints get_api_server_pid 7; VERB=link
     spy_arguments end_closed_api_server; spy reload_api_server_pod
     """
     table = {
@@ -74,6 +112,9 @@ def test_kubelet_is_restarted_only_if_it_does_not_remove_the_outdated_pod_itself
         "given get_api_server_pid": "none reload_api_server_pod",
         "returns has_outdated_api_server_pod 0 1": "7",
         "without has_outdated_api_server_pod": "ok",
+        "without reload_api_server_pod": "7 unhealthy",
+        "without reload_api_server_pod; VERB=stop": "7 unhealthy",
+        "without reload_api_server_pod; VERB=rollback": "7",
     }
     assert_control_plane("remove_outdated_api_server_pod", setup, table)
 
@@ -99,7 +140,7 @@ def test_api_server_that_was_ready_is_left_to_kubelet():
 @pytest.mark.parametrize(("is_outdated", "is_linked", "count"), [(True, True, 1), (True, False, 1), (False, True, 0)])
 def test_health_recommends_link_once_for_an_outdated_pod(is_outdated, is_linked, count):
     script = f"""
-    has_outdated_api_server_pod() {{ {str(is_outdated).lower()}; }}; is_link_in_effect() {{ {str(is_linked).lower()}; }}
+    has_ignored_manifest_edit() {{ {str(is_outdated).lower()}; }}; is_link_in_effect() {{ {str(is_linked).lower()}; }}
     list_api_server_flags() {{ :; }}; print_component_log_hint() {{ :; }}; print_link_hint() {{ echo link; }}
     print_api_server_hint
     """

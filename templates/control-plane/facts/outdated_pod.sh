@@ -10,17 +10,17 @@ print_kubelet_start_time() {
   print_process_start_time "$(print_kubelet_service_pid)"
 }
 
-# Prints when a file was last written or moved, in seconds since 1970, or nothing if it is missing.
-print_change_time() {
+# Prints when a file was last written, in seconds since 1970, or nothing if it is missing.
+print_modification_time() {
   local file=$1
-  stat -L -c %Z -- "${file}" 2> /dev/null || true
+  stat -L -c %Y -- "${file}" 2> /dev/null || true
 }
 
 # Returns 0 if the running kubelet has started since the API server's pending edit, and may have only the failed Pod.
 has_kubelet_started_during_edit() {
   local started_at edited_at
   parse_number started_at "$(print_kubelet_start_time)" || return 1
-  parse_number edited_at "$(print_change_time "$(print_pending_edit_path kube-apiserver)")" || return 1
+  parse_number edited_at "$(print_modification_time "$(print_pending_edit_path kube-apiserver)")" || return 1
   ((started_at >= edited_at))
 }
 
@@ -28,18 +28,35 @@ has_kubelet_started_during_edit() {
 # since that change.
 has_outdated_api_server_pod() {
   local changed_at started_at mark created_at
-  parse_number changed_at "$(print_change_time "$(print_api_server_manifest_path)")" || return 1
+  if is_api_server_parked; then
+    # Unlike the modification time, this time also changes when the file is moved.
+    parse_number changed_at "$(stat -c %Z -- "${PARKED_API_SERVER_MANIFEST}")" || return 1
+  else
+    parse_number changed_at "$(print_modification_time "${API_SERVER_MANIFEST}")" || return 1
+  fi
   parse_number started_at "$(print_kubelet_start_time)" || return 1
   # The start time can be one second late.
   ((started_at <= changed_at + 1)) || return 1
   for mark in $(list_admission_marks kube-apiserver); do
     # A UID with hyphens is not that of a static Pod, so it belongs to another cluster's API server.
-    if [[ ${mark} != *-* ]] && parse_number created_at "$(print_change_time "${mark}")" \
+    if [[ ${mark} != *-* ]] && parse_number created_at "$(print_modification_time "${mark}")" \
       && ((created_at < changed_at)); then
       return 0
     fi
   done
   return 1
+}
+
+# Returns 0 if kubelet may have ignored an edit from before this run, and the API server could otherwise use etcd. A
+# manifest can also be written again with the same content, so an outdated Pod alone is no reason to act.
+has_ignored_manifest_edit() {
+  has_kubelet_returned_before "${API_SERVER_MANIFEST}" && has_outdated_api_server_pod && load_live_members
+}
+
+# Returns 0 if kubelet completed its last start before a file was written.
+has_kubelet_returned_before() {
+  local file=$1
+  [[ ${KUBELET_PLUGIN_SOCKET} -ot ${file} ]]
 }
 
 # Prints the command that makes kubelet run the API server of the current manifest.

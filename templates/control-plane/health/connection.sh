@@ -112,7 +112,7 @@ print_api_server_hint() {
   local flag name advice=''
   if ! is_link_in_effect; then
     printf 'It does not use the installed etcd members or certificates. %s\n' "$(print_link_hint Run)"
-  elif has_outdated_api_server_pod; then
+  elif has_ignored_manifest_edit; then
     printf 'Its Pod is older than the last change of its manifest. %s\n' \
       "$(print_link_hint 'If that change should have repaired it, run')"
   fi

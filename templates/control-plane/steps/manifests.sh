@@ -160,8 +160,9 @@ has_locked_out_admin() {
 }
 
 # Puts a component's previous manifest back, unless someone else has edited the new one. Exits if it cannot be written.
+# The record of the edit stays if kubelet may still have the failed API server, so that health reports it.
 # Returns:
-#   1 if nothing was put back.
+#   0 if kubelet now starts the Pod of the previous manifest, and 1 otherwise.
 revert_edit() {
   local component=$1 status=1
   if ! load_pending_edit "${component}"; then
@@ -170,14 +171,22 @@ revert_edit() {
   elif is_pending_edit_in_place; then
     overwrite_site_file "${EDITED_MANIFEST}" "${PREVIOUS_MANIFEST}"
     log_effect "put the previous ${EDITED_MANIFEST} back"
-    if [[ ${component} == kube-apiserver ]] && has_kubelet_started_during_edit \
-      && has_stopped_listening "${PREVIOUS_PID}"; then
-      reload_api_server_pod
-    fi
     status=0
   elif [[ ! -f ${EDITED_MANIFEST} || $(< "${EDITED_MANIFEST}") != "$(< "${PREVIOUS_MANIFEST}")" ]]; then
     warn "${EDITED_MANIFEST} was changed outside bundlegen in the meantime, and was left as it is" \
       "The version before bundlegen's edit is ${PREVIOUS_MANIFEST}."
+  elif [[ ${component} == kube-apiserver ]] && has_kubelet_started_during_edit && ! is_api_server_usable; then
+    # An earlier run has put the manifest back, but has not restarted kubelet.
+    status=0
+  fi
+  if [[ ${EDITED_MANIFEST} == "${PARKED_API_SERVER_MANIFEST}" ]]; then
+    status=1
+  elif ((status == 0)) && [[ ${component} == kube-apiserver ]] && ! remove_reverted_api_server; then
+    return 1
+  elif ((status == 0)) && ! is_kubelet_running; then
+    warn "kubelet is not running, so nothing starts ${component} with its previous manifest" \
+      "Start it: ${SUDO}systemctl start kubelet"
+    status=1
   fi
   discard_pending_edit "${component}"
   return "${status}"
@@ -187,9 +196,7 @@ revert_edit() {
 revert_edit_and_wait() {
   local component=$1 pid
   pid=$(print_component_pid "${component}")
-  if ! revert_edit "${component}" || [[ ${EDITED_MANIFEST} == "${PARKED_API_SERVER_MANIFEST}" ]]; then
-    return 0
-  fi
+  revert_edit "${component}" || return 0
   # kubelet keeps a process that it has never stopped.
   if [[ ${pid} == "${PREVIOUS_PID}" ]]; then
     pid=''

@@ -29,7 +29,7 @@ do_link() {
     link_files replace_api_server_manifest
   else
     # An interrupted run, or the operator, may have corrected the manifest already.
-    if has_link_flags "${API_SERVER_MANIFEST}"; then
+    if has_link_flags "${API_SERVER_MANIFEST}" && has_ignored_manifest_edit; then
       remove_outdated_api_server_pod
     fi
     link_files replace_idle_manifest
