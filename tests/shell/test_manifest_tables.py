@@ -103,6 +103,13 @@ def test_exit_puts_back_only_a_manifest_whose_pod_has_not_worked_yet():
     assert_control_plane("revert_edit_in_progress", "stub revert_edit 'show revert $1'", table)
 
 
+def test_exit_during_the_wait_after_a_revert_does_not_revert_again():
+    setup = """
+    stub revert_edit 'show revert $1'; given print_component_pid; stub wait_for_new_pod revert_edit_in_progress
+    """
+    assert_control_plane("COMPONENT_IN_PROGRESS=pod; revert_edit_and_wait pod", setup, {"": "revert pod"})
+
+
 def test_settings_are_applied_only_to_a_ready_control_plane_and_dropped_only_with_consent():
     setup = """
     isolate do_apply_config require_configurable_control_plane require_accepted_loss; stub finish_step 'show $1'

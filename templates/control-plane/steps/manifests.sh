@@ -193,10 +193,13 @@ revert_edit() {
 }
 
 # Does the same as revert_edit, and then reports whether the component works again.
+# Globals:
+#   Clears COMPONENT_IN_PROGRESS before it waits.
 revert_edit_and_wait() {
   local component=$1 pid
   pid=$(print_component_pid "${component}")
   revert_edit "${component}" || return 0
+  COMPONENT_IN_PROGRESS=''
   # kubelet keeps a process that it has never stopped.
   if [[ ${pid} == "${PREVIOUS_PID}" ]]; then
     pid=''
