@@ -72,6 +72,25 @@ def test_local_stop_ends_etcd(running: RunningCluster) -> None:
         host.exec(["systemctl", "start", "kubelet"])
 
 
+def test_local_stop_refuses_a_member_whose_vote_a_slow_election_needs(running: RunningCluster) -> None:
+    slow, down, host = running.hosts.values()
+    pids = list_etcd_pids(host)
+    running.move_leader(down.name)
+    slow.exec(["pkill", "-STOP", "--exact", "etcd"])
+    down.exec(["sh", "-c", "systemctl stop kubelet && pkill -KILL --exact etcd"])
+    try:
+        wait_until(lambda: "has no leader" in host.exec([HEALTH], check=False).stdout)
+        with slow.start(["sh", "-c", "sleep 8; pkill -CONT --exact etcd"]):
+            installer = f"/var/lib/bundlegen/{running.cluster.name}/bundle/install.sh"
+            result = host.exec(["bash", installer, "stop", "--local", "--yes"], check=False)
+        assert (result.returncode, list_etcd_pids(host)) == (11, pids), result.stderr
+        assert "finds no quorum without it" in " ".join(result.stderr.split())
+    finally:
+        slow.exec(["pkill", "-CONT", "--exact", "etcd"])
+        down.exec(["systemctl", "start", "kubelet"])
+    host.exec([HEALTH, "--cluster", "--no-hash", "--wait", "100"])
+
+
 def test_shutdown_closes_the_watches_before_the_network_goes_down(running: RunningCluster) -> None:
     host = running.hosts["infra2"]
     stop_network_at_shutdown(host)

@@ -276,7 +276,7 @@ def test_member_is_bootstrapped_only_if_no_peer_has_seen_it_start():
 def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
     setup = f"""
     {QUORUM_ONLY}; given is_same_host_installed is_local_member_serving describe_serving_member hand_over_leadership
-    given take_restart_lock release_restart_lock_at; spy stop_member_processes
+    given take_restart_lock release_restart_lock_at; spy stop_member_processes; without is_vote_needed
     """
     electing = """returns is_local_member_serving 1 0 0 0; stub retry '"${@:3}" || "${@:3}"'"""
     table = {
@@ -298,6 +298,25 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
         "without is_same_host_installed is_own_manifest": "watch_run stop_member_processes",
     }
     assert_decisions("stop_locally", setup, table)
+
+
+def test_member_without_a_leader_waits_for_an_election_that_needs_its_vote_and_can_succeed():
+    setup = """
+    stub retry 'show $1; false'; given list_pod_flags; serving=0 reachable=1
+    stub count_other_members_where '[[ $1 == has_known_leader ]] && echo ${serving} || echo ${reachable}'
+    """
+    table = {
+        "": "5 10 no",
+        "prints list_pod_flags $'--election-timeout=5000\\n'": "5 30 no",
+        "serving=1; stub retry 'show $1; (($1 > 5))'": "5 10 yes",
+        "reachable=0": "5 0 no",
+        "reachable=0; stub retry 'show $1; (($1 == 0))'": "5 0 yes",
+        "serving=2 reachable=2": "5 0 no",
+        "stub retry 'show $1'": "5 yes",
+        "DOWNTIME=yes": "no",
+        "given list_etcd_pids": "no",
+    }
+    assert_decisions("ask has_leader_after_election", setup, table)
 
 
 def test_rejoin_needs_a_majority_of_other_voters_and_none_that_would_block_it():

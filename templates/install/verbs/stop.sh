@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The "stop" verb. It precedes a restore on every host or, with --local, only stops the member.
 
-readonly ELECTION_SECONDS=5 # How long a member without a leader has to find one, before it counts as stuck.
+readonly ELECTION_SECONDS=5 # How long a member without a leader has to find one, before the others are asked.
 
 # Implements the `stop` verb.
 do_stop() {
@@ -50,7 +50,26 @@ stop_locally() {
 # Tests whether a running member serves after an election, in which its vote may be needed. With --accept-downtime, the
 # quorum does not matter.
 has_leader_after_election() {
-  [[ ${DOWNTIME} != yes && -n $(list_etcd_pids) ]] && retry "${ELECTION_SECONDS}" 0.5 is_local_member_serving
+  local timeout_ms seconds=0
+  [[ ${DOWNTIME} != yes && -n $(list_etcd_pids) ]] || return 1
+  if retry "${ELECTION_SECONDS}" 0.5 is_local_member_serving; then
+    return 0
+  elif is_vote_needed; then
+    parse_number timeout_ms "$(list_pod_flags "${POD_MANIFEST}" | select_flag_value election-timeout)" 1000 || true
+    # A member stands for election after up to twice this timeout, and the first attempts can fail.
+    seconds=$((ELECTION_SECONDS + 5 * timeout_ms / 1000))
+  fi
+  retry "${seconds}" 0.5 is_local_member_serving
+}
+
+# Tests whether the other members have no quorum of their own, but enough of them are reachable to form one with this
+# member.
+is_vote_needed() {
+  local serving_count reachable_count quorum=$((${#MEMBERS[@]} / 2 + 1))
+  parse_number serving_count "$(count_other_members_where has_known_leader "${MEMBERS[@]}")" || true
+  ((serving_count < quorum)) || return 1
+  parse_number reachable_count "$(count_other_members_where is_peer_port_open "${MEMBERS[@]}")" || true
+  ((reachable_count + 1 >= quorum))
 }
 
 # Asks for confirmation, and exits unless the serving member passes the gate.
