@@ -96,9 +96,12 @@ def test_pod_is_outdated_if_both_it_and_kubelet_are_older_than_the_manifest():
 
 
 def test_earlier_edit_counts_as_ignored_only_if_etcd_works_and_kubelet_has_not_started_since():
-    setup = "given has_outdated_api_server_pod load_live_members has_kubelet_returned_before"
+    setup = """
+    given has_outdated_api_server_pod load_live_members has_kubelet_returned_before get_api_server_pid
+    prints list_api_server_flags --v=1; prints list_process_flags --v=2
+    """
     facts = ("has_outdated_api_server_pod", "load_live_members", "has_kubelet_returned_before")
-    table = {"": "yes", **{f"without {fact}": "no" for fact in facts}}
+    table = {"": "yes", "prints list_process_flags --v=1": "no", **{f"without {fact}": "no" for fact in facts}}
     assert_control_plane("ask has_ignored_manifest_edit", setup, table)
 
 
@@ -130,6 +133,8 @@ def test_api_server_that_was_ready_is_left_to_kubelet():
         "replace_idle_manifest new": "write remove_outdated_api_server_pod",
         "given is_api_server_ready; replace_idle_manifest new": "write",
         "given is_api_server_parked; replace_idle_manifest new": "write",
+        "given is_api_server_parked; start_api_server": "remove_outdated_api_server_pod write",
+        "start_api_server": "ok",
         "stop_api_server": "write remove_outdated_api_server_pod",
         "without has_api_server_manifest; stop_api_server": "remove_outdated_api_server_pod",
         "given is_api_server_ready; stop_api_server": "write",

@@ -50,7 +50,9 @@ has_outdated_api_server_pod() {
 # Returns 0 if kubelet may have ignored an edit from before this run, and the API server could otherwise use etcd. A
 # manifest can also be written again with the same content, so an outdated Pod alone is no reason to act.
 has_ignored_manifest_edit() {
-  has_kubelet_returned_before "${API_SERVER_MANIFEST}" && has_outdated_api_server_pod && load_live_members
+  has_kubelet_returned_before "${API_SERVER_MANIFEST}" && has_outdated_api_server_pod || return 1
+  [[ $(list_process_flags "$(get_api_server_pid)") != "$(list_api_server_flags "${API_SERVER_MANIFEST}")" ]] || return 1
+  load_live_members
 }
 
 # Returns 0 if kubelet completed its last start before a file was written.

@@ -25,11 +25,12 @@ is_api_server_usable() {
 }
 
 # Ends the API server of an earlier manifest, and restarts kubelet unless it then removes that Pod. Call it only if the
-# API server was not ready before its manifest changed. If the Pod stays, link and stop exit with EXIT_UNHEALTHY.
+# API server is parked, or was not ready before its manifest changed. If the Pod stays, `link` and `stop` exit with
+# EXIT_UNHEALTHY.
 remove_outdated_api_server_pod() {
   local pid HEALTH_REASON='waiting for kubelet to remove the previous Pod of the API server'
-  pid=$(get_api_server_pid)
   has_outdated_api_server_pod || return 0
+  pid=$(get_api_server_pid)
   end_closed_api_server "${pid:-none}"
   if retry "${POD_REMOVAL_SECONDS}" 0.5 has_only_current_api_server_pod || reload_api_server_pod; then
     return 0

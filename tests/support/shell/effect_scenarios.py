@@ -503,6 +503,15 @@ def move_in(site):
     site.run(payload)
 
 
+@scenario(control_plane="stop")
+def stop_api_server_that_kubelet_keeps(site):
+    OldControlPlane(site.host)
+    payload = make_move_in_payload()
+    site.run(payload, "stop", "--accept-downtime")
+    site.assume("has_outdated_api_server_pod", "is_kubelet_healthy", "can_restart_kubelet")
+    site.run(payload, "stop", "--accept-downtime")
+
+
 @scenario(control_plane="link apply-config upgrade join")
 def change_control_plane(site):
     site.host.set_stub("api-drains", "")
@@ -515,7 +524,7 @@ def change_control_plane(site):
     )
     # kubelet is restarted only on a sole control plane, and only if systemd has started it.
     payload.conf["CONTROL_PLANES"] = "infra0=10.0.0.6"
-    site.assume("can_restart_kubelet", "wait_for_kubelet_return")
+    site.assume("can_restart_kubelet", "wait_for_kubelet_return", "let_kubelet_adopt_pods")
     site.shell("sed -i '1a [[ $1 != version ]] || exec echo v1.35.0' /var/stub/bin/kubeadm")
     site.run(payload)
     site.run(payload, "link")
