@@ -22,7 +22,7 @@ from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_hos
 from tests.support.e2e.control_planes import ETCD_SUITE
 from tests.support.e2e.running_cluster import HEALTH, wait_until
 
-pytestmark = pytest.mark.long("takes ten minutes; shell/test_apply_config.py covers the same with a fake kubelet")
+pytestmark = pytest.mark.long("takes 15 minutes; shell/test_apply_config.py covers the same with a fake kubelet")
 
 OLDER_VERSION = "v1.33.4"
 ETCD_TAG = "3.5.30-0"
