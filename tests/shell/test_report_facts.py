@@ -270,6 +270,7 @@ def test_stop_saves_a_database_that_only_etcd_still_has_open(member, fault, is_s
         find_etcd_processes() {{ ETCD_PIDS=("$holder"); }}
         stop_member_processes() {{ kill -KILL "$holder"; wait "$holder" || true; }}
         is_local_member_serving() {{ false; }}
+        has_leader_after_election() {{ false; }}
         {fault}
         stop_locally"""
     call(member, script.strip())
