@@ -30,7 +30,7 @@ def test_etcd_is_not_stopped_unless_its_deleted_database_was_saved(function):
     {scenario}
     """
     table = {
-        "spy save_open_database": "save_open_database stopped",
+        "stub save_open_database 'show saved; without has_unsaved_open_database'": "saved stopped",
         "without save_open_database": "refused",
         "without save_open_database has_unsaved_open_database": "stopped",
     }

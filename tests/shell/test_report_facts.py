@@ -268,9 +268,9 @@ def test_stop_saves_a_database_that_only_etcd_still_has_open(member, fault, is_s
         {{ sleep 60 & }} 7< snap/db 8> wal/1.wal &> /dev/null
         holder=$!
         find_etcd_processes() {{ ETCD_PIDS=("$holder"); }}
-        stop_member_processes() {{ kill -KILL "$holder"; wait "$holder" || true; }}
+        stop_member_processes() {{ :; }}
         is_local_member_serving() {{ false; }}
-        has_leader_after_election() {{ false; }}
+        has_leader_after_election() {{ kill -KILL "$holder"; wait "$holder"; false; }}
         {fault}
         stop_locally"""
     call(member, script.strip())

@@ -14,7 +14,7 @@ do_stop() {
 
 # Stops kubelet and etcd without changing any file. Exits if the gate refuses to stop a serving member.
 stop_locally() {
-  local member is_stuck=no downtime=any
+  local member is_serving=yes is_stuck=no downtime=any
   # kubelet may run other Pods on a machine that is not a member.
   if ! is_same_host_installed && ! is_own_manifest && [[ -z $(list_etcd_pids) ]]; then
     if grep -q -s -x etcd /proc/[0-9]*/comm; then
@@ -23,7 +23,12 @@ stop_locally() {
     log_info "No member of ${CONF[CLUSTER]} is installed or running on this machine; nothing was changed."
     return 0
   fi
-  if is_local_member_serving || has_leader_after_election; then
+  if ! is_local_member_serving; then
+    # etcd may exit during the wait for an election, which would lose a database that was deleted.
+    keep_open_database
+    has_leader_after_election || is_serving=no
+  fi
+  if [[ ${is_serving} == yes ]]; then
     if [[ ${DOWNTIME} != yes ]]; then
       downtime=none
     fi
