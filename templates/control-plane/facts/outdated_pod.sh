@@ -29,7 +29,7 @@ has_kubelet_started_during_edit() {
 has_outdated_api_server_pod() {
   local changed_at started_at mark created_at
   if is_api_server_parked; then
-    # Unlike the modification time, this time also changes when the file is moved.
+    # Moving a file changes its ctime, but not its mtime.
     parse_number changed_at "$(stat -c %Z -- "${PARKED_API_SERVER_MANIFEST}")" || return 1
   else
     parse_number changed_at "$(print_modification_time "${API_SERVER_MANIFEST}")" || return 1
@@ -47,8 +47,8 @@ has_outdated_api_server_pod() {
   return 1
 }
 
-# Returns 0 if kubelet may have ignored an edit from before this run, and the API server could otherwise use etcd. A
-# manifest can also be written again with the same content, so an outdated Pod alone is no reason to act.
+# Returns 0 if kubelet has not applied an earlier edit of the manifest, and etcd has a quorum. An outdated Pod alone
+# does not show that, because the manifest may have been rewritten with the same content.
 has_ignored_manifest_edit() {
   has_kubelet_returned_before "${API_SERVER_MANIFEST}" && has_outdated_api_server_pod || return 1
   [[ $(list_process_flags "$(get_api_server_pid)") != "$(list_api_server_flags "${API_SERVER_MANIFEST}")" ]] || return 1

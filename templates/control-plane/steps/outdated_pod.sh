@@ -14,7 +14,7 @@ remove_reverted_api_server() {
   elif has_kubelet_started_during_edit; then
     reload_api_server_pod
   elif ! is_kubelet_running && ! is_api_server_usable; then
-    # The next kubelet would leave it running, and it would hold the port.
+    # kubelet would not stop the failed API server after its next start, so the port would stay in use.
     signal_host_processes KILL kube-apiserver
   fi
 }
@@ -36,7 +36,7 @@ remove_outdated_api_server_pod() {
     return 0
   elif [[ ${VERB} == @(link|stop) ]]; then
     die "${EXIT_UNHEALTHY}" "kubelet has not removed the previous Pod of the API server" \
-      "Restart kubelet as the warning says. Then run this command again."
+      "Check that kubelet would start, and run: $(print_pod_reload_command)" "Then run this command again."
   fi
 }
 

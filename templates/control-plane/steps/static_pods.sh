@@ -29,7 +29,7 @@ stop_api_server() {
 # Puts a parked manifest back, so that kubelet starts the API server.
 start_api_server() {
   if is_api_server_parked; then
-    # The run that parked it may have been interrupted, or the operator may have moved it.
+    # kubelet may still have the Pod if `stop` was interrupted, or if the manifest was parked by hand.
     remove_outdated_api_server_pod
     move_api_server_manifest "${PARKED_API_SERVER_MANIFEST}" "${API_SERVER_MANIFEST}"
   fi
