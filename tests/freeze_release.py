@@ -26,9 +26,10 @@ from docopt import docopt
 
 from bundlegen.upstream import parse_version
 from tests.older import RELEASED_ETCD_IMAGE, OldRelease
-from tests.support import company_pki, enrollment, image_archives
+from tests.support import company_pki, enrollment, image_archives, unlock_codes
 from tests.support.binaries import write_release_files
 from tests.support.builds import make_environment, make_spec_data, write_spec
+from tests.support.etcd_database import make_snapshot_with_writes
 from tests.support.frozen import ARCHIVES, SIGNER
 from tests.support.shell.sandbox import Sandbox
 
@@ -95,6 +96,7 @@ def freeze_plain(site: Site) -> None:
     """One member with the release's defaults. Its installer writes the receipts, and only the first is imported."""
     site.describe(1, manifest="rendered", kubelet={"binary": "/usr/local/sbin/kubelet"})
     site.build("build")
+    unlock_codes.remember_command(site.path, [])
     with tempfile.TemporaryDirectory() as directory, Sandbox(Path(directory)) as host:
         host.path("/var/run").symlink_to("/run")
 
@@ -162,6 +164,8 @@ def freeze_payload(site: Site) -> None:
         files = image_archives.make_docker_archive_files(image)
         image_archives.write_image_archive(site.path / f"images/{name}.tar", files)
     fields = {"binaries": write_release_files(site.path, "v1.31.4")} if site.minor >= 4 else {}
+    if site.minor >= 11:
+        fields["etcd"] = {"imageTag": RELEASED_ETCD_IMAGE.rpartition(":")[2]}
     site.describe(2, images=["images/*.tar"], **fields)
     site.build("build", f"{'--thin' if site.minor >= 5 else '--shared-images'} --base --split 100K --extension txt")
     site.confirm("create")
@@ -227,6 +231,17 @@ def freeze_moved_in(site: Site) -> None:
     site.build("rotate-ca")
 
 
+def freeze_sealed_snapshot(site: Site) -> None:
+    """A restore whose snapshot travels sealed, with a ticket that is closed."""
+    site.describe(1)
+    site.build("build")
+    site.confirm("create")
+    (site.path / "night.db").write_bytes(make_snapshot_with_writes([(b"/registry/secrets/default/db", b"value")]))
+    site.build("restore --snapshot night.db", "--ticket CHG2")
+    site.confirm("2-restore")
+    site.discard_output("create")
+
+
 FIRST_RELEASE_BY_SITE: Final[dict[Callable[[Site], None], int]] = {
     freeze_plain: 1,
     freeze_protected: 1,
@@ -234,6 +249,7 @@ FIRST_RELEASE_BY_SITE: Final[dict[Callable[[Site], None], int]] = {
     freeze_customized: 1,
     freeze_host_keys: 4,
     freeze_moved_in: 5,
+    freeze_sealed_snapshot: 11,
 }
 
 

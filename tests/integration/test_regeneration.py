@@ -73,8 +73,8 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
 
     planned, built = run_json(cluster, "plan cluster.yaml"), run_json(cluster, "build cluster.yaml")
     assert [text for text in planned["warnings"] if "nightly maintenance" not in text] == built["warnings"]
-    *others, unsealed_warning, regenerated_warning = built["warnings"]
-    assert (LATEST_RELEASE in regenerated_warning, "not sealed" in unsealed_warning) == (True, True)
+    *others, regenerated_warning = built["warnings"]
+    assert LATEST_RELEASE in regenerated_warning
     assert (built["written"], built["madeBy"], built["issued"]) == (True, __version__, [])
     assert list_fixed_files(built["change"]) == list_fixed_files(original)
     assert read_tree(cluster / "pki/prod/hosts") == keys

@@ -26,6 +26,8 @@ from tests.support.parametrization import LONG
 CA_KEY: Final = layout.pki_path("etcd/ca.key")
 SAMPLE_RELEASES: Final = ("0.1.0", FROZEN_RELEASES[-1])
 SAMPLE: Final = [pytest.param(version, marks=() if version in SAMPLE_RELEASES else LONG) for version in FROZEN_RELEASES]
+WITH_EARLIER_DEFAULTS: Final = FROZEN_RELEASES[: FROZEN_RELEASES.index("0.11.0")]
+"""The releases that, by default, sealed nothing, started no timers and gave a host the CA key."""
 
 
 def open_site(version: str, name: str, directory: Path) -> Path:
@@ -106,8 +108,8 @@ def test_cluster_is_renewed_with_its_ca_and_without_restarts(version: str, tmp_p
         # The drop-in of 0.1 did not run the guard.
         expected = {layout.KUBELET_DROPIN} if version == "0.1.0" else set()
         assert {file["path"] for file in files if file["effect"] != "none"} == expected
-        # No earlier installer has remembered a code.
-        assert {host["unlockCode"] for host in result["change"]["hosts"]} == {"needed"}
+        code_state = "needed" if version in WITH_EARLIER_DEFAULTS else "remembered"
+        assert {host["unlockCode"] for host in result["change"]["hosts"]} == {code_state}
         renewal = load_history(site / "pki/prod").changes[-1]
         assert (renewal.operation, renewal.cas, renewal.parent) == ("renew", previous.cas, ids[previous.name])
         assert load_ids(site) == ids | {renewal.name: renewal.id}
@@ -143,7 +145,7 @@ def test_lost_directory_is_regenerated_with_its_keys_and_its_id(version: str, na
     site = open_site(version, name, tmp_path)
     change = site / list_changes(site)[-1]
     ids, keys, is_sealed = load_ids(site), read_key_checksums(change), bool(read_host_bundle(change).sealed)
-    assert is_sealed == (name == "protected")
+    assert is_sealed == (name == "protected" or version not in WITH_EARLIER_DEFAULTS)
     rebuild = ("build", "cluster.yaml", "--change", change.name, *list_key_options(site))
     assert run_json(site, *rebuild)["outcome"] == "keep"
     shutil.rmtree(change)
@@ -154,7 +156,7 @@ def test_lost_directory_is_regenerated_with_its_keys_and_its_id(version: str, na
     assert installed == keys
 
 
-@pytest.mark.parametrize("version", SAMPLE)
+@pytest.mark.parametrize("version", [WITH_EARLIER_DEFAULTS[0], WITH_EARLIER_DEFAULTS[-1]])
 def test_renewal_brings_the_defaults_and_keeps_the_etcd(version: str, tmp_path: Path) -> None:
     site = open_site(version, "plain", tmp_path)
     first, renewal = site / "out/prod/create", site / run_json(site, "renew", "cluster.yaml", "--new")["folder"]
@@ -173,9 +175,9 @@ def test_next_change_has_only_the_edit_and_the_defaults(version: str, tmp_path: 
     spec = json.loads((site / "cluster.yaml").read_text())
     spec["etcd"]["extraArgs"]["heartbeat-interval"] = "200"
     write_spec(site, spec)
-    expected = {"etcd.extraArgs.heartbeat-interval", "health.timer"}
-    if "backup" not in spec:
-        expected |= {"backup.schedule", "backup.keep"}
+    expected = {"etcd.extraArgs.heartbeat-interval"}
+    if version in WITH_EARLIER_DEFAULTS:
+        expected |= {"health.timer"} if "backup" in spec else {"health.timer", "backup.schedule", "backup.keep"}
     assert {edit["field"] for edit in run_json(site, "build", "cluster.yaml")["differences"]} == expected
 
 

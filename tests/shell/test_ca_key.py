@@ -104,7 +104,7 @@ def test_installer_of_an_earlier_release_does_not_miss_the_key_after_a_rollback(
 
     spec = make_spec_data(1, **SANDBOX_FIELDS)
     spec["pki"] = spec.get("pki", {}) | {"seal": False, "caKeyHost": "infra0"}
-    write_spec(site, spec)
+    write_spec(site, spec | {"health": {"timer": False}})
     release.run(["build", "cluster.yaml"], site)
     run_bundle("create")
     key = host.path(CA_KEY).read_bytes()

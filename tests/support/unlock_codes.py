@@ -40,6 +40,8 @@ def choose_input(host: str, argv: Sequence[object]) -> str | None:
     if not any(_RUNS_BUNDLE.search(str(word)) for word in argv):
         return None
     files = [file for root in _pki_roots.copy() for file in sorted(root.glob("*/unlock/[!.]*"), reverse=True)]
+    # Some tests leave a store that git-crypt has encrypted.
+    files = [file for file in files if file.read_bytes().isascii()]
     files.sort(key=lambda file: file.name.partition("@")[0] != host)
     return "".join(f"{file.name.partition('@')[0]} {file.read_text()}" for file in files) or None
 
