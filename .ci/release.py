@@ -24,9 +24,9 @@ from docopt import docopt
 
 from bundlegen import __version__, layout
 from bundlegen.packer import RELEASED_TEMPLATES_TABLE, checksum_template
+from bundlegen.reader.bundle_file import read_bundle
+from bundlegen.reader.known_scripts import get_manifest_checksum
 from bundlegen.releases import RELEASES_TABLE, ReleaseFact
-from bundlegen.verify.known_scripts import get_manifest_checksum
-from bundlegen.verify.reader import read_bundle
 
 ROOT = Path(__file__).resolve().parents[1]
 RELEASED_PATHS = ("bundlegen", "templates", "setup.cfg")

@@ -30,6 +30,7 @@ from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.plan.procedure import has_enrolled_verifier
 from bundlegen.plan.unlock_codes import choose_code_numbers, list_asking_hosts
 from bundlegen.procedure.registry import add_procedure
+from bundlegen.reader.change_files import load_change_files
 from bundlegen.record import builder, render, root_code
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import (
@@ -47,7 +48,6 @@ from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system.text import truncate_list
 from bundlegen.system.threads import map_ahead, open_thread_pool
 from bundlegen.verify import ca_rotation
-from bundlegen.verify.change_files import load_change_files
 from bundlegen.verify.check_directory import check_change_directory
 
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]

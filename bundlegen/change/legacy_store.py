@@ -24,6 +24,7 @@ from bundlegen.pki.catalog import RequiredCertificates
 from bundlegen.plan.defaults import apply_first_release_defaults
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.planner import plan_change
+from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.spec.load import LoadedSpec, load_spec
@@ -36,7 +37,6 @@ from bundlegen.system import clock
 from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
-from bundlegen.verify.reader import read_bundle
 
 _MAX_HOSTS_SHOWN: Final = 4
 _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "machineID"}

@@ -8,11 +8,11 @@ from typing import TypeAlias
 from bundlegen.commands.arguments import Arguments
 from bundlegen.diff import compare
 from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.reader.attachments import open_attachments
 from bundlegen.snapshot import report
 from bundlegen.snapshot.comparison import compare_snapshots
 from bundlegen.snapshot.contents import is_snapshot, require_unpacked
 from bundlegen.system.console import Console
-from bundlegen.verify.attachments import open_attachments
 
 EXIT_DIFFERENT = 1
 """The status that diff(1) uses for differences. A bug also exits with 1, but prints a traceback."""

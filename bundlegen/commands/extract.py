@@ -6,8 +6,8 @@ from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.output.extract import extract_bundle
+from bundlegen.reader.attachments import open_attachments
 from bundlegen.system.console import Console
-from bundlegen.verify.attachments import open_attachments
 
 
 def run(arguments: Arguments, console: Console) -> int:

@@ -11,12 +11,13 @@ from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
 from bundlegen.diff.effect_extract import format_effect_extract
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
+from bundlegen.reader import bundle_file
+from bundlegen.reader.attachments import Attachments, open_attachments
 from bundlegen.snapshot import contents, report
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.text import sanitize_line
-from bundlegen.verify import inspection, origin, reader
-from bundlegen.verify.attachments import Attachments, open_attachments
+from bundlegen.verify import inspection, origin
 from bundlegen.verify.check_bundle import BundleCheckResult, check_bundle_contents
 
 JsonOutput: TypeAlias = inspection.InspectOutput | inspection.ChangeInspectOutput | report.SnapshotOutput
@@ -57,7 +58,7 @@ def run(arguments: Arguments, console: Console) -> int:
 
 
 def _check_bundle(path: Path, attachments: Attachments, origins: origin.OriginCheck) -> BundleCheckResult:
-    bundle = reader.read_bundle(path, look_into_images=True)
+    bundle = bundle_file.read_bundle(path, look_into_images=True)
     check = origin.judge_bundle(check_bundle_contents(bundle), origins)
     return check._replace(bundle=replace(bundle, path=Path(attachments.restore_names(str(path)))))
 

@@ -17,6 +17,8 @@ from bundlegen.commands.arguments import SPEC_SUFFIXES, Arguments
 from bundlegen.diff.compare import recompute_record_comparison
 from bundlegen.errors import EXIT_OK, Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since
+from bundlegen.reader.attachments import open_attachments
+from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store import history_file
 from bundlegen.system import clock, workers
@@ -25,9 +27,7 @@ from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import get_invocation, use_invocation
 from bundlegen.system.text import format_timestamp, sanitize_line, truncate_list
 from bundlegen.verify import origin
-from bundlegen.verify.attachments import open_attachments
 from bundlegen.verify.audit import Audit, audit_attachments
-from bundlegen.verify.change_files import VerifyFinding
 from bundlegen.verify.check_record import UNVERIFIED_COMPARISON
 from bundlegen.verify.run import UNCHECKED_SCRIPT, verify_path
 

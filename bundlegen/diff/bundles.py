@@ -17,11 +17,11 @@ from bundlegen.bundle.items import parse_items
 from bundlegen.diff.inputs import EXTRA_ARGS_PREFIX, POD_COMMAND_PREFIX, DiffInput, has_only_checksum, read_yaml_values
 from bundlegen.errors import VerificationError
 from bundlegen.pki import catalog
+from bundlegen.reader import certs
+from bundlegen.reader.bundle_file import ManifestLine, list_declared_binaries
 from bundlegen.record.comparison import ComparedHost, HostDifference, ReplacedFile
 from bundlegen.record.difference_subject import PRESENT, CertificateField, DifferenceSubject, SubjectKind, parse_subject
 from bundlegen.system.text import format_timestamp
-from bundlegen.verify import certs
-from bundlegen.verify.reader import ManifestLine, list_declared_binaries
 
 _INDEX_FILES: Final = (layout.ITEMS, layout.IMAGE_LIST, layout.IMAGE_PIECES, layout.BINARY_PIECES)
 _PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["ARCHITECTURE"],)

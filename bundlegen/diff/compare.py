@@ -16,13 +16,13 @@ from bundlegen.diff.installer import InstallerPair, pair_extracted_installers, p
 from bundlegen.diff.installer_report import InstallerDiffOutput, format_installer_diff, installer_diff_to_json
 from bundlegen.diff.remainder import diff_bundles_completely, diff_bundles_exactly
 from bundlegen.errors import UsageError, VerificationError
+from bundlegen.reader.bundle_file import Bundle, read_bundle
 from bundlegen.record import files
 from bundlegen.record.comparison import ComparedHost, HostDifference, RecordComparison
 from bundlegen.record.difference_subject import describe_difference
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system.files import file_sha256
 from bundlegen.system.text import sanitize_line
-from bundlegen.verify.reader import Bundle, read_bundle
 
 
 class DiffResult(NamedTuple):

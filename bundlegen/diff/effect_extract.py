@@ -15,8 +15,8 @@ from bundlegen.diff.installer import EFFECTS_LAYER, split_installer
 from bundlegen.diff.shell_script import ScriptPart
 from bundlegen.diff.verb_rows import list_reachable_rows, list_verbs
 from bundlegen.errors import UsageError
-from bundlegen.verify import known_scripts
-from bundlegen.verify.reader import Bundle
+from bundlegen.reader import known_scripts
+from bundlegen.reader.bundle_file import Bundle
 
 _LINE_WIDTH: Final = 120
 _WORD: Final = re.compile(r"\w+")

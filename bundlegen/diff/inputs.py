@@ -13,8 +13,8 @@ import yaml
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.errors import VerificationError
-from bundlegen.verify.image_index import ImageIndexEntry
-from bundlegen.verify.reader import Bundle, ManifestLine, parse_bundle_conf
+from bundlegen.reader.bundle_file import Bundle, ManifestLine, parse_bundle_conf
+from bundlegen.reader.image_index import ImageIndexEntry
 
 EXTRA_ARGS_PREFIX: Final = "ClusterConfiguration.etcd.local.extraArgs."
 POD_COMMAND_PREFIX: Final = "Pod.spec.containers.0.command."

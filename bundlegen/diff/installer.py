@@ -15,9 +15,9 @@ from bundlegen.bundle.effect_gate import TABLE_PART
 from bundlegen.bundle.entry import sha256
 from bundlegen.diff.shell_script import PartKind, ScriptPart, split_script
 from bundlegen.errors import UsageError
+from bundlegen.reader import known_scripts
+from bundlegen.reader.bundle_file import Bundle
 from bundlegen.system.files import read_small_file
-from bundlegen.verify import known_scripts
-from bundlegen.verify.reader import Bundle
 
 PartStatus: TypeAlias = Literal["added", "changed", "removed", "moved", "comments"]
 

@@ -12,10 +12,10 @@ from bundlegen import layout
 from bundlegen.bundle import conf, stub
 from bundlegen.bundle.entry import sha256
 from bundlegen.diff.bundles import diff_bundles, list_files_with_detailed_differences
+from bundlegen.reader import known_scripts
+from bundlegen.reader.bundle_file import Bundle
 from bundlegen.record.comparison import ComparedHost, HostDifference
 from bundlegen.record.difference_subject import DifferenceSubject, SubjectKind, parse_subject
-from bundlegen.verify import known_scripts
-from bundlegen.verify.reader import Bundle
 
 _ROUTINE_KEYS: Final = frozenset(
     """OPERATION CHANGE CHANGE_NUMBER AFTER_CHANGE REQUIRED_CHANGE CHANGE_ID KNOWN_CHANGE_IDS WITHDRAWN_CHANGE_IDS

@@ -10,8 +10,8 @@ from typing import IO, Final
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError
+from bundlegen.reader.bundle_file import Bundle, read_bundle
 from bundlegen.system.files import translate_write_errors
-from bundlegen.verify.reader import Bundle, read_bundle
 
 _DESTINATION_HINT: Final = "as DIR"
 _CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC

@@ -18,9 +18,9 @@ from typing import IO, Final
 
 from bundlegen import layout
 from bundlegen.output.public_files import replace_public_file
+from bundlegen.reader.change_files import is_split_part, load_change_files
 from bundlegen.store.entries import Request
 from bundlegen.system.files import translate_write_errors
-from bundlegen.verify.change_files import is_split_part, load_change_files
 
 _UNIX: Final = 3
 _BLOCK_SIZE: Final = 1 << 20

@@ -12,13 +12,13 @@ from bundlegen.bundle.payload import measure_payload_file
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import VerificationError
 from bundlegen.plan.payload import describe_archive
+from bundlegen.reader.bundle_file import Bundle, read_bundle
+from bundlegen.reader.piece_scan import read_piece
+from bundlegen.reader.unpack import PayloadContents, PayloadError
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.payload import StoredArchive, StoredFile
 from bundlegen.system.files import file_sha256
 from bundlegen.verify import payload_file
-from bundlegen.verify.piece_scan import read_piece
-from bundlegen.verify.reader import Bundle, read_bundle
-from bundlegen.verify.unpack import PayloadContents, PayloadError
 
 
 def find_pieces(items: Collection[PayloadItem], cluster_output: Path, *, verify: bool) -> dict[str, PayloadPiece]:

@@ -9,13 +9,13 @@ from bundlegen import layout
 from bundlegen.bundle.conf import parse_lineage
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since
+from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.store.history import History
 from bundlegen.store.lineage import ChangeGraph, Witness
 from bundlegen.system.files import file_sha256
-from bundlegen.verify.reader import read_bundle
 
 
 def make_record_witness(record: ChangeRecord) -> Witness:

@@ -1,1 +1,1 @@
-"""Reading and verification of bundles and change directories."""
+"""The checks of bundles and changes, which every command that opens one presents."""

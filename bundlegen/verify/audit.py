@@ -13,13 +13,13 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
+from bundlegen.reader.attachments import Attachments, is_zip_archive, open_attachments
+from bundlegen.reader.bundle_file import Bundle, EnrollScriptError, read_bundle
+from bundlegen.reader.system_files import explain_system_file
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import format_table, pluralize, sanitize_line, truncate_list
 from bundlegen.verify import check_bundle, origin, secret_scan
-from bundlegen.verify.attachments import Attachments, is_zip_archive, open_attachments
 from bundlegen.verify.key_audit import AuditedKey, BundleKeys, find_shared_keys, index_private_keys, list_bundle_keys
-from bundlegen.verify.reader import Bundle, EnrollScriptError, read_bundle
-from bundlegen.verify.system_files import explain_system_file
 
 KeyState: TypeAlias = Literal["readable", "sealed", "absent"]
 _MAX_BUNDLE_COLUMNS: Final = 8

@@ -13,10 +13,10 @@ from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.pki.issuance import certificate_pem, fingerprint
 from bundlegen.pki.validation import has_same_subject_and_key
+from bundlegen.reader import certs
+from bundlegen.reader.bundle_file import Bundle
+from bundlegen.reader.change_files import ChangeFiles, VerifyFinding
 from bundlegen.record.schema import ChangeRecord, RecordCertificate
-from bundlegen.verify import certs
-from bundlegen.verify.change_files import ChangeFiles, VerifyFinding
-from bundlegen.verify.reader import Bundle
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 
 _CLIENT: Final = catalog.APISERVER_ETCD_CLIENT

@@ -14,10 +14,10 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.pki import catalog, pkcs8, sealing
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
+from bundlegen.reader import certs, known_scripts
+from bundlegen.reader.bundle_file import Bundle, ManifestLine, parse_bundle_conf
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.text import format_timestamp, pluralize
-from bundlegen.verify import certs, known_scripts
-from bundlegen.verify.reader import Bundle, ManifestLine, parse_bundle_conf
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH, CA_KEY_PATH, reconstruct_bundle_plan
 
 _MAX_REPORTED_KEYS: Final = 5

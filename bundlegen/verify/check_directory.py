@@ -13,15 +13,15 @@ from typing import Any, Final
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
+from bundlegen.reader.bundle_file import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
+from bundlegen.reader.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding, warn_about_partial_check
+from bundlegen.reader.system_files import explain_system_file
 from bundlegen.record.builder import list_missing_images
 from bundlegen.spec import canonical
 from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.verify import check_bundle, check_record, key_audit, payload_file, shared_images
-from bundlegen.verify.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding, warn_about_partial_check
 from bundlegen.verify.check_bundle import BundleCheckResult
-from bundlegen.verify.reader import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
-from bundlegen.verify.system_files import explain_system_file
 
 _MAX_FILES: Final = 100_000
 _MAX_REHASHED_BYTES: Final = 256 << 20

@@ -25,17 +25,18 @@ from bundlegen.errors import UsageError, VerificationError
 from bundlegen.pki import sealing
 from bundlegen.plan.operations import registry
 from bundlegen.procedure.registry import add_procedure
+from bundlegen.reader import certs, known_scripts
+from bundlegen.reader.attachments import is_zip_archive, open_attachments
+from bundlegen.reader.bundle_file import Bundle
+from bundlegen.reader.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, is_split_part
 from bundlegen.record import builder, render, schema
 from bundlegen.record.comparison import RecordComparison
 from bundlegen.record.files import describe_invalid_record
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.system.files import file_sha256
 from bundlegen.system.text import truncate_list
-from bundlegen.verify import ca_rotation, certs, known_scripts
-from bundlegen.verify.attachments import is_zip_archive, open_attachments
-from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, is_split_part
+from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_bundle import BundleCheckResult
-from bundlegen.verify.reader import Bundle
 from bundlegen.verify.reconstruct import is_first_change, read_bootstrap_config
 
 UNVERIFIED_COMPARISON: Final = (

@@ -12,12 +12,12 @@ from bundlegen.bundle.items import Place
 from bundlegen.errors import VerificationError
 from bundlegen.pki import host_keys
 from bundlegen.pki.certinfo import CertInfo
+from bundlegen.reader import certs, known_scripts
+from bundlegen.reader.bundle_file import Bundle, ManifestLine, list_declared_binaries
 from bundlegen.record.schema import PlacedCertificate, RecordCertificate
 from bundlegen.system.text import format_size, format_table, format_timestamp, pluralize, sanitize_line
-from bundlegen.verify import certs, known_scripts
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.origin import describe_voucher
-from bundlegen.verify.reader import Bundle, ManifestLine, list_declared_binaries
 
 # These placeholders appear as keyFingerprint in the JSON output, so they must not change.
 UNREADABLE = "not a private key that can be read"

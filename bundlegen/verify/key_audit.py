@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from bundlegen.verify import certs
-from bundlegen.verify.reader import Bundle
+from bundlegen.reader import certs
+from bundlegen.reader.bundle_file import Bundle
 
 
 class BundleKeys(NamedTuple):

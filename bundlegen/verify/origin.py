@@ -15,11 +15,11 @@ from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.errors import StoreError, VerificationError
+from bundlegen.reader.change_files import ChangeFiles, load_change_files
 from bundlegen.store import history_file
 from bundlegen.store.entries import EarlierBuild, HistoryEntry
 from bundlegen.system.files import file_sha256
 from bundlegen.verify import signature
-from bundlegen.verify.change_files import ChangeFiles, load_change_files
 from bundlegen.verify.check_bundle import BundleCheckResult
 
 UNVOUCHED: Final = (

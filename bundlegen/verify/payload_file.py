@@ -14,12 +14,12 @@ from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.payload import PAYLOAD_FILE_INDEX
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.images.contents import list_image_references
+from bundlegen.reader.bundle_file import Bundle
+from bundlegen.reader.change_files import VerifyFinding
+from bundlegen.reader.image_index import parse_pieces_file
+from bundlegen.reader.piece_scan import PieceChecksumError, scan_items
+from bundlegen.reader.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
 from bundlegen.system.files import open_regular_file
-from bundlegen.verify.change_files import VerifyFinding
-from bundlegen.verify.image_index import parse_pieces_file
-from bundlegen.verify.piece_scan import PieceChecksumError, scan_items
-from bundlegen.verify.reader import Bundle
-from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
 
 _MAX_INDEX_BYTES: Final = 1 << 20
 

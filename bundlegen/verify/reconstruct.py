@@ -32,10 +32,10 @@ from bundlegen.images.contents import Image
 from bundlegen.pki import catalog
 from bundlegen.pki.validation import issue_time
 from bundlegen.plan.operations import registry
+from bundlegen.reader import certs
+from bundlegen.reader.bundle_file import Bundle
 from bundlegen.spec import canonical
 from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
-from bundlegen.verify import certs
-from bundlegen.verify.reader import Bundle
 
 CA_KEY_PATH: Final = layout.pki_path(f"{catalog.CA_SPEC.base_name}.key")
 CA_CERTIFICATE_PATH: Final = layout.pki_path(f"{catalog.CA_SPEC.base_name}.crt")

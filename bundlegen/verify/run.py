@@ -10,20 +10,20 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.system.invocation import quote_path
-from bundlegen.system.prose import mark_command
-from bundlegen.verify import check_bundle, check_directory, payload_file, shared_images, signature
-from bundlegen.verify.change_files import (
+from bundlegen.reader.bundle_file import EnrollScriptError, UnsupportedFormatError, read_bundle
+from bundlegen.reader.change_files import (
     ChangeFiles,
     UnreadableFileError,
     VerifyFinding,
     load_change_files,
     warn_about_partial_check,
 )
+from bundlegen.reader.system_files import explain_system_file
+from bundlegen.system.invocation import quote_path
+from bundlegen.system.prose import mark_command
+from bundlegen.verify import check_bundle, check_directory, payload_file, shared_images, signature
 from bundlegen.verify.check_record import RecomputeComparison
-from bundlegen.verify.reader import EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_KEY_PATH
-from bundlegen.verify.system_files import explain_system_file
 
 UNCHECKED_SCRIPT: Final = "is not a bundle, so only its checksums and signature were checked"
 

@@ -12,9 +12,9 @@ from typing import IO, Final
 from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.pki import sealing
+from bundlegen.reader.change_files import is_split_part, load_change_files
 from bundlegen.system.files import file_sha256, open_regular_file
 from bundlegen.verify import payload_file
-from bundlegen.verify.change_files import is_split_part, load_change_files
 
 _BLOCK_SIZE: Final = 1 << 20
 _OVERLAP: Final = 100

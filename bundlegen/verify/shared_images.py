@@ -10,10 +10,10 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.reader.bundle_file import Bundle
+from bundlegen.reader.change_files import ChangeFiles, VerifyFinding, warn_about_partial_check
+from bundlegen.reader.piece_scan import PieceChecksumError, require_piece_checksum
 from bundlegen.system.files import open_regular_file
-from bundlegen.verify.change_files import ChangeFiles, VerifyFinding, warn_about_partial_check
-from bundlegen.verify.piece_scan import PieceChecksumError, require_piece_checksum
-from bundlegen.verify.reader import Bundle
 
 
 def check_listed_images_file(files: ChangeFiles, bundles: Sequence[Bundle]) -> Iterator[VerifyFinding]:

@@ -31,7 +31,7 @@ from pathlib import Path
 
 from docopt import docopt
 
-from bundlegen.verify import reader
+from bundlegen.reader import bundle_file
 from tests import older
 from tests.bench import (
     bare_host,
@@ -161,7 +161,7 @@ def prepare_manual_trees(directory: Path, hosts: int) -> Path:
     """Unpack the bundles, without keys and certificates, as the input of byhand.sh."""
     trees = directory / "trees"
     for host in range(hosts):
-        bundle = reader.read_bundle(directory / f"out/prod/create/h{host}.run")
+        bundle = bundle_file.read_bundle(directory / f"out/prod/create/h{host}.run")
         for name, content in bundle.files.items():
             if "/pki/" not in name:
                 path = trees / f"h{host}" / name

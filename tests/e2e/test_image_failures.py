@@ -148,7 +148,7 @@ def test_image_for_another_architecture_is_rejected(
 
 
 def _read_image_list(cluster: BuiltCluster) -> list[str]:
-    from bundlegen.verify.reader import read_bundle
+    from bundlegen.reader.bundle_file import read_bundle
 
     return (read_bundle(cluster.bundle(0)).content("images/LIST") or b"").decode().splitlines()
 

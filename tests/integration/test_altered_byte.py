@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen import layout, releases
-from bundlegen.verify.reader import Bundle, read_bundle
+from bundlegen.reader.bundle_file import Bundle, read_bundle
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.bundle_tampering import combine_edits, set_conf_values
 from tests.support.bundle_verification import Entries, put_entry, repack_bundle

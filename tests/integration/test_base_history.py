@@ -12,7 +12,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from tests.support import builds, enrollment, image_archives
 from tests.support.cli import run_bundlegen
 

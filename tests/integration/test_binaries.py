@@ -19,7 +19,7 @@ from bundlegen import layout
 from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.stub import format_bundle_label, make_stub
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from tests.support import image_archives
 from tests.support.binaries import AARCH64, make_containerd_files, make_executable, make_tar_gz, write_release_files
 from tests.support.builds import build_cluster_in_process as build

@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from bundlegen import cli
 from bundlegen.bundle import member
+from bundlegen.reader import bundle_file
 from bundlegen.spec import validate
-from bundlegen.verify import reader
 from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
 
@@ -45,7 +45,7 @@ def test_valid_spec_builds_bundles_that_match_it(data: dict[str, Any]) -> None:
         assert code == 0, errors
         cluster = validate.parse_spec(data)
         for host in cluster.hosts:
-            bundle = reader.read_bundle(directory / "out" / cluster.name / "create" / f"{host.name}.run")
+            bundle = bundle_file.read_bundle(directory / "out" / cluster.name / "create" / f"{host.name}.run")
             assert (bundle.conf["HOST"], bundle.conf["ADDRESS"]) == (host.name, host.address)
             assert bundle.conf["INITIAL_CLUSTER"] == member.initial_cluster(cluster)
             assert ("/etc/kubernetes/pki/etcd/ca.key" in bundle.destinations) is (host.name == cluster.ca_key_host)

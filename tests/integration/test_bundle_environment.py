@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle.stub import MakeselfStub, make_stub
-from bundlegen.verify import reader
+from bundlegen.reader import bundle_file
 from tests.support.bundle_files import SHELLS, make_probe_bundle, read_probe_output, run_bundle_file
 from tests.support.prerequisites import require_command
 
@@ -97,7 +97,7 @@ def test_environment_variables_do_not_affect_unpacking(
 
 def test_setup_nocheck_does_not_disable_checksum(shell: list[str], bundle_path: Path) -> None:
     content = bytearray(bundle_path.read_bytes())
-    content[len(reader.read_bundle(bundle_path).stub) + 30] ^= 1
+    content[len(bundle_file.read_bundle(bundle_path).stub) + 30] ^= 1
     bundle_path.write_bytes(content)
     result = run_bundle_file(shell, bundle_path, SETUP_NOCHECK="1")
     assert (result.returncode, result.stdout) == (12, "")
@@ -108,7 +108,15 @@ def test_setup_nocheck_does_not_disable_checksum(shell: list[str], bundle_path: 
 def test_truncated_bundle_exits_12_and_reports_its_size(shell: list[str], bundle_path: Path) -> None:
     content = bundle_path.read_bytes()
     start = content.index(b"\nORIG_UMASK=")
-    for length in (start, start + 1, 5000, 9000, 20000, len(reader.read_bundle(bundle_path).stub), len(content) - 1):
+    for length in (
+        start,
+        start + 1,
+        5000,
+        9000,
+        20000,
+        len(bundle_file.read_bundle(bundle_path).stub),
+        len(content) - 1,
+    ):
         bundle_path.write_bytes(content[:length])
         for args in ([], ["--check"], ["--", "preflight"]):
             result = run_bundle_file(shell, bundle_path, *args)

@@ -13,7 +13,7 @@ from bundlegen import layout
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.bundle.stub import MakeselfStub, adapt_makeself_stub, make_stub, recover_stub_template
 from bundlegen.errors import ToolError
-from bundlegen.verify import reader
+from bundlegen.reader import bundle_file
 from tests.support.bundle_files import (
     LABEL,
     PROBE_INSTALLER,
@@ -44,7 +44,7 @@ def bundle_path(request: pytest.FixtureRequest, tmp_path: Path, stub: MakeselfSt
 
 
 def test_reader_returns_packed_files(bundle_path: Path) -> None:
-    bundle = reader.read_bundle(bundle_path)
+    bundle = bundle_file.read_bundle(bundle_path)
     assert bundle.content("/etc/kubernetes/pki/etcd/ca.crt") == b"certificate"
     assert bundle.content(layout.INSTALLER) == PROBE_INSTALLER
 
@@ -60,7 +60,7 @@ def test_list_prints_files_and_images(shell: list[str], bundle_path: Path) -> No
     names = {line.split()[-1] for line in result.stdout.splitlines() if line.startswith(("-rw", "drw"))}
     assert {"./install.sh", "./bundle.conf", "./MANIFEST", "./files/etc/kubernetes/pki/etcd/ca.crt"} <= names
     assert {name for name in names if "images" in name and name.endswith(".tar")} == {
-        f"./images/{number}.tar" for number in range(len(reader.read_bundle(bundle_path).pieces) - 1)
+        f"./images/{number}.tar" for number in range(len(bundle_file.read_bundle(bundle_path).pieces) - 1)
     }
 
 
@@ -83,7 +83,7 @@ def test_noexec_unpacks_without_running_installer(shell: list[str], bundle_path:
     result = run_bundle_file(shell, bundle_path, "--noexec", "--target", "unpacked")
     assert (result.returncode, result.stdout) == (0, ""), result.stderr
     assert not (bundle_path.parent / "probe" / "where").exists()
-    bundle = reader.read_bundle(bundle_path)
+    bundle = bundle_file.read_bundle(bundle_path)
     unpacked = {
         str(path.relative_to(bundle_path.parent / "unpacked"))
         for path in (bundle_path.parent / "unpacked").rglob("*.*")
@@ -127,7 +127,7 @@ def test_installer_gets_image_offset_and_images_stay_packed(
         "install.sh",
     }
     image_data = (tmp_path / "probe" / "pieces").read_bytes()
-    pieces = reader.read_bundle(bundle_path).images
+    pieces = bundle_file.read_bundle(bundle_path).images
     assert [hashlib.sha256(image_data[piece.offset : piece.offset + piece.size]).hexdigest() for piece in pieces] == [
         piece.sha256 for piece in pieces
     ]
@@ -149,7 +149,7 @@ def test_confirm_runs_installer_only_after_yes(shell: list[str], bundle_path: Pa
 def test_bundle_with_flipped_bit_is_refused(shell: list[str], tmp_path: Path, stub: MakeselfStub, piece: int) -> None:
     bundle_path = make_probe_bundle(tmp_path, stub, images=2)
     content = bytearray(bundle_path.read_bytes())
-    bundle = reader.read_bundle(bundle_path)
+    bundle = bundle_file.read_bundle(bundle_path)
     start = len(bundle.stub) + sum(piece.size for piece in bundle.pieces[:piece])
     content[start + bundle.pieces[piece].size - 1] ^= 1
     bundle_path.write_bytes(content)

@@ -14,8 +14,9 @@ import pytest
 from bundlegen.diff import bundles, compare
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import UsageError
+from bundlegen.reader import bundle_file
 from bundlegen.record.comparison import ComparedHost
-from bundlegen.verify import check_bundle, reader
+from bundlegen.verify import check_bundle
 from tests.support.builds import call_main
 from tests.support.bundle_verification import PLAIN_SPEC, build_first_change
 
@@ -61,12 +62,12 @@ def test_planned_bundle_gives_the_same_diff_as_the_built_bundle(workdir: Path) -
     old = workdir / "old/prod/create"
     new = build_at_fixed_time(workdir, make_spec_with("etcd.extraArgs", {"snapshot-count": "5000"}), "new")
     for name in ("infra0.run", "infra2.run"):
-        old_bundle = reader.read_bundle(old / name)
+        old_bundle = bundle_file.read_bundle(old / name)
         plan = check_bundle.check_bundle_contents(old_bundle).plan
         assert plan
         planned = PlannedBundle(plan)
-        assert bundles.diff_bundles(planned, reader.read_bundle(new / name)) == bundles.diff_bundles(
-            old_bundle, reader.read_bundle(new / name)
+        assert bundles.diff_bundles(planned, bundle_file.read_bundle(new / name)) == bundles.diff_bundles(
+            old_bundle, bundle_file.read_bundle(new / name)
         )
         assert bundles.diff_bundles(planned, planned) == ComparedHost(
             name=old_bundle.owner, changes=(), restarts=(), files=()

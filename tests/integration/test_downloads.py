@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from tests.support.binaries import AARCH64, make_executable, write_release_files
 from tests.support.builds import build_cluster_in_process, make_spec_data, read_host_bundle, write_spec
 from tests.support.cli import run_bundlegen

@@ -15,8 +15,8 @@ from unittest import mock
 import pytest
 
 from bundlegen.bundle import pieces
-from bundlegen.verify import piece_scan
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader import piece_scan
+from bundlegen.reader.bundle_file import read_bundle
 from tests.older import OldRelease
 from tests.support import image_archives
 from tests.support.binaries import write_release_files

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from bundlegen import layout
-from bundlegen.verify.reader import Bundle
+from bundlegen.reader.bundle_file import Bundle
 from tests.support.builds import call_main, read_host_bundle, read_installed_file, read_tree
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_tampering import set_conf_values

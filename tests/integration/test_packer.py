@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from tests.support import builds, image_archives
 from tests.support.cli import run_bundlegen
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from tests.older import RELEASED_ETCD_IMAGE, OldRelease
 from tests.support import image_archives
 from tests.support.binaries import make_executable, write_release_files

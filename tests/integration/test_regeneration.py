@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 import pytest
 
 from bundlegen import __version__, layout
+from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.system.text import format_timestamp
-from bundlegen.verify.reader import read_bundle
 from tests.older import RELEASE_COMMITS, RELEASED_ETCD_IMAGE, OldRelease
 from tests.support import image_archives, records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec

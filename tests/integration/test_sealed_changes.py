@@ -20,8 +20,8 @@ from bundlegen import layout
 from bundlegen.errors import StoreError
 from bundlegen.pki import sealing
 from bundlegen.pki.issuance import key_pem
+from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.store import unlock_codes
-from bundlegen.verify.reader import read_bundle
 from tests.support.builds import STANDALONE_BINARY, call_main, make_spec_data, run_cli_in_process, write_spec
 from tests.support.bundle_tampering import plant_file
 from tests.support.bundle_verification import SPEC, build_first_change, fatal_findings, repack_bundle

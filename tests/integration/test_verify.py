@@ -18,9 +18,9 @@ from bundlegen.bundle import bundle_plan
 from bundlegen.bundle.stub import KNOWN_STUBS, make_stub
 from bundlegen.change import bundles
 from bundlegen.errors import VerificationError
+from bundlegen.reader import known_scripts
+from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.system.clock import now
-from bundlegen.verify import known_scripts
-from bundlegen.verify.reader import read_bundle
 from tests.support.builds import call_main
 from tests.support.bundle_tampering import BundleEdit, combine_edits, plant_file, replace_in_file
 from tests.support.bundle_verification import (

@@ -25,10 +25,10 @@ from bundlegen.bundle import stub
 from bundlegen.bundle.pieces import MTIME, PayloadPiece, build_tar_header
 from bundlegen.errors import BundlegenError, VerificationError
 from bundlegen.output.extract import extract_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.system.clock import now
 from bundlegen.verify import inspection
 from bundlegen.verify.check_bundle import check_bundle_contents
-from bundlegen.verify.reader import read_bundle
 from bundlegen.verify.run import verify_path
 from tests.support.bundle_verification import build_first_change, put_entry, repack_bundle
 

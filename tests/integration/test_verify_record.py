@@ -17,12 +17,12 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.cli import main
+from bundlegen.reader.bundle_file import read_bundle
+from bundlegen.reader.change_files import load_change_files
 from bundlegen.record import builder as record_builder
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system.clock import now
 from bundlegen.verify import check_bundle, check_record
-from bundlegen.verify.change_files import load_change_files
-from bundlegen.verify.reader import read_bundle
 from tests.support.bundle_verification import (
     SPEC,
     build_first_change,

@@ -13,10 +13,10 @@ from bundlegen import layout
 from bundlegen.bundle import pieces
 from bundlegen.errors import VerificationError
 from bundlegen.pki.issuance import certificate_pem
+from bundlegen.reader.bundle_file import read_bundle
+from bundlegen.reader.change_files import load_change_files
 from bundlegen.record.builder import render_checksums
-from bundlegen.verify.change_files import load_change_files
 from bundlegen.verify.check_bundle import check_bundle_contents
-from bundlegen.verify.reader import read_bundle
 from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
 from tests.support.bundle_tampering import BundleEdit, replace_in_file, set_conf_values
 from tests.support.bundle_verification import Entries, fatal_messages, repack_bundle

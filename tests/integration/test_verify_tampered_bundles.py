@@ -19,8 +19,8 @@ from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.cli import main
+from bundlegen.reader.bundle_file import Bundle, read_bundle
 from bundlegen.verify.check_bundle import check_bundle_contents
-from bundlegen.verify.reader import Bundle, read_bundle
 from tests.support import image_archives
 from tests.support.builds import run_cli_in_process
 from tests.support.bundle_tampering import (

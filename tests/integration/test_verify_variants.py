@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes
 
 from bundlegen import layout
 from bundlegen.output.extract import extract_bundle
-from bundlegen.verify.reader import read_bundle
+from bundlegen.reader.bundle_file import read_bundle
 from tests.support import image_archives
 from tests.support.bundle_tampering import replace_in_file
 from tests.support.bundle_verification import (

@@ -20,9 +20,9 @@ from cryptography.hazmat.primitives.serialization import load_der_private_key
 from bundlegen import cli, layout
 from bundlegen.pki.issuance import key_pem
 from bundlegen.pki.sealing import parse_unlock_code
+from bundlegen.reader import bundle_file
 from bundlegen.store import history_file
 from bundlegen.store.unlock_codes import find_unlock_code
-from bundlegen.verify import reader
 from tests.support import unlock_codes
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
@@ -164,8 +164,8 @@ def read_tree(directory: Path) -> dict[str, bytes]:
     }
 
 
-def read_host_bundle(change: Path, host: str = "infra0") -> reader.Bundle:
-    return reader.read_bundle(change / f"{host}.run")
+def read_host_bundle(change: Path, host: str = "infra0") -> bundle_file.Bundle:
+    return bundle_file.read_bundle(change / f"{host}.run")
 
 
 def read_installed_file(change: Path, host: str, path: str, pki: Path | None = None) -> bytes | None:

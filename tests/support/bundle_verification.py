@@ -17,11 +17,11 @@ from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.change.build import BuildResult, build_change
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.compare import recompute_record_comparison
+from bundlegen.reader.bundle_file import read_bundle
+from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.record import builder as make_record
 from bundlegen.store.entries import Request
 from bundlegen.system.clock import now
-from bundlegen.verify.change_files import VerifyFinding
-from bundlegen.verify.reader import read_bundle
 from bundlegen.verify.run import verify_path
 from tests.support.builds import clear_history
 

@@ -10,8 +10,8 @@ import pytest
 
 from bundlegen.bundle.install_script import build_install_script
 from bundlegen.bundle.pieces import build_tar_header
-from bundlegen.verify.reader import parse_bundle_conf
-from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
+from bundlegen.reader.bundle_file import parse_bundle_conf
+from bundlegen.reader.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
 
 END = bytes(1024)
 LONG_NAME = "/".join(["directory"] * 12)

@@ -8,7 +8,7 @@ from functools import lru_cache
 from bundlegen import __version__, layout, releases
 from bundlegen.bundle import install_script, stub
 from bundlegen.bundle.stub import detect_makeself_version
-from bundlegen.verify.reader import Bundle
+from bundlegen.reader.bundle_file import Bundle
 
 
 def check_stub(bundle: Bundle) -> str:

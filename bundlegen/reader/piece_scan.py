@@ -14,9 +14,9 @@ from functools import partial
 from typing import IO, Final
 
 from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.reader.unpack import ImageFileOpener, PayloadContents, PayloadError, PieceReader, unpack_piece
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.threads import open_thread_pool
-from bundlegen.verify.unpack import ImageFileOpener, PayloadContents, PayloadError, PieceReader, unpack_piece
 
 _BLOCK_SIZE: Final = 2 << 20
 _scans_by_checksum: Final[dict[str, PayloadContents]] = {}

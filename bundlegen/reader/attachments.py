@@ -18,9 +18,9 @@ from typing import IO, Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import BundlegenError, VerificationError
+from bundlegen.reader.change_files import is_split_part, load_change_files
 from bundlegen.system.files import open_regular_file, translate_write_errors
 from bundlegen.system.text import format_size
-from bundlegen.verify.change_files import is_split_part, load_change_files
 
 _ZIP_MAGIC: Final = b"PK\x03\x04"
 _FIRST_PART: Final = re.compile(r"(.*\.zip)\.001(\.[A-Za-z0-9]{1,16})?")

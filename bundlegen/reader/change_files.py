@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
+from bundlegen.reader.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
 from bundlegen.record.files import MAX_RECORD_BYTES
 from bundlegen.record.schema import RecordPart
 from bundlegen.system.files import file_sha256, open_regular_file
-from bundlegen.verify.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
 
 _CHECKSUM_LINE: Final = re.compile(r"([0-9a-f]{64})  ((?:[a-z][a-z-]*/)?[A-Za-z0-9_+@][A-Za-z0-9._+@-]*)", re.ASCII)
 _PART_SUFFIX: Final = r"(\.[0-9]{3})?(\.[A-Za-z0-9]{1,16})?"

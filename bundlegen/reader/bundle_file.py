@@ -22,17 +22,17 @@ from bundlegen.bundle.conf import apply_legacy_defaults, find_missing_keys
 from bundlegen.bundle.items import PayloadItem, parse_items
 from bundlegen.bundle.pieces import PayloadPiece, render_binary_index
 from bundlegen.errors import VerificationError
+from bundlegen.reader import image_index
+from bundlegen.reader.image_index import ImageIndexEntry
+from bundlegen.reader.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
+from bundlegen.reader.piece_scan import PieceChecksumError, read_piece, require_piece_checksum, scan_items
+from bundlegen.reader.system_files import explain_system_file
+from bundlegen.reader.unpack import ImageFileOpener, ImageScanResult, PayloadContents, PayloadError
 from bundlegen.spec.canonical import read_executables
 from bundlegen.spec.types import Executable
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.prose import mark_command
-from bundlegen.verify import image_index
-from bundlegen.verify.image_index import ImageIndexEntry
-from bundlegen.verify.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
-from bundlegen.verify.piece_scan import PieceChecksumError, read_piece, require_piece_checksum, scan_items
-from bundlegen.verify.system_files import explain_system_file
-from bundlegen.verify.unpack import ImageFileOpener, ImageScanResult, PayloadContents, PayloadError
 
 _MAX_STUB_BYTES: Final = 256 * 1024
 _MANIFEST_LINE: Final = re.compile(r"(0[0-7]{3}) ([a-z_][a-z0-9_-]*:[a-z_][a-z0-9_-]*) ([0-9a-f]{64}) (\S+)", re.ASCII)

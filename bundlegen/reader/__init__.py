@@ -1,0 +1,1 @@
+"""The reading of bundles, change directories and their ZIP files, all of which are untrusted input."""
