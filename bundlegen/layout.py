@@ -190,6 +190,14 @@ def change_name(number: int, operation: str) -> str:
     return FIRST_CHANGE if (number, operation) == (1, FIRST_CHANGE) else f"{number}-{operation}"
 
 
+def qualify_name(cluster: str, name: str) -> str:
+    """Return a name for one of a cluster's output directories that no other cluster can have.
+
+    With a hyphen, ``2-create`` of ``prod`` would be ``create`` of ``prod-2``. No other change is ambiguous.
+    """
+    return f"{cluster}{'_' if name.endswith(f'-{FIRST_CHANGE}') else '-'}{name}"
+
+
 def parse_change_number(name: str) -> int | None:
     """Return the number in a change name, or None if the name is not a valid change name."""
     match = _CHANGE_NAME_PATTERN.fullmatch(name)

@@ -19,13 +19,13 @@ from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
+from bundlegen.output.ownership import take_inventory
 from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.plan.defaults import apply_defaults
 from bundlegen.plan.payload import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
-from bundlegen.system.files import translate_write_errors
 from bundlegen.verify.signature import unlock_key
 
 
@@ -75,8 +75,4 @@ def write_base_bundle(
         staging.write(layout.CHECKSUMS_FILE, [checksums])
         if sign is not None:
             staging.write(layout.SIGNATURE_FILE, [sign(checksums)])
-        written = staging.publish_files(replace=True)
-    if written and sign_key is None:
-        with translate_write_errors(directory):
-            (directory / layout.SIGNATURE_FILE).unlink(missing_ok=True)
-    return written
+        return staging.publish(take_inventory(directory))

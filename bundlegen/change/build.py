@@ -37,9 +37,10 @@ from bundlegen.change.rejection import describe_rejection, require_accepted_sign
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_location import confirm_new_ca
-from bundlegen.change.withdraw import format_kept_directory_warning, remove_change_directory
+from bundlegen.change.withdraw import remove_change_files
 from bundlegen.errors import StoreError
 from bundlegen.output.directory import remove_unfinished_changes, staging_directory
+from bundlegen.output.ownership import warn_about_foreign_files
 from bundlegen.payload.change_payload import ChangePayload, prepare_payload
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
@@ -74,6 +75,7 @@ class BuildResult(NamedTuple):
         notes: Which keys are kept, how to correct a change if the user meant that, and what a snapshot contains.
         rejection: Why the hosts will refuse the change, and the remedy. It is empty if nothing shows that they will.
         has_unencrypted_ca_key: Whether the store holds the key of the signing CA without a passphrase.
+        attachments: The archive for the ticket, or its parts in order.
     """
 
     directory: Path
@@ -87,6 +89,7 @@ class BuildResult(NamedTuple):
     notes: tuple[str, ...] = ()
     rejection: str = ""
     has_unencrypted_ca_key: bool = False
+    attachments: tuple[Path, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -222,10 +225,9 @@ def _require_unused_store(store: Store) -> None:
 
 
 def _remove_amended_directories(build: _Build) -> Iterator[str]:
-    """Remove the directories of the changes that ``--amend`` withdrew, and yield a warning for each modified one."""
+    """Remove the directories of the changes that ``--amend`` withdrew, and yield warnings about what is left."""
     for change in build.amendment.changes:
-        if not remove_change_directory(build.directory.parent, change):
-            yield format_kept_directory_warning(build.directory.parent / change.name)
+        yield from remove_change_files(build.directory.parent, change, build.history)
 
 
 def _keep_directory(build: _Build) -> BuildResult:
@@ -260,9 +262,19 @@ def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> Bu
     signature_file = build.directory / layout.SIGNATURE_FILE
     had_signature = signature_file.exists()
     with staging_directory(build.directory) as staging:
-        plan = sealed_snapshot.write_sealed_snapshot(staging, plan, build.history, settings)
+        codes = sealing.obtain_codes(plan, store.path)
+        plan = sealed_snapshot.write_sealed_snapshot(staging, plan, codes, build.history, settings)
         record, checksums, payload = contents.write_change_files(
-            staging, plan, issued, store, build.payload, build.stub, settings.previous, earlier_builds, build.progress
+            staging,
+            plan,
+            issued,
+            codes,
+            store,
+            build.payload,
+            build.stub,
+            settings.previous,
+            earlier_builds,
+            build.progress,
         )
         if sign is not None:
             staging.write(layout.SIGNATURE_FILE, [_read_reusable_signature(checksums, build) or sign(checksums)])
@@ -271,7 +283,7 @@ def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> Bu
         entry = entry.model_copy(
             update={"earlier_builds": earlier_builds, "payload": payload, **change_identity._asdict()}
         )
-        written = publish_change(staging, plan, entry, store, build.amendment, replace=settings.replace)
+        publication = publish_change(staging, plan, entry, store, build.amendment, replace=settings.replace)
 
     warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings, *code_warnings]
     warnings += ca_keys.list_rotation_warnings(plan, issued.signer, store.path, build.history)
@@ -295,9 +307,12 @@ def _write_directory(build: _Build, sign: Callable[[bytes], bytes] | None) -> Bu
     if plan.signing_key is not None:
         warnings += warn_about_outdated_signers(plan, build.history, build.directory)
     warnings += list_clock_warnings(build.history, build.now if plan.outcome.may_issue else clock.now())
-    result = BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
+    warnings += warn_about_foreign_files(build.directory, publication.foreign_files)
+    result = BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), publication.written, plan)
     is_protected = issued.signer.is_encrypted or issued.signer.is_external
-    return result._replace(rejection=rejection, has_unencrypted_ca_key=not is_protected)
+    return result._replace(
+        attachments=publication.attachments, rejection=rejection, has_unencrypted_ca_key=not is_protected
+    )
 
 
 def _obtain_certificates(build: _Build) -> IssuedCertificates:

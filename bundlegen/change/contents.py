@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import zlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
@@ -16,7 +16,7 @@ from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.member import etcd_image
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
-from bundlegen.change import parts, sealing
+from bundlegen.change import parts
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.earlier_secrets import find_earlier_secrets, starts_sealing
 from bundlegen.errors import VerificationError
@@ -68,6 +68,7 @@ def write_change_files(
     staging: StagingDirectory,
     plan: Plan,
     issued: IssuedCertificates,
+    codes: Mapping[str, str],
     store: Store,
     payload: ChangePayload,
     stub: MakeselfStub,
@@ -87,7 +88,7 @@ def write_change_files(
         OutputError: A file could not be written.
         VerificationError: The result did not pass verification.
     """
-    written = _write_bundles(staging, plan, issued, store, payload, stub, progress)
+    written = _write_bundles(staging, plan, issued, codes, payload, stub, progress)
     hosts = [_add_earlier_digests(host, earlier_builds) for host in _add_code_uses(written.hosts, plan)]
     written = written._replace(hosts=hosts)
     record = _build_record(plan, issued, written, stub)
@@ -122,7 +123,7 @@ def _write_bundles(
     staging: StagingDirectory,
     plan: Plan,
     issued: IssuedCertificates,
-    store: Store,
+    codes: Mapping[str, str],
     payload: ChangePayload,
     stub: MakeselfStub,
     progress: ProgressCallback,
@@ -132,7 +133,6 @@ def _write_bundles(
     hosts, contents, base = [], [], None
     with staging.scratch_dir() as scratch, open_thread_pool() as pool:
         payload = pack_payload(staging, plan, payload, scratch, progress)
-        codes = sealing.obtain_codes(plan, store.path)
         extras = BundleExtras(payload, codes if request.seal else {})
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
+from typing import NamedTuple
 
-from bundlegen import layout
 from bundlegen.change import regeneration
 from bundlegen.change.amendment import Amendment
 from bundlegen.change.history_entry import is_same_except_time, require_identical_rebuild
-from bundlegen.output.directory import StagingDirectory
-from bundlegen.output.ticket_archive import remove_ticket_archive, write_ticket_archive
+from bundlegen.errors import ConflictError
+from bundlegen.output import ticket_archive
+from bundlegen.output.directory import StagingDirectory, require_directory
+from bundlegen.output.ownership import list_builds, make_obstacle_error, take_inventory
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
@@ -18,30 +21,44 @@ from bundlegen.status.contradictions import find_output_contradiction
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store
-from bundlegen.system.files import file_sha256
+
+
+class Publication(NamedTuple):
+    """What a build has left in the output directory.
+
+    Attributes:
+        written: False if an identical directory already existed.
+        attachments: The archive for the ticket, or its parts in order.
+        foreign_files: The files in the change directory that are not the change's, and were kept.
+    """
+
+    written: bool
+    attachments: tuple[Path, ...]
+    foreign_files: tuple[str, ...]
 
 
 def publish_change(
     staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, amendment: Amendment, *, replace: bool
-) -> bool:
+) -> Publication:
     """Append ``entry`` to the history unless it has it already, then publish the directory and its archive.
 
     If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
     The withdrawals of ``amendment`` are recorded in the same write, so that a failed correction changes nothing.
 
-    Returns:
-        False if an identical directory already existed.
-
     Raises:
         ConflictError: The outcome does not allow the result to differ from the history or from an existing directory.
     """
-    existing, history = plan.existing_entry, amendment.history
+    existing, history, directory = plan.existing_entry, amendment.history, staging.destination
+    builds = list_builds(history, plan.name)
+    inventory = take_inventory(directory, builds)
+    require_directory(directory)
+    differences = staging.list_differences(inventory) if directory.exists() else []
     if existing is not None and (amendment.changes or _only_adds_signature(existing, entry)):
-        # A directory that the user has modified is still not overwritten without --replace.
-        replace = replace or _is_unmodified(staging, existing)
+        replace = True
     new_entry: HistoryEntry | None
     if existing is None:
-        _require_no_unrecorded_change(staging, store, history)
+        if history.entries and differences:
+            _require_no_unrecorded_change(directory, store, history)
         new_entry = entry
     elif plan.outcome.name == "replace":
         new_entry = _replace(existing, entry)
@@ -49,18 +66,30 @@ def publish_change(
         new_entry = _regenerate(existing, entry, history, replace=replace)
     else:
         new_entry = _reproduce(existing, entry, history, replace=replace)
-    is_correctable = existing is not None and existing.request != entry.request and can_be_replaced(existing, history)
-    alternative = f"to use other options, {format_correction_hint(plan.name)}" if is_correctable else ""
-    needs_publishing = staging.needs_publishing(replace=replace, alternative=alternative)
-    if new_entry is not None:
-        store.append_history(*amendment.withdrawals, new_entry)
-    if needs_publishing:
-        remove_ticket_archive(staging.destination)
-        staging.publish()
-    if plan.request.ticket.id or plan.request.extension:
-        has_readable_keys = not (plan.request.seal or plan.cluster.pki.has_host_keys)
-        write_ticket_archive(staging.destination, plan.request, has_readable_keys=has_readable_keys)
-    return needs_publishing
+    staging.list_outdated(inventory)
+    if differences and inventory.written and not replace:
+        hint = "move it elsewhere"
+        if existing is not None and existing.request != entry.request and can_be_replaced(existing, history):
+            hint += f"; or, to use other options, {format_correction_hint(plan.name)}"
+        raise ConflictError(f"{directory} already exists with different contents: {'; '.join(differences)}", hint=hint)
+    place = ticket_archive.find_archive_place(directory, plan.request, builds)
+    with staging.scratch_dir() as scratch:
+        archive = {}
+        if place.path is not None:
+            has_readable_keys = not (plan.request.seal or plan.cluster.pki.has_host_keys)
+            archive = ticket_archive.stage_archive(
+                staging, scratch, place.path, plan.request, has_readable_keys=has_readable_keys
+            )
+        if obstacles := [path for path in archive if os.path.lexists(path) and path not in place.written]:
+            raise make_obstacle_error(obstacles)
+        if new_entry is not None:
+            store.append_history(*amendment.withdrawals, new_entry)
+        ticket_archive.remove_archive(place.written)
+        written = staging.publish(inventory)
+        ticket_archive.publish_archive(archive)
+    return Publication(
+        written, tuple(archive), tuple(name for name in inventory.foreign if name not in staging.checksums)
+    )
 
 
 def _only_adds_signature(existing: HistoryEntry, entry: HistoryEntry) -> bool:
@@ -69,22 +98,10 @@ def _only_adds_signature(existing: HistoryEntry, entry: HistoryEntry) -> bool:
     return lacks_required_signature(existing) and is_same_request and entry.hosts == existing.hosts
 
 
-def _is_unmodified(staging: StagingDirectory, existing: HistoryEntry) -> bool:
-    """Return whether the destination is missing, or is the build ``existing`` and has no other files."""
-    directory = staging.destination
-    if not os.path.lexists(directory):
-        return True
-    has_other_files = any(not (staging.path / path.name).exists() for path in directory.iterdir())
-    return not has_other_files and file_sha256(directory / layout.CHECKSUMS_FILE) == existing.sums
-
-
-def _require_no_unrecorded_change(staging: StagingDirectory, store: Store, history: History) -> None:
+def _require_no_unrecorded_change(directory: Path, store: Store, history: History) -> None:
     """Raise StoreError if another change has the name of a new one, which shows that the store is an old copy."""
-    directory = staging.destination
-    if history.entries and os.path.lexists(directory) and staging.needs_publishing(replace=True):
-        contradiction = find_output_contradiction(store.path, history, directory.parent)
-        if contradiction is not None:
-            raise contradiction.to_error()
+    if contradiction := find_output_contradiction(store.path, history, directory.parent):
+        raise contradiction.to_error()
 
 
 def _replace(existing: HistoryEntry, entry: HistoryEntry) -> HistoryEntry | None:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bundlegen import __version__, layout
 from bundlegen.change.settings import BuildSettings
-from bundlegen.output.directory import has_bundles
+from bundlegen.output.ownership import has_bundles
 from bundlegen.plan.model import Plan
 from bundlegen.plan.payload import list_items
 from bundlegen.plan.request import strip_change_selection

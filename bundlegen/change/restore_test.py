@@ -22,6 +22,7 @@ from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
+from bundlegen.output.ownership import take_inventory, warn_about_foreign_files
 from bundlegen.payload.change_payload import list_payload_warnings, prepare_payload
 from bundlegen.payload.downloads import read_downloads
 from bundlegen.plan.model import Plan
@@ -30,11 +31,11 @@ from bundlegen.snapshot.sealed_file import read_plain_snapshot
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.restore_test import SPARE_HOST, derive_test_cluster, list_addresses
-from bundlegen.store import discovery, unlock_codes
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, FIRST_CODE, Request
+from bundlegen.store import discovery
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
-from bundlegen.store.private_files import StagedFiles, make_private_dir, remove_staged_files, replace_private_file
+from bundlegen.store.private_files import StagedFiles, remove_staged_files
 from bundlegen.store.snapshots import RestoredSnapshot
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
@@ -70,7 +71,7 @@ def build_restore_test(
     clock.require_usable_clock(test_cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
     directory = settings.output / test_cluster.name / layout.change_name(FIRST_CHANGE_NUMBER, request.operation)
     require_output_outside_store(directory, settings.pki)
-    _require_replaceable(directory, settings.pki / test_cluster.name)
+    _require_replaceable(directory, cluster.name, settings.pki / test_cluster.name)
     downloads = read_downloads(
         replace(loaded, cluster=test_cluster), real_history.latest, settings.output / cluster.name, are_optional=False
     )
@@ -85,20 +86,28 @@ def build_restore_test(
         plan = replace(plan, restore_test_of=cluster.name)
         review = review_snapshot(plan, real_history, settings, real_store)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=False)
+        # Every test has the same code, so that an earlier one on a drive still opens.
+        codes = sealing.obtain_codes(plan, test_store.path)
         store = stack.enter_context(Store.open(empty_site.pki, test_cluster.name))
         staging = stack.enter_context(staging_directory(directory))
         issued = store.issue_missing(plan.required_certificates, now, clock.now(), jobs=settings.jobs)
         plan = identity.add_lineage(plan, identity.identify_change(plan, issued, History()).id, History())
         plan = _add_summary(plan, review.recorded)
         if plan.seals_snapshot:
-            plan = sealed_snapshot.write_sealed_snapshot(staging, plan, History(), empty_site)
+            plan = sealed_snapshot.write_sealed_snapshot(staging, plan, codes, History(), empty_site)
         else:
             _copy_snapshot(snapshot, staging, plan)
-        record, _, _ = contents.write_change_files(staging, plan, issued, store, payload, stub, None, (), progress)
-        if code := sealing.obtain_codes(plan, store.path).get(SPARE_HOST):
-            _save_unlock_code(test_store, code)
-        staging.publish()
-    warnings = (*clock.list_clock_warnings(), *list_payload_warnings(plan, payload), *review.warnings)
+        record, _, _ = contents.write_change_files(
+            staging, plan, issued, codes, store, payload, stub, None, (), progress
+        )
+        inventory = take_inventory(directory)
+        staging.publish(inventory)
+    warnings = (
+        *clock.list_clock_warnings(),
+        *list_payload_warnings(plan, payload),
+        *review.warnings,
+        *warn_about_foreign_files(directory, inventory.foreign),
+    )
     notes = list(review.notes)
     if cluster.trust is not None or settings.sign_key is not None:
         notes.append(f"a restore test is never signed, so that no host of {cluster.name} accepts it as a change")
@@ -136,19 +145,21 @@ def _require_spare_address(text: str, cluster: Cluster, history: History) -> str
     return address
 
 
-def _require_replaceable(directory: Path, namesake_store: Path) -> None:
+def _require_replaceable(directory: Path, cluster: str, namesake_store: Path) -> None:
     """Raise ConflictError if the test would take the place of anything but an earlier test."""
     if discovery.is_store(namesake_store) or discovery.has_enrollments(namesake_store):
         raise ConflictError(
             f"{namesake_store} is the store of a cluster that has the name of this restore test",
             hint="if it is left from an earlier test, delete it; otherwise, select another directory with --pki",
         )
-    if not os.path.lexists(directory):
+    if not os.path.lexists(directory / layout.RECORD_JSON):
         return
     with suppress(UsageError, VerificationError):
-        if load_change_record(directory).restore_test_of:
+        if load_change_record(directory).restore_test_of == cluster:
             return
-    raise ConflictError(f"{directory} exists, and is not a restore test", hint="move it away, or use --output")
+    raise ConflictError(
+        f"{directory} exists, and is not a restore test of {cluster}", hint="move it away, or use --output"
+    )
 
 
 def _copy_snapshot(snapshot: Path, staging: StagingDirectory, plan: Plan) -> None:
@@ -166,10 +177,3 @@ def _open_test_store(pki: Path, name: str) -> Iterator[Store]:
             yield store
         finally:
             remove_staged_files(store.path)
-
-
-def _save_unlock_code(store: Store, code: str) -> None:
-    """Save the spare machine's code in place of that of the test which this one replaces."""
-    path = unlock_codes.get_code_path(store.path, SPARE_HOST, FIRST_CODE)
-    make_private_dir(path.parent)
-    replace_private_file(path, f"{code}\n".encode())

@@ -6,7 +6,7 @@ snapshot, and a host can be given the plain file instead. The change record has 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from bundlegen import layout
-from bundlegen.change import sealing
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import UsageError
 from bundlegen.output.directory import StagingDirectory
@@ -46,7 +45,9 @@ def decide_snapshot_sealing(plan: Plan, history: History, settings: BuildSetting
     return replace(plan, seals_snapshot=is_wanted and _find_source(plan, history, settings) is not None)
 
 
-def write_sealed_snapshot(staging: StagingDirectory, plan: Plan, history: History, settings: BuildSettings) -> Plan:
+def write_sealed_snapshot(
+    staging: StagingDirectory, plan: Plan, codes: Mapping[str, str], history: History, settings: BuildSettings
+) -> Plan:
     """Write the sealed snapshot if the change has one and the build has the data, and return the plan with it.
 
     Raises:
@@ -58,7 +59,6 @@ def write_sealed_snapshot(staging: StagingDirectory, plan: Plan, history: Histor
     source = _find_source(plan, history, settings)
     if source is None:
         return replace(plan, sealed_snapshot=plan.existing_entry.sealed_snapshot if plan.existing_entry else None)
-    codes = sealing.obtain_codes(plan, settings.pki / plan.cluster.name)
     with source.path.open("rb") as stream:
         snapshot = source.read(stream)
         snapshot = snapshot._replace(blocks=require_checksum(snapshot.blocks, plan.request.snapshot, source.path))

@@ -5,8 +5,9 @@ from __future__ import annotations
 from datetime import datetime
 from pathlib import Path
 
+from bundlegen.change.regeneration import describe_build
 from bundlegen.errors import ConflictError
-from bundlegen.output.directory import has_original_bundles
+from bundlegen.output.ownership import has_bundles
 from bundlegen.pki.catalog import APISERVER_ETCD_CLIENT, CaSelection, RequiredCertificates, host_cert_requests
 from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
@@ -65,10 +66,11 @@ def load_store_facts(
     statuses = None
     if transition.request.within is not None and latest is not None and inventory.info is not None:
         statuses = tuple(load_host_statuses(store, inventory.info, settled_history, latest))
-    first_round = recent if recent is not None and operation.rotates_ca and len(recent.cas) > 1 else None
+    has_first_round_bundles = False
     # With --replace, the first round will be rebuilt, so its existing bundles do not count.
-    if replace:
-        first_round = None
+    if recent is not None and operation.rotates_ca and len(recent.cas) > 1 and not replace:
+        builds = (describe_build(recent), *recent.earlier_builds)
+        has_first_round_bundles = any(has_bundles(cluster_output / recent.name, build) for build in builds)
     return StoreFacts(
         unused_generations={
             host.name: _find_unused_generation(host, cluster, history, store, inventory) for host in cluster.all_hosts
@@ -76,7 +78,7 @@ def load_store_facts(
         hosts_with_lost_certificates=frozenset(request.host for request in inventory.missing if request.host),
         host_statuses=statuses,
         renews_ca=renews_ca,
-        has_first_round_bundles=first_round is not None and has_original_bundles(cluster_output, first_round),
+        has_first_round_bundles=has_first_round_bundles,
     )
 
 

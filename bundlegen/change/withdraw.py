@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
@@ -13,8 +12,9 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
-from bundlegen.output.directory import has_original_bundles, remove_directory, remove_unfinished_changes
-from bundlegen.output.ticket_archive import remove_ticket_archive
+from bundlegen.output import ticket_archive
+from bundlegen.output.directory import remove_unfinished_changes, remove_written_files
+from bundlegen.output.ownership import list_builds, take_inventory, warn_about_foreign_files
 from bundlegen.plan.hints import format_correction_hint, format_first_change_hint, format_import_hint
 from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
 from bundlegen.record.visit import format_visit, name_drive_directory
@@ -24,8 +24,8 @@ from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
-from bundlegen.system.invocation import quote_path
-from bundlegen.system.prose import mark_command
+from bundlegen.system.console import UrgentWarning
+from bundlegen.system.invocation import SPEC, Command
 
 
 class WithdrawalResult(NamedTuple):
@@ -36,14 +36,14 @@ class WithdrawalResult(NamedTuple):
         latest: The change that is now the latest, or None if there is none.
         already_withdrawn: Whether an earlier run had withdrawn the change.
         directory: The path of the change directory.
-        directory_kept: Whether the directory was kept because its bundles differ from the recorded ones.
+        warnings: What was kept in that directory, because no build wrote it.
     """
 
     change: HistoryEntry
     latest: HistoryEntry | None
     already_withdrawn: bool
     directory: Path
-    directory_kept: bool
+    warnings: tuple[str, ...]
 
 
 def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> WithdrawalResult:
@@ -67,9 +67,9 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
         change, already_withdrawn = _select_change(history, name)
         if not already_withdrawn:
             store.append_history(*plan_withdrawal(history, (change,), cluster.name, clock.now()))
-        is_removed = remove_change_directory(output / cluster.name, change)
+        warnings = remove_change_files(output / cluster.name, change, history)
         directory = output / cluster.name / change.name
-        return WithdrawalResult(change, store.load_history().latest, already_withdrawn, directory, not is_removed)
+        return WithdrawalResult(change, store.load_history().latest, already_withdrawn, directory, warnings)
 
 
 def plan_withdrawal(
@@ -94,22 +94,22 @@ def plan_withdrawal(
     return tuple(WithdrawalEntry(number=change.number, time=now) for change in reversed(changes))
 
 
-def remove_change_directory(cluster_output: Path, change: HistoryEntry) -> bool:
-    """Remove the directory of a withdrawn change unless its bundles were modified. Return whether it is gone."""
-    directory = cluster_output / change.name
+def remove_change_files(cluster_output: Path, change: HistoryEntry, history: History) -> tuple[str, ...]:
+    """Remove what the builds of a withdrawn change have written, and return warnings about the other files."""
+    directory, builds = cluster_output / change.name, list_builds(history, change.name)
     remove_unfinished_changes(cluster_output)
-    remove_ticket_archive(directory)
-    if has_original_bundles(cluster_output, change):
-        remove_directory(directory)
-    return not os.path.lexists(directory)
-
-
-def format_kept_directory_warning(directory: Path) -> str:
-    """Return the warning for a directory that :func:`remove_change_directory` did not remove."""
-    return (
-        f"{directory} was modified after the build, so it was not deleted; "
-        f"to make sure that nobody runs its bundles, run: {mark_command(f'rm -r {quote_path(directory)}')}"
-    )
+    ticket_archive.remove_archive(ticket_archive.find_written_archive(directory, builds))
+    inventory = take_inventory(directory, builds)
+    remove_written_files(directory, inventory)
+    warnings = [*warn_about_foreign_files(directory, inventory.foreign)]
+    if directory.is_symlink() or any(name.endswith(layout.BUNDLE_SUFFIX) for name in inventory.foreign):
+        warnings.append(f"{directory} still has bundles; make sure that nobody runs them")
+    if layout.RECEIPTS_DIR in inventory.foreign:
+        warnings.append(
+            f"{directory} has receipts, so a host may have run {change.name}; import them: "
+            f"{Command('reconcile', SPEC, directory / layout.RECEIPTS_DIR)}"
+        )
+    return tuple(map(UrgentWarning, warnings))
 
 
 def _select_change(history: History, name: str | None) -> tuple[HistoryEntry, bool]:

@@ -6,13 +6,12 @@ from collections.abc import Iterator
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
-from bundlegen.output.ticket_archive import list_archive_files
 from bundlegen.system.invocation import quote_path
 
 
 def describe_attachments(result: BuildResult) -> Iterator[str]:
     """Yield what to paste and what to attach, if the change goes into a ticket."""
-    paths = list_archive_files(result.directory)
+    paths = result.attachments
     if not paths:
         return
     first, last = quote_path(paths[0]), quote_path(paths[-1])

@@ -31,10 +31,14 @@ from bundlegen.system.console import Console
 
 
 class BuildOutput(TypedDict):
-    """A change that was built. ``written`` is false if its directory was already up to date."""
+    """A change that was built. ``written`` is false if its directory was already up to date.
+
+    ``attachments`` has the ZIP file for the ticket, or its parts, if the build has written one.
+    """
 
     format: Literal[1]
     folder: str
+    attachments: list[str]
     written: bool
     outcome: OutcomeName
     outcomeReason: str
@@ -221,6 +225,7 @@ def build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
     return {
         "format": 1,
         "folder": str(result.directory),
+        "attachments": list(map(str, result.attachments)),
         "written": result.written,
         "outcome": plan.outcome.name,
         "outcomeReason": plan.outcome.reason,

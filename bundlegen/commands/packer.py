@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final, Literal
@@ -14,8 +15,9 @@ from bundlegen.change.protections import find_image_signer_build
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands import image_steps
 from bundlegen.commands.arguments import Arguments
-from bundlegen.errors import EXIT_OK, StoreError
+from bundlegen.errors import EXIT_OK, ConflictError, StoreError
 from bundlegen.output.directory import require_output_outside_store, staging_directory
+from bundlegen.output.ownership import Inventory, take_inventory
 from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.spec.load import load_existing_spec, load_spec
 from bundlegen.spec.model import Cluster
@@ -24,7 +26,8 @@ from bundlegen.store import history_file
 from bundlegen.store.history import History
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system.console import Console
-from bundlegen.system.files import open_regular_file
+from bundlegen.system.files import file_sha256, open_regular_file
+from bundlegen.system.text import truncate_list
 from bundlegen.verify.signature import list_refusal_warnings
 
 _MAX_TEMPLATE_BYTES: Final = 1 << 20
@@ -56,8 +59,7 @@ def run(arguments: Arguments, console: Console) -> int:
     with staging_directory(directory) as staging:
         for name, text in files.items():
             staging.write(name, [text.encode()])
-        unedited = [name for name, text in files.items() if _is_unedited(directory, name, text, cluster)]
-        written = staging.publish_files(replace=arguments.replace, replaceable=unedited)
+        written = staging.publish(_find_replaceable_templates(directory, files, cluster, replace=arguments.replace))
     if downloads is not None:
         written |= _write_base_bundle(downloads, history, directory / layout.BASE_BUNDLE_NAME, arguments, console)
     if arguments.json:
@@ -111,10 +113,26 @@ def _write_base_bundle(
     return written
 
 
+def _find_replaceable_templates(
+    directory: Path, files: Mapping[str, str], cluster: Cluster, *, replace: bool
+) -> Inventory:
+    """Return the templates that nobody has edited or, with ``replace``, all. Raise ConflictError for other ones."""
+    checksums = {name: checksum for name in files if (checksum := file_sha256(directory / name))}
+    edited = [name for name in sorted(checksums) if not _is_unedited(directory, name, files[name], cluster)]
+    if edited and not replace:
+        details = "; ".join(truncate_list([f"{name} differs" for name in edited]))
+        raise ConflictError(
+            f"{directory} already exists with different contents: {details}",
+            hint="move your edits elsewhere, or add --replace to overwrite them",
+        )
+    return Inventory(checksums, take_inventory(directory).foreign)
+
+
 def _is_unedited(directory: Path, name: str, text: str, cluster: Cluster) -> bool:
     """Return whether nobody has edited the generated file ``name``, whose new content is ``text``."""
     try:
         with open_regular_file(directory / name) as stream:
-            return packer.is_generated_template(name, stream.read(_MAX_TEMPLATE_BYTES), text, cluster.name)
+            content = stream.read(_MAX_TEMPLATE_BYTES)
     except OSError:
         return False
+    return content == text.encode() or packer.is_generated_template(name, content, text, cluster.name)

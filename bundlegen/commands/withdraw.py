@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 from typing import Literal
 
 from typing_extensions import TypedDict
 
 from bundlegen.change.key_notes import describe_valid_keys
-from bundlegen.change.withdraw import format_kept_directory_warning, withdraw_change
+from bundlegen.change.withdraw import withdraw_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
 from bundlegen.plan.hints import make_build_command
@@ -18,8 +19,8 @@ from bundlegen.system.invocation import SPEC, Command
 class WithdrawOutput(TypedDict):
     """The withdrawn change, and the change that is now the latest (``newest``).
 
-    ``already`` is true if the change had been withdrawn before. ``folderLeft`` is true if its directory was not deleted
-    because it had been modified.
+    ``already`` is true if the change had been withdrawn before. ``folderLeft`` is true if its directory still exists,
+    because it has files that no build wrote, or that were modified.
     """
 
     format: Literal[1]
@@ -37,8 +38,8 @@ def run(arguments: Arguments, console: Console) -> int:
     """Withdraw the latest change, and print which change is now the latest and how to build again."""
     result = withdraw_change(arguments.spec, arguments.output, arguments.pki, arguments.change)
     latest = result.latest.name if result.latest else None
-    if result.directory_kept:
-        console.warn(format_kept_directory_warning(result.directory))
+    for warning in result.warnings:
+        console.warn(warning)
     if arguments.json:
         output: WithdrawOutput = {
             "format": 1,
@@ -46,7 +47,7 @@ def run(arguments: Arguments, console: Console) -> int:
             "already": result.already_withdrawn,
             "newest": latest,
             "folder": str(result.directory),
-            "folderLeft": result.directory_kept,
+            "folderLeft": os.path.lexists(result.directory),
         }
         console.print_json(output)
         return EXIT_OK

@@ -7,7 +7,6 @@ first bundle except for certificates and images, so that the preflight checks ca
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from datetime import datetime
 from itertools import chain
 from pathlib import Path
@@ -23,11 +22,11 @@ from bundlegen.bundle.render import Renderer
 from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
+from bundlegen.output.ownership import take_inventory
 from bundlegen.plan.payload import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
 from bundlegen.store.payload import StoredArchive
-from bundlegen.system.files import translate_write_errors
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
 
@@ -61,13 +60,10 @@ def write_enroll_script(
         _, checksum = staging.write(name, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
         checksums = render_checksums(staging.checksums)
         staging.write(layout.CHECKSUMS_FILE, [checksums])
-        if sign_key is None:
-            with translate_write_errors(directory), suppress(FileNotFoundError, NotADirectoryError):
-                (directory / layout.SIGNATURE_FILE).unlink()
-        else:
+        if sign_key is not None:
             staging.write(layout.SIGNATURE_FILE, [signature.sign_content(checksums, sign_key)])
         staging.make_public()
-        staging.publish_files(replace=True, replaceable=list(staging.checksums))
+        staging.publish(take_inventory(directory))
     return checksum
 
 
@@ -76,7 +72,7 @@ def list_signature_warnings(
 ) -> list[str]:
     """Return warnings if the script needs a signature and gets none, or loses one. Call this before writing it."""
     warnings = []
-    if sign_key is None and (directory / layout.SIGNATURE_FILE).exists():
+    if sign_key is None and layout.SIGNATURE_FILE in take_inventory(directory).written:
         warnings.append(f"deleted {directory / layout.SIGNATURE_FILE}, which was for the previous script")
     if sign_key is None and cluster.trust is not None:
         warnings.append(

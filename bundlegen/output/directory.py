@@ -1,7 +1,7 @@
 """Atomic creation, replacement and removal of change directories.
 
 A change is written to a staging directory next to its destination and then renamed, so that it is either complete or
-absent.
+absent. Only a destination that has other files too is updated one file at a time.
 """
 
 from __future__ import annotations
@@ -9,8 +9,7 @@ from __future__ import annotations
 import ctypes
 import os
 import shutil
-import tempfile
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from hashlib import sha256
 from pathlib import Path
@@ -18,14 +17,16 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError
+from bundlegen.output.ownership import Inventory, make_obstacle_error
+from bundlegen.pki import entropy
 from bundlegen.store import key_pairs
-from bundlegen.store.entries import EarlierBuild, HistoryEntry
 from bundlegen.system import git
 from bundlegen.system.files import UNFINISHED_PREFIX, file_sha256, translate_write_errors
 from bundlegen.system.text import truncate_list
 
 _AT_FDCWD: Final = -100
 _RENAME_EXCHANGE: Final = 2
+_CHECK_DIGITS: Final = 8
 
 
 class StagingDirectory:
@@ -82,82 +83,63 @@ class StagingDirectory:
         finally:
             shutil.rmtree(path, ignore_errors=True)
 
-    def needs_publishing(self, *, replace: bool, alternative: str = "") -> bool:
-        """Return whether the destination is missing or differs from the staged files.
+    def list_differences(self, inventory: Inventory) -> list[str]:
+        """Return how the build in the destination differs from the staged one. Optional files do not count."""
+        problems = [(name, "is not part of this change") for name in inventory.written.keys() - self.checksums.keys()]
+        for name, checksum in self.checksums.items():
+            if not os.path.lexists(self.destination / name):
+                problems.append((name, "is missing"))
+            elif (inventory.written.get(name) or file_sha256(self.destination / name)) != checksum:
+                problems.append((name, "differs"))
+        # Bundles come first, because the record differs whenever one of them does.
+        problems.sort(key=lambda problem: (layout.BUNDLE_SUFFIX not in problem[0], problem))
+        return truncate_list([f"{name} {problem}" for name, problem in problems if name not in layout.OPTIONAL_FILES])
 
-        Args:
-            replace: Whether a differing destination may be replaced.
-            alternative: Another remedy for the error to suggest.
+    def list_outdated(self, inventory: Inventory) -> list[str]:
+        """Return the staged files that the destination lacks, or has in another version.
 
         Raises:
-            ConflictError: The destination differs and ``replace`` is false.
+            ConflictError: Something that ``inventory`` does not list as written is in the way.
         """
-        with translate_write_errors(self.destination):
-            if not os.path.lexists(self.destination):
-                return True
-            differences = describe_differences(self.destination, self.checksums)
-        if differences and not replace:
-            raise ConflictError(
-                f"{self.destination} already exists with different contents: {'; '.join(differences)}",
-                hint=f"move it elsewhere; or, {alternative}" if alternative else "move it elsewhere",
-            )
-        # An optional file that is missing or damaged is replaced without a conflict.
-        with translate_write_errors(self.destination):
-            return bool(differences) or any(
-                file_sha256(self.path / name) not in ("", file_sha256(self.destination / name))
-                for name in layout.OPTIONAL_FILES
-            )
+        require_directory(self.destination)
+        staged = dict(self.checksums)
+        staged |= {name: checksum for name in layout.OPTIONAL_FILES if (checksum := file_sha256(self.path / name))}
+        outdated = [
+            name
+            for name, checksum in staged.items()
+            if (inventory.written.get(name) or file_sha256(self.destination / name)) != checksum
+        ]
+        require_free_names(self.destination, outdated, inventory)
+        return outdated
 
-    def publish(self) -> None:
-        """Atomically move the staged directory to its destination, replacing an existing one."""
-        with translate_write_errors(self.destination):
-            _sync_directory(self.path)
-            if os.path.lexists(self.destination):
-                _swap_paths(self.path, self.destination)
-            else:
-                self.path.rename(self.destination)
-            _sync_directory(self.destination.parent)
-
-    def publish_files(self, *, replace: bool, replaceable: Collection[str] = ()) -> bool:
-        """Move the staged files into the destination one by one, leaving the user's other files there untouched.
-
-        Args:
-            replace: Whether any differing file may be overwritten.
-            replaceable: The files that may be overwritten in any case.
+    def publish(self, inventory: Inventory) -> bool:
+        """Put the staged files in place of those that ``inventory`` lists as written, and keep all others.
 
         Returns:
-            False if every file was already up to date.
+            False if the destination was up to date.
 
         Raises:
-            ConflictError: A file differs and ``replace`` is false, or something else occupies its path.
+            ConflictError: Another file is in the way. Nothing was changed.
         """
-        if not os.path.lexists(self.destination):
-            self.publish()
-            return True
         with translate_write_errors(self.destination):
-            if self.destination.is_symlink() or not self.destination.is_dir():
-                raise ConflictError(f"{self.destination} exists and is not a directory", hint="move it away")
-            outdated = [
-                name for name, digest in self.checksums.items() if file_sha256(self.destination / name) != digest
-            ]
-            differing = sorted(
-                name for name in outdated if name not in replaceable and os.path.lexists(self.destination / name)
-            )
-            if differing and not replace:
-                details = "; ".join(truncate_list([f"{name} differs" for name in differing]))
-                raise ConflictError(
-                    f"{self.destination} already exists with different contents: {details}",
-                    hint="move your edits elsewhere, or add --replace to overwrite them",
-                )
-            for name in outdated:
-                if (obstacle := _find_obstacle(self.destination, name)) is not None:
-                    kind = "directory" if obstacle.is_dir() else "file"
-                    raise ConflictError(f"cannot write {name}: {obstacle} is a {kind}", hint="move it away")
-            for name in outdated:
-                (self.destination / name).parent.mkdir(parents=True, exist_ok=True)
-                (self.path / name).replace(self.destination / name)
-            _sync_directory(self.destination)
-        return bool(outdated)
+            outdated = self.list_outdated(inventory)
+            obsolete = [name for name in inventory.written if not (self.path / name).exists()]
+            if not outdated and set(obsolete) <= set(layout.OPTIONAL_FILES):
+                return False
+            _sync_directory(self.path)
+            if not os.path.lexists(self.destination):
+                self.path.rename(self.destination)
+            elif inventory.written and not inventory.foreign:
+                _swap_paths(self.path, self.destination)
+            else:
+                # The old records go last, so that a repetition can still tell whose the remaining files are.
+                _remove_files(self.destination, obsolete)
+                for name in sorted(outdated, key=_sort_records_last):
+                    (self.destination / name).parent.mkdir(parents=True, exist_ok=True)
+                    (self.path / name).replace(self.destination / name)
+                _sync_directory(self.destination)
+            _sync_directory(self.destination.parent)
+        return True
 
 
 @contextmanager
@@ -171,7 +153,7 @@ def staging_directory(destination: Path) -> Iterator[StagingDirectory]:
     """
     with translate_write_errors(destination.parent):
         _create_cluster_output(destination.parent)
-        remove_stale_staging_dirs(destination)
+        _remove_temporary_dirs(destination.parent, lambda name: name == destination.name)
         path = _make_temporary_sibling(destination)
     try:
         yield StagingDirectory(destination, path)
@@ -231,26 +213,41 @@ def require_output_outside_store(destination: Path, pki: Path) -> None:
         )
 
 
-def remove_stale_staging_dirs(destination: Path) -> None:
-    """Remove the staging directories that killed builds left next to ``destination``."""
-    for path in destination.parent.glob(f"{UNFINISHED_PREFIX}{destination.name}-*"):
-        shutil.rmtree(path, ignore_errors=True)
+def require_directory(destination: Path) -> None:
+    """Raise ConflictError if something other than a directory is at ``destination``."""
+    if destination.is_symlink() or (destination.exists() and not destination.is_dir()):
+        raise ConflictError(f"{destination} exists and is not a directory", hint="move it away")
+
+
+def require_free_names(directory: Path, names: Iterable[str], inventory: Inventory) -> None:
+    """Raise ConflictError if writing one of ``names`` would replace a file that is not bundlegen's."""
+    obstacles = []
+    for name in names:
+        parents = (directory / parent for parent in Path(name).parents if parent.parts)
+        obstacles += [path for path in parents if path.is_symlink() or (path.exists() and not path.is_dir())]
+        if name not in inventory.written and os.path.lexists(directory / name):
+            obstacles.append(directory / name)
+    if obstacles:
+        raise make_obstacle_error(sorted(set(obstacles)))
 
 
 def remove_unfinished_changes(cluster_output: Path) -> None:
     """Remove what killed builds of any change left, which includes private keys. The caller must lock the store."""
-    for path in cluster_output.glob(f"{UNFINISHED_PREFIX}*"):
-        if layout.parse_change_number(path.name.removeprefix(UNFINISHED_PREFIX).rpartition("-")[0]):
-            shutil.rmtree(path, ignore_errors=True)
+    _remove_temporary_dirs(cluster_output, layout.parse_change_number)
 
 
-def remove_directory(directory: Path) -> None:
-    """Atomically remove ``directory``, and its parent if that is then empty.
+def remove_written_files(directory: Path, inventory: Inventory) -> None:
+    """Remove what a build has written to ``directory``, and then that and its parent if they are empty.
 
     Raises:
-        OutputError: The directory could not be removed.
+        OutputError: A file could not be removed.
     """
+    if not inventory.written:
+        return
     with translate_write_errors(directory):
+        if inventory.foreign:
+            _remove_files(directory, inventory.written)
+            return
         trash = _make_temporary_sibling(directory)
         directory.rename(trash / directory.name)
         _sync_directory(directory.parent)
@@ -258,17 +255,16 @@ def remove_directory(directory: Path) -> None:
     _remove_unused_cluster_output(directory.parent)
 
 
-def has_original_bundles(cluster_output: Path, change: HistoryEntry) -> bool:
-    """Return whether the directory of ``change`` in ``cluster_output`` has every host bundle of one of its builds."""
-    directory = cluster_output / change.name
-    return has_bundles(directory, change) or any(has_bundles(directory, build) for build in change.earlier_builds)
+def _sort_records_last(name: str) -> tuple[bool, bool]:
+    return name == layout.CHECKSUMS_FILE, name == layout.RECORD_JSON
 
 
-def has_bundles(directory: Path, build: HistoryEntry | EarlierBuild) -> bool:
-    """Return whether ``directory`` has every host bundle of ``build``, unmodified."""
-    return not directory.is_symlink() and all(
-        file_sha256(directory / layout.bundle_name(host)) == bundle.sha256 for host, bundle in build.hosts.items()
-    )
+def _remove_files(directory: Path, names: Iterable[str]) -> None:
+    for name in sorted(names, key=_sort_records_last):
+        (directory / name).unlink()
+        if "/" in name:
+            with suppress(OSError):
+                (directory / name).parent.rmdir()
 
 
 def list_changes_since(cluster_output: Path, first_number: int) -> list[str]:
@@ -283,43 +279,23 @@ def list_changes_since(cluster_output: Path, first_number: int) -> list[str]:
     return [name for _, name in sorted(changes)]
 
 
-def describe_differences(directory: Path, checksums: Mapping[str, str]) -> list[str]:
-    """Return a short list of messages about the files in ``directory`` that do not match ``checksums``."""
-    if directory.is_symlink() or not directory.is_dir():
-        return ["it is not a directory"]
-    subdirectories = {name.partition("/")[0] for name in checksums if "/" in name}
-    present = set(_list_file_names(directory, subdirectories)) - set(layout.OPTIONAL_FILES)
-    problems = [(name, "is missing") for name in sorted(checksums.keys() - present)]
-    problems += [(name, "is not part of this change") for name in sorted(present - checksums.keys())]
-    for name in sorted(checksums.keys() & present):
-        if file_sha256(directory / name) != checksums[name]:
-            problems.append((name, "differs"))
-    # Bundles come first, because the record differs whenever one of them does.
-    problems.sort(key=lambda problem: layout.BUNDLE_SUFFIX not in problem[0])
-    return truncate_list([f"{name} {problem}" for name, problem in problems])
-
-
 def _make_temporary_sibling(path: Path) -> Path:
-    """Create a private directory next to ``path``, with a name that marks it as unfinished."""
-    return Path(tempfile.mkdtemp(prefix=f"{UNFINISHED_PREFIX}{path.name}-", dir=path.parent))
+    """Create a private directory next to ``path``, with a name that proves that bundlegen has created it."""
+    sibling = path.with_name(_add_check_digits(f"{UNFINISHED_PREFIX}{path.name}-{entropy.generate_token()}"))
+    sibling.mkdir(layout.MODE_PRIVATE_DIR)
+    return sibling
 
 
-def _find_obstacle(directory: Path, name: str) -> Path | None:
-    """Return what blocks writing ``name`` in ``directory``: a directory at its path, or a file in place of a parent."""
-    path = directory / name
-    if path.is_dir() and not path.is_symlink():
-        return path
-    parents = [directory.joinpath(*parent.parts) for parent in Path(name).parents if parent.parts]
-    return next((parent for parent in parents if os.path.lexists(parent) and not parent.is_dir()), None)
+def _add_check_digits(name: str) -> str:
+    return f"{name}{sha256(os.fsencode(name)).hexdigest()[:_CHECK_DIGITS]}"
 
 
-def _list_file_names(directory: Path, subdirectories: Collection[str]) -> Iterator[str]:
-    """Yield the relative names of the entries in ``directory``, descending only into ``subdirectories``."""
-    for path in directory.iterdir():
-        if path.name in subdirectories and path.is_dir() and not path.is_symlink():
-            yield from (f"{path.name}/{child.name}" for child in path.iterdir())
-        else:
-            yield path.name
+def _remove_temporary_dirs(parent: Path, is_selected: Callable[[str], object]) -> None:
+    """Remove the temporary siblings that killed commands left in ``parent``, for the selected destination names."""
+    for path in parent.glob(f"{UNFINISHED_PREFIX}*"):
+        destination, _, _ = path.name.removeprefix(UNFINISHED_PREFIX).rpartition("-")
+        if path.name == _add_check_digits(path.name[:-_CHECK_DIGITS]) and is_selected(destination):
+            shutil.rmtree(path, ignore_errors=True)
 
 
 def _swap_paths(new: Path, old: Path) -> None:
@@ -331,7 +307,8 @@ def _swap_paths(new: Path, old: Path) -> None:
         if status == 0:
             return
     # FAT and some network file systems lack RENAME_EXCHANGE, so the destination is briefly absent.
-    temporary = new.with_name(f"{new.name}.replaced")
+    temporary = _make_temporary_sibling(old)
+    temporary.rmdir()
     old.rename(temporary)
     new.rename(old)
     temporary.rename(new)

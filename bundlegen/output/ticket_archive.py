@@ -8,85 +8,152 @@ from __future__ import annotations
 
 import io
 import os
+import re
 import shutil
 import stat
+import tempfile
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from hashlib import file_digest, sha256
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.output.public_files import replace_public_file
-from bundlegen.reader.change_files import is_split_part, load_change_files
+from bundlegen.output.directory import StagingDirectory
+from bundlegen.output.ownership import Build, make_obstacle_error, parse_checksums
 from bundlegen.store.entries import Request
-from bundlegen.system.files import translate_write_errors
+from bundlegen.system.files import open_regular_file, translate_write_errors
 
 _UNIX: Final = 3
 _BLOCK_SIZE: Final = 1 << 20
 
 
-def list_archive_files(directory: Path) -> list[Path]:
-    """Return the existing archive of a change directory, or its parts in order."""
-    archive = _get_archive_path(directory)
-    with suppress(FileNotFoundError, NotADirectoryError):
-        paths = [path for path in archive.parent.iterdir() if _is_archive_file(path.name, archive.name)]
-        return sorted(paths, key=lambda path: (len(path.name), path.name))
-    return []
+class ArchivePlace(NamedTuple):
+    """Where the archive of a change goes.
+
+    Attributes:
+        path: The path of the archive, without a part number or an extension. None if the change has no archive.
+        written: The archive that an earlier build of the change has written, or its parts in order.
+    """
+
+    path: Path | None
+    written: tuple[Path, ...]
 
 
-def remove_ticket_archive(directory: Path) -> None:
-    """Delete the archive of a change directory, whose bundles must no longer be run."""
-    with translate_write_errors(_get_archive_path(directory)):
-        for path in list_archive_files(directory):
+def find_archive_place(directory: Path, request: Request, builds: Sequence[Build]) -> ArchivePlace:
+    """Choose the name of the archive of a change directory, given the earlier builds of the change.
+
+    Raises:
+        ConflictError: Another file has that name.
+    """
+    written = find_written_archive(directory, builds)
+    if not (request.ticket.id or request.extension):
+        return ArchivePlace(None, written)
+    obstacles: list[Path] = []
+    # A change keeps the name that it has.
+    paths = _list_archive_paths(directory)
+    for path in [path for path in paths if written and written[0].name.startswith(path.name)] or paths:
+        whole, parts = _list_existing_files(path, request)
+        if not (obstacles := [file for file in (*whole, *parts) if file not in written]):
+            return ArchivePlace(path, written)
+    raise make_obstacle_error(obstacles)
+
+
+def find_written_archive(directory: Path, builds: Sequence[Build]) -> tuple[Path, ...]:
+    """Return the files of the archive that one of ``builds`` has written for a change directory."""
+    checksums = {build.sums for build in builds}
+    requests = [build.request for build in builds if build.request.ticket.id or build.request.extension]
+    candidates = {
+        files
+        for path in _list_archive_paths(directory)
+        for request in requests
+        for files in _list_existing_files(path, request)
+        if files
+    }
+    return tuple(file for files in sorted(candidates) if _identify_archive(files) in checksums for file in files)
+
+
+def remove_archive(files: Sequence[Path]) -> None:
+    """Delete an archive that a build has written, and whose bundles must no longer be run."""
+    for path in files:
+        with translate_write_errors(path):
             path.unlink()
 
 
-def write_ticket_archive(directory: Path, request: Request, *, has_readable_keys: bool) -> None:
-    """Write the archive of a change directory, split and renamed as ``request`` says.
-
-    Raises:
-        OutputError: A file could not be written.
-    """
-    archive = _get_archive_path(directory)
+def stage_archive(
+    staging: StagingDirectory, scratch: Path, path: Path, request: Request, *, has_readable_keys: bool
+) -> dict[Path, Path]:
+    """Write the archive of a staged change into ``scratch``, and return the file for each of its final paths."""
     suffix = f".{request.extension}" if request.extension else ""
-    remove_ticket_archive(directory)
-    with translate_write_errors(archive):
-        with replace_public_file(archive) as stream, zipfile.ZipFile(stream, "w") as output:
-            for name in sorted(_select_files(directory, has_readable_keys=has_readable_keys)):
-                with (directory / name).open("rb") as source:
+    archive = scratch / path.name
+    with translate_write_errors(path):
+        with zipfile.ZipFile(archive, "w") as output:
+            for name in sorted(_select_files(staging.checksums, has_readable_keys=has_readable_keys)):
+                with (staging.path / name).open("rb") as source:
                     _add_file(output, name, source)
             if has_readable_keys:
                 _add_file(output, layout.BUNDLES_NOT_ATTACHED, io.BytesIO())
-        if request.split is not None and archive.stat().st_size > request.split:
-            _split_file(archive, request.split, suffix)
-            archive.unlink()
-        else:
-            archive.rename(f"{archive}{suffix}")
+        is_split = request.split is not None and archive.stat().st_size > request.split
+        files = list(_split_file(archive, request.split or 0)) if is_split else [archive]
+    return {path.with_name(f"{file.name}{suffix}"): file for file in files}
 
 
-def _get_archive_path(directory: Path) -> Path:
-    return directory.parent.with_name(f"{directory.parent.name}-{directory.name}{layout.TICKET_ARCHIVE_SUFFIX}")
+def publish_archive(files: Mapping[Path, Path]) -> None:
+    """Move a staged archive into place, where every user can read it."""
+    for path, file in files.items():
+        with translate_write_errors(path):
+            # FAT has no file modes and rejects some of them.
+            with suppress(PermissionError):
+                file.chmod(layout.MODE_PLAIN)
+            shutil.move(file, path)
 
 
-def _is_archive_file(name: str, archive_name: str) -> bool:
-    """Return whether a file is the archive, a part of it, or the temporary file that a killed build has left."""
-    return name == archive_name or name.startswith((f"{archive_name}.", f".{archive_name}."))
+def _list_archive_paths(directory: Path) -> list[Path]:
+    """Return the usual path and, if that can also be the path of another cluster's archive, one that cannot."""
+    cluster, change = directory.parent.name, directory.name
+    names = [f"{cluster}-{change}"]
+    if re.search(rf"-[0-9]+-{layout.FIRST_CHANGE}$", names[0]):
+        names.append(f"{cluster}_{change}")
+    return [directory.parent.with_name(f"{name}{layout.TICKET_ARCHIVE_SUFFIX}") for name in names]
 
 
-def _select_files(directory: Path, *, has_readable_keys: bool) -> Iterator[str]:
-    yield layout.CHECKSUMS_FILE
-    if (directory / layout.SIGNATURE_FILE).exists():
-        yield layout.SIGNATURE_FILE
-    names = load_change_files(directory).checksums.keys() - {layout.TESTED_SNAPSHOT_FILE}
+def _list_existing_files(path: Path, request: Request) -> tuple[tuple[Path, ...], tuple[Path, ...]]:
+    """Return what exists under the name of the unsplit archive, and under the names of its parts."""
+    suffix = f".{request.extension}" if request.extension else ""
+    whole, parts = Path(f"{path}{suffix}"), list[Path]()
+    while request.split is not None and os.path.lexists(part := Path(f"{path}.{len(parts) + 1:03d}{suffix}")):
+        parts.append(part)
+    return (whole,) if os.path.lexists(whole) else (), tuple(parts)
+
+
+def _identify_archive(files: Sequence[Path]) -> str | None:
+    """Return the checksum of the SHA256SUMS in an archive, or None if that does not cover all its files."""
+    with suppress(OSError, KeyError, RuntimeError, zipfile.BadZipFile), tempfile.TemporaryFile() as joined:
+        for path in files:
+            with open_regular_file(path) as stream:
+                shutil.copyfileobj(stream, joined)
+        with zipfile.ZipFile(joined) as archive:
+            if archive.comment or any(entry.compress_type != zipfile.ZIP_STORED for entry in archive.infolist()):
+                return None
+            content = archive.read(layout.CHECKSUMS_FILE)
+            listed = parse_checksums(content)
+            unlisted = {layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE, layout.BUNDLES_NOT_ATTACHED}
+            for name in set(archive.namelist()) - unlisted:
+                with archive.open(name) as member:
+                    if file_digest(member, "sha256").hexdigest() != listed[name]:  # type: ignore[arg-type]
+                        return None
+            return sha256(content).hexdigest()
+    return None
+
+
+def _select_files(checksums: Mapping[str, str], *, has_readable_keys: bool) -> set[str]:
+    names = checksums.keys() - {layout.TESTED_SNAPSHOT_FILE}
     if has_readable_keys:
-        yield from names & {*layout.RECORD_FILES, layout.RECORD_ANNEX}
-        return
-    for name in names:
-        # A bundle's parts stand for it, so that the archive does not have it twice.
-        is_splittable = name.endswith((layout.BUNDLE_SUFFIX, layout.SHARED_IMAGES_FILE))
-        if not (is_splittable and any(other != name and is_split_part(other, name) for other in names)):
-            yield name
+        return names & {layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE, *layout.RECORD_FILES, layout.RECORD_ANNEX}
+    # A bundle's parts stand for it, so that the archive does not have it twice.
+    bundles = {name for name in names if name.endswith(layout.BUNDLE_SUFFIX)}
+    return names - {bundle for bundle in bundles if any(name.startswith(f"{bundle}.") for name in names - bundles)}
 
 
 def _add_file(archive: zipfile.ZipFile, name: str, source: IO[bytes]) -> None:
@@ -99,9 +166,11 @@ def _add_file(archive: zipfile.ZipFile, name: str, source: IO[bytes]) -> None:
         shutil.copyfileobj(source, stream)
 
 
-def _split_file(path: Path, part_size: int, suffix: str) -> None:
+def _split_file(path: Path, part_size: int) -> Iterator[Path]:
     with path.open("rb") as source:
         for number, start in enumerate(range(0, path.stat().st_size, part_size), start=1):
-            with replace_public_file(Path(f"{path}.{number:03d}{suffix}")) as part:
+            part = Path(f"{path}.{number:03d}")
+            with part.open("wb") as stream:
                 while block := source.read(min(_BLOCK_SIZE, start + part_size - source.tell())):
-                    part.write(block)
+                    stream.write(block)
+            yield part

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -10,11 +11,12 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
-from bundlegen.bundle.payload import read_payload_file_blocks
+from bundlegen.bundle.payload import PAYLOAD_FILE_INDEX, read_payload_file_blocks
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.layout import DEFAULT_COMPRESSOR, Compressor
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
+from bundlegen.output.ownership import make_obstacle_error
 from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.plan import payload as planning
 from bundlegen.plan.decision import require_change
@@ -24,7 +26,7 @@ from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.payload import StoredFile
 from bundlegen.store.store import load_recorded_specs
-from bundlegen.system.files import file_sha256, translate_write_errors
+from bundlegen.system.files import file_sha256, open_regular_file, translate_write_errors
 
 
 def export_payload_file(
@@ -50,6 +52,8 @@ def export_payload_file(
         subject = spec if change is None else change.name
         raise UsageError(f"{subject} has no binaries or images", hint="its bundles need no other file")
     file = None if change is None else planning.get_recorded_payload(change).file
+    if os.path.lexists(path) and not _is_payload_file(path):
+        raise make_obstacle_error([path])
     with staging_directory(path) as staging:
         if file is None or not stage_earlier_copy(staging, file):
             with staging.scratch_dir() as scratch:
@@ -59,6 +63,17 @@ def export_payload_file(
         with translate_write_errors(path):
             (staging.path / path.name).replace(path)
     return path, file
+
+
+def _is_payload_file(path: Path) -> bool:
+    """Return whether ``path`` starts with the index of a payload file. No history has one from before a first build."""
+    with (
+        suppress(OSError, EOFError, tarfile.TarError),
+        open_regular_file(path) as stream,
+        tarfile.open(fileobj=stream, mode="r|gz") as archive,
+    ):
+        return not path.is_symlink() and getattr(archive.next(), "name", "") == PAYLOAD_FILE_INDEX
+    return False
 
 
 def can_export_payload_file(spec: Path, pki: Path, change: HistoryEntry, cluster_output: Path) -> bool:

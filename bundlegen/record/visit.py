@@ -31,7 +31,7 @@ _WRITTEN_BACK_LINE: Final = f"Copied the receipts to {WILDCARD}"
 
 def name_drive_directory(cluster: str, name: str) -> str:
     """Return the place on the drive for one of a cluster's output directories. The path needs no quoting."""
-    return f"{MOUNT_POINT}/{cluster}-{name}"
+    return f"{MOUNT_POINT}/{layout.qualify_name(cluster, name)}"
 
 
 def format_snapshot_deletion(directory: str) -> str:

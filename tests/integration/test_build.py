@@ -183,10 +183,8 @@ def test_unsealed_change_is_sealed_only_with_replace(tmp_path: Path) -> None:
     (change / "infra1.run").write_bytes(b"other")
     result = run(tmp_path, "build", "cluster.yaml")
     assert result.returncode == 4
-    assert result.stderr == (
-        "bundlegen: error: out/prod/create already exists with different contents: infra1.run differs "
-        "(move it elsewhere)\n"
-    )
+    assert "no build wrote: out/prod/create/infra1.run (move it elsewhere)" in result.stderr
+    (change / "infra1.run").unlink()
     result = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
     assert result.returncode == 0, result.stderr
     assert read_tree(change).keys() - {"CHANGE-annex.md"} == before.keys()

@@ -118,7 +118,7 @@ def test_build_killed_after_history_entry_is_rebuilt_identically(
     class KilledError(BaseException):
         pass
 
-    def die(_stage: change_directory.StagingDirectory) -> None:
+    def die(*_arguments: object) -> None:
         raise KilledError
 
     with monkeypatch.context() as patch:

@@ -161,7 +161,7 @@ def test_receipt_for_superseded_withdrawn_change_advises_rollback(
 def test_withdraw_keeps_modified_change_directory(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (cwd / "out/prod/3-configure/infra1.run").write_bytes(b"other")
     assert call_main(["withdraw", "cluster.yaml"]) == 0
-    assert "out/prod/3-configure was modified after the build, so it was not deleted" in capsys.readouterr().err
+    assert "out/prod/3-configure still has bundles" in capsys.readouterr().err
     assert (cwd / "out/prod/3-configure/infra1.run").read_bytes() == b"other"
 
 

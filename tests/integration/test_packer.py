@@ -171,7 +171,7 @@ def test_base_bundle_is_rewritten_only_if_it_differs_and_other_files_stay(tmp_pa
         (base / name).touch()
     assert json.loads(run_bundlegen(tmp_path, "packer", "--base", "--json").stdout)["written"] is False
     generate_packer_templates(tmp_path, "--base", kubernetesVersion="v1.33.1")
-    assert sorted(path.name for path in base.iterdir()) == ["SHA256SUMS", "base.run", "notes"]
+    assert sorted(path.name for path in base.iterdir()) == ["SHA256SUMS", "SHA256SUMS.sig", "base.run", "notes"]
 
 
 def test_unedited_templates_follow_a_kubernetes_upgrade(tmp_path: Path) -> None:

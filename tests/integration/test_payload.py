@@ -116,6 +116,8 @@ def test_thin_changes_share_one_file_that_the_record_names(tmp_path: Path) -> No
     (first / FILE).write_bytes(content[:-30] + bytes(30))
     assert subprocess.run(["sh", "-c", check_file], cwd=first, capture_output=True, check=False).returncode == 1
     run_bundlegen(tmp_path, "verify", str(first), expect=6)
+    assert FILE in run_bundlegen(tmp_path, "build", "cluster.yaml", "--change", "create", expect=4).stderr
+    (first / FILE).unlink()
     run_bundlegen(tmp_path, "build", "cluster.yaml", "--change", "create")
     assert hash_file(first / FILE) == checksum
 

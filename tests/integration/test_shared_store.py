@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from bundlegen.output.directory import _make_temporary_sibling
 from bundlegen.store.unlock_codes import load_unlock_codes
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support.builds import read_tree
@@ -316,11 +317,11 @@ def test_clock_behind_the_history_is_named_even_if_nothing_is_due(mine, monkeypa
 
 
 def test_build_removes_what_a_killed_build_of_another_change_left(mine):
-    for name in ("2-rotate-ca-a1_b2c3d", "report-a1_b2c3d"):
-        shutil.copytree(mine.output / "create", mine.output / f".unfinished-{name}")
+    change, report = (_make_temporary_sibling(mine.output / name) for name in ("2-rotate-ca", "report"))
+    shutil.copytree(mine.output / "create", change, dirs_exist_ok=True)
     mine.run("build")
     # The store's lock does not show whether a report is still being written.
-    assert [path.name for path in mine.output.glob(".*")] == [".unfinished-report-a1_b2c3d"]
+    assert [*mine.output.glob(".*")] == [report]
 
 
 def test_control_plane_refuses_a_bundle_from_the_other_copy(tmp_path):

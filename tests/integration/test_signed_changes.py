@@ -111,7 +111,7 @@ def test_rebuild_keeps_the_signature_and_refuses_another_key(tmp_path: Path, kin
     second = build_first_change(tmp_path, sign_key=signing_key)
     assert (first.written, second.written) == (True, False)
     assert (first.directory / layout.SIGNATURE_FILE).read_bytes() == before
-    with pytest.raises(ConflictError, match="already exists with different contents"):
+    with pytest.raises(ConflictError, match=r"SHA256SUMS\.sig"):
         build_first_change(tmp_path, sign_key=generate_ssh_key(tmp_path, "another", kind))
 
 

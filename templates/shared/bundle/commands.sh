@@ -71,7 +71,7 @@ locate_hinted_bundles() {
   elif [[ -n ${BUNDLE_FILE} && ! ${BUNDLE_FILE} -ef ${CALLER_PWD}/${CONF[HOST]:-base}.run ]]; then
     HINTED_BUNDLE_DIR=${BUNDLE_FILE%/*} HINTED_OWN_NAME=${CONF[HOST]:-base}.run
   elif is_installed_copy && [[ ! -e ${CALLER_PWD}/${CONF[HOST]}.run ]]; then
-    HINTED_BUNDLE_DIR=${DRIVE_MOUNT_POINT}/${CONF[CLUSTER]}-${CONF[CHANGE]}
+    HINTED_BUNDLE_DIR=${DRIVE_MOUNT_POINT}/$(print_drive_directory_name "${CONF[CHANGE]}")
   fi
 }
 
@@ -107,17 +107,29 @@ print_bundle_command_of() {
 # the steps of that change put it.
 # Arguments: the name of the change.
 print_other_bundle_command() {
-  local change=$1 drive=${DRIVE_MOUNT_POINT} note noted_change path
+  local change=$1 drive=${DRIVE_MOUNT_POINT} note noted_change path own_name other_name
   for note in "${HOST_STATE_DIR}"/{transaction,generations/*}/bundle-path; do
     if [[ -f ${note} ]] && read -r noted_change path < "${note}" && [[ ${noted_change} == "${change}" ]]; then
       printf '%s %q' "${SUDO}${RUN}" "${path}"
       return 0
     fi
   done
-  if [[ ${BUNDLE_FILE%/*} == */"${CONF[CLUSTER]}-${CONF[CHANGE]}" ]]; then
+  own_name=$(print_drive_directory_name "${CONF[CHANGE]}")
+  other_name=$(print_drive_directory_name "${change}")
+  if [[ ${BUNDLE_FILE%/*} == */"${own_name}" ]]; then
     drive=${BUNDLE_FILE%/*/*}
   fi
-  printf '%s %q' "${SUDO}${RUN}" "${drive}/${CONF[CLUSTER]}-${change}/${CONF[HOST]}.run"
+  printf '%s %q' "${SUDO}${RUN}" "${drive}/${other_name}/${CONF[HOST]}.run"
+}
+
+# Print the name of a change's directory on a drive, as qualify_name of the workstation does.
+# Arguments: the name of the change.
+print_drive_directory_name() {
+  if [[ $1 == *-create ]]; then
+    printf '%s' "${CONF[CLUSTER]}_$1"
+  else
+    printf '%s' "${CONF[CLUSTER]}-$1"
+  fi
 }
 
 # Tests whether report.run has started this script.
