@@ -13,12 +13,15 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import install_script
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.member import etcd_image
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
-from bundlegen.change.earlier_secrets import find_earlier_secrets, starts_sealing
+from bundlegen.change.earlier_secrets import find_earlier_secrets
+from bundlegen.change.history_comparison import describe_previous_change
+from bundlegen.change.identity import describe_identity
+from bundlegen.diff.baseline import Baseline
+from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload.change_payload import ChangePayload, pack_payload
@@ -32,7 +35,6 @@ from bundlegen.plan.unlock_codes import choose_code_numbers, list_asking_hosts
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.reader.change_files import load_change_files
 from bundlegen.record import builder, render, root_code
-from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import (
     ChangeRecord,
     RecordBundle,
@@ -49,6 +51,7 @@ from bundlegen.system.text import truncate_list
 from bundlegen.system.threads import map_ahead, open_thread_pool
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_directory import check_change_directory
+from bundlegen.verify.result import CheckOptions
 
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]
 """Progress callback: ``(label, done, total)``."""
@@ -92,19 +95,12 @@ def write_change_files(
     hosts = [_add_earlier_digests(host, earlier_builds) for host in _add_code_uses(written.hosts, plan)]
     written = written._replace(hosts=hosts)
     record = _build_record(plan, issued, written, stub)
-    comparison = None
-    # Most first changes have nothing to compare with, so these modules are imported lazily.
-    if plan.previous_cluster is not None:
-        from bundlegen.change.history_comparison import compare_with_history
-
-        comparison = compare_with_history(
-            plan, plan.previous_cluster, written.contents, written.extras, record, issued, store
-        )
+    if previous := describe_previous_change(plan, store, issued.token):
+        fields = Baseline(previous).derive_fields(record, plan.cluster, written.contents)
+        record = record.model_copy(update={**fields, "previous": previous})
     elif previous_dir is not None:
-        from bundlegen.diff.compare import compare_with_previous_change
-
-        comparison = compare_with_previous_change(previous_dir, staging.path)
-    record = add_procedure(record.model_copy(update={"compared_with": comparison}))
+        record = record.model_copy(update={"compared_with": compare_with_previous_change(previous_dir, staging.path)})
+    record = add_procedure(record)
 
     for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
         staging.write(name, [content])
@@ -219,18 +215,12 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         sealed=plan.request.seal,
         base=written.base,
     )
-    edits = [SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences]
-    if starts_sealing(plan):
-        edits.append(SpecEdit(field="pki.seal", old="false", new="true"))
     return ChangeRecord(
         **derived_fields,
         format=1,
-        after=None if plan.prior_history.latest is None else plan.prior_history.latest.name,
-        etcd_image_before=etcd_image(plan.previous_cluster) if plan.previous_cluster else "",
+        identity=describe_identity(plan, issued),
         members_before=_build_previous_member_records(plan),
         members=builder.build_member_records(plan.cluster, bootstrap_settings_by_member(plan.members)),
-        differences=tuple(edits),
-        ca_key_leaves=plan.ca_key_leaves,
         earlier_secrets=find_earlier_secrets(plan, derived_fields["issued_at"]),
         snapshot_summary=plan.snapshot_summary,
         sealed_snapshot=plan.sealed_snapshot,
@@ -273,7 +263,7 @@ def _build_previous_member_records(plan: Plan) -> tuple[RecordMember, ...]:
 def _verify_staged_change(staging: StagingDirectory, record: ChangeRecord) -> None:
     """Raise VerificationError if ``bundlegen verify`` would reject the staged change."""
     valid_from = max(certificate.not_before for host in record.hosts for certificate in host.certificates)
-    findings = check_change_directory(load_change_files(staging.path, just_written=True), valid_from)
+    findings = check_change_directory(load_change_files(staging.path, just_written=True), CheckOptions(valid_from), [])
     if failures := [str(finding) for finding in findings if finding.fatal]:
         raise VerificationError(
             f"the new change failed verification: {'; '.join(truncate_list(failures))}",

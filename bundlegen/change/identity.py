@@ -9,10 +9,11 @@ from typing import NamedTuple
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.metadata import Lineage
 from bundlegen.plan.model import Plan
+from bundlegen.record.previous import ChangeIdentity
 from bundlegen.spec import canonical
 from bundlegen.store.entries import ID_LENGTH
 from bundlegen.store.history import History
-from bundlegen.store.lineage import ChangeGraph, TracedChange, compute_change_id
+from bundlegen.store.lineage import ChangeGraph, TracedChange
 from bundlegen.store.store import IssuedCertificates
 
 
@@ -23,26 +24,40 @@ class Identity(NamedTuple):
     parent: str
     receipts: tuple[str, ...]
     supersedes: int
+    certificates: tuple[str, ...]
 
 
 def identify_change(plan: Plan, issued: IssuedCertificates, history: History) -> Identity:
     """Return the identity of a change. It does not depend on the output options, the time or the bundlegen version."""
-    graph = ChangeGraph(history)
+    graph, identity = ChangeGraph(history), describe_identity(plan, issued)
     if plan.existing_entry is not None:
         change = graph.list_by_number(plan.number)[-1]
-        return Identity(change.id, change.parent, plan.existing_entry.receipts, history.superseded_number)
-    parent = graph.active[-1].id if graph.active else ""
-    content = {
-        "spec": canonical.spec_to_dict(plan.cluster),
-        "hosts": plan.hosts,
-        "by": plan.request.by,
-        "token": plan.cluster_token(issued.token),
-        "certificates": sorted(
-            sha256(leaf.certificate_pem) for (host, _), leaf in issued.leaves.items() if host in plan.host_plans
-        ),
-    }
-    change_id = compute_change_id(parent, plan.name, content)
-    return Identity(change_id, parent, history.unlisted_receipts, history.superseded_number)
+        return Identity(
+            change.id, change.parent, plan.existing_entry.receipts, history.superseded_number, identity.certificates
+        )
+    return Identity(
+        identity.compute_id(),
+        identity.parent,
+        history.unlisted_receipts,
+        history.superseded_number,
+        identity.certificates,
+    )
+
+
+def describe_identity(plan: Plan, issued: IssuedCertificates) -> ChangeIdentity:
+    """Return what the ID of a change covers. A rebuild has the specification in the form that the first build wrote."""
+    existing, previous = plan.existing_entry, plan.prior_history.latest
+    first_specs = (build.spec for build in plan.recorded_builds if existing and build.id == existing.id)
+    leaves = (leaf for (host, _), leaf in issued.leaves.items() if host in plan.host_plans)
+    return ChangeIdentity(
+        parent=previous.id if previous else "",
+        name=plan.name,
+        spec=next(first_specs, canonical.spec_to_dict(plan.cluster)),
+        hosts=plan.hosts,
+        by=plan.request.by,
+        token=plan.cluster_token(issued.token),
+        certificates=tuple(sorted(sha256(leaf.certificate_pem) for leaf in leaves)),
+    )
 
 
 def add_lineage(plan: Plan, change_id: str, history: History) -> Plan:

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.origins import make_origin_check
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.system.console import Console
 from bundlegen.verify import audit
-from bundlegen.verify.origin import OriginCheck
 
 JsonOutput = audit.AuditOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
     """List the private keys in every bundle under a directory. Return 6 if the audit has failures, else 0."""
-    origins = OriginCheck(
-        arguments.pki, requires_history=arguments.pki_given, allowed=arguments.allowed_signers, signer=arguments.signer
-    )
-    result = audit.audit_path(arguments.directory, origins)
+    result = audit.audit_path(arguments.directory, make_origin_check(arguments, arguments.directory))
     if arguments.json:
         console.print_json(audit.audit_to_json(result))
     else:

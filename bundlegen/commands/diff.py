@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 from typing import TypeAlias
 
+from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.origins import make_origin_check, warn_about_failures
 from bundlegen.diff import compare
-from bundlegen.errors import EXIT_OK, UsageError
-from bundlegen.reader.attachments import open_attachments
+from bundlegen.diff.installer import pair_extracted_installers
+from bundlegen.errors import EXIT_OK, UsageError, VerificationError
+from bundlegen.reader.bundle_file import Bundle
 from bundlegen.snapshot import report
 from bundlegen.snapshot.comparison import compare_snapshots
 from bundlegen.snapshot.contents import is_snapshot, require_unpacked
 from bundlegen.system.console import Console
+from bundlegen.verify.result import CheckOptions, CheckResult
+from bundlegen.verify.run import check_path
 
 EXIT_DIFFERENT = 1
 """The status that diff(1) uses for differences. A bug also exits with 1, but prints a traceback."""
@@ -21,18 +27,51 @@ JsonOutput: TypeAlias = compare.DiffOutput | report.SnapshotDiffOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the differences between two bundles, changes or snapshots. Return 1 if there are any, else 0."""
-    if is_snapshot(arguments.old_path) or is_snapshot(arguments.new_path):
+    """Print the differences between two bundles, changes or snapshots.
+
+    Returns:
+        1 if there are any. Otherwise, 6 if the files fail verification, and 0 if they pass it.
+    """
+    paths, results = (arguments.old_path, arguments.new_path), []
+    if any(map(is_snapshot, paths)):
         return _compare_snapshots(arguments, console)
-    with open_attachments(arguments.old_path) as old, open_attachments(arguments.new_path) as new:
-        require_unpacked(old.path)
-        require_unpacked(new.path)
-        comparison = compare.compare_paths(old.path, new.path, is_complete=True)
+    if pair := pair_extracted_installers(*paths):
+        comparison = compare.DiffResult((), (), (), (pair,) if pair.old_scripts != pair.new_scripts else ())
+    else:
+        old, new = results = [_check(path, arguments) for path in paths]
+        if old.is_change != new.is_change:
+            raise UsageError(
+                "cannot compare a bundle with a directory", hint="specify two bundles or two change directories"
+            )
+        comparison = compare.compare_bundles(_list_bundles(old), _list_bundles(new), is_change=old.is_change)
+        if old.is_change and not comparison.changed:
+            comparison = comparison._replace(files=compare.list_differing_files(old.files, new.files))
+    has_failed = any(result.failures for result in results)
     if arguments.json:
         console.print_json(compare.diff_to_json(comparison, with_lines=arguments.lines))
-    else:
+    elif comparison.changed or not has_failed:
         console.print_result(compare.format_diff(comparison, with_lines=arguments.lines))
-    return EXIT_DIFFERENT if comparison.changed else EXIT_OK
+    for result in results:
+        warn_about_failures(result, console)
+    return EXIT_DIFFERENT if comparison.changed else VerificationError.exit_code if has_failed else EXIT_OK
+
+
+def _check(path: Path, arguments: Arguments) -> CheckResult:
+    """Read one side. Every byte is compared with the other side, so there is no need to regenerate it."""
+    options = CheckOptions(regenerates="never", requires_voucher=False, keeps_contents=True)
+    with check_path(path, make_origin_check(arguments, path), options) as result:
+        require_unpacked(result.attachments.path)
+    return result
+
+
+def _list_bundles(result: CheckResult) -> list[Bundle]:
+    """Return the bundles of one side. Raise VerificationError if one is unreadable, which would count as removed."""
+    bundles = [check.bundle for check in result.require_bundles()]
+    listed = {name for name in (result.files.checksums if result.files else ()) if name.endswith(layout.BUNDLE_SUFFIX)}
+    unread = listed - {bundle.path.name for bundle in bundles}
+    if failure := next((item for item in result.failures if item.where in unread), None):
+        raise VerificationError(f"{result.attachments.original}: {failure}")
+    return bundles
 
 
 def _compare_snapshots(arguments: Arguments, console: Console) -> int:

@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
-from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.origins import make_origin_check, warn_about_failures
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.output.extract import extract_bundle
-from bundlegen.reader.attachments import open_attachments
 from bundlegen.system.console import Console
+from bundlegen.verify.result import CheckOptions
+from bundlegen.verify.run import check_path
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Unpack a bundle into a new directory without running any of its code."""
-    with open_attachments(arguments.bundle) as attachments:
-        if example := min(attachments.path.glob(f"[!.]*{layout.BUNDLE_SUFFIX}"), default=None):
-            hint = f"specify one of its bundles, such as {arguments.bundle / example.name}"
-            raise VerificationError(f"{arguments.bundle} is not a bundle, but a change", hint=hint)
-        bundle = extract_bundle(attachments.path, arguments.directory)
+    """Unpack a bundle into a new directory without running any of its code. Return 6 if it fails verification."""
+    path = arguments.bundle
+    with check_path(path, make_origin_check(arguments, path), CheckOptions(requires_voucher=False)) as result:
+        file = result.require_bundles()[0].bundle.path
+        if result.is_change:
+            hint = f"specify one of its bundles, such as {path / file.name}"
+            raise VerificationError(f"{path} is not a bundle, but a change", hint=hint)
+        bundle = extract_bundle(file, arguments.directory)
     file_count = len(bundle.manifest) - len(bundle.sealed)
     console.info(f"unpacked {file_count} files into {arguments.directory}; nothing was executed")
-    return EXIT_OK
+    warn_about_failures(result, console)
+    if not (result.failures or result.voucher) and any(check.unproven for check in result.bundles):
+        console.warn(f"{path} is from another version, and nothing vouches for it; check it with bundlegen verify")
+    return VerificationError.exit_code if result.failures else EXIT_OK

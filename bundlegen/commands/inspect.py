@@ -4,21 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from pathlib import Path
 from typing import TypeAlias
 
-from bundlegen import layout
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.origins import make_origin_check, warn_about_failures
 from bundlegen.diff.effect_extract import format_effect_extract
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
-from bundlegen.reader import bundle_file
-from bundlegen.reader.attachments import Attachments, open_attachments
 from bundlegen.snapshot import contents, report
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.text import sanitize_line
 from bundlegen.verify import inspection, origin
-from bundlegen.verify.check_bundle import BundleCheckResult, check_bundle_contents
+from bundlegen.verify.check_bundle import BundleCheckResult
+from bundlegen.verify.result import CheckOptions, CheckResult
+from bundlegen.verify.run import check_path
 
 JsonOutput: TypeAlias = inspection.InspectOutput | inspection.ChangeInspectOutput | report.SnapshotOutput
 
@@ -36,52 +35,51 @@ def run(arguments: Arguments, console: Console) -> int:
                 f"--effects requires a bundle, but {arguments.bundle} is a snapshot", hint="remove --effects"
             )
         return _describe_snapshot(arguments, console)
-    origins = origin.OriginCheck(
-        arguments.pki, requires_history=arguments.pki_given, allowed=arguments.allowed_signers, signer=arguments.signer
-    )
-    with open_attachments(arguments.bundle) as attachments:
-        contents.require_unpacked(attachments.path)
-        is_change = attachments.path.is_dir()
-        paths = sorted(attachments.path.glob(f"*{layout.BUNDLE_SUFFIX}")) if is_change else [attachments.path]
-        if not paths:
-            raise VerificationError(f"{arguments.bundle} contains no bundles", hint="specify a bundle or a change")
-        checks = [_check_bundle(path, attachments, origins) for path in paths]
-    now = clock.now()
+    origins = make_origin_check(arguments, arguments.bundle)
+    with check_path(arguments.bundle, origins, CheckOptions(keeps_contents=True)) as result:
+        contents.require_unpacked(result.attachments.path)
+        checks = [_present_bundle(check, result) for check in result.require_bundles()]
+    now, voucher = clock.now(), result.voucher
     if arguments.effects:
-        _print_effects(checks, arguments.task, console)
+        _print_effects(checks, result, arguments.task, console)
     elif arguments.json:
-        outputs = [inspection.inspection_to_json(check.bundle, now, check) for check in checks]
-        console.print_json(inspection.ChangeInspectOutput(format=1, bundles=outputs) if is_change else outputs[0])
+        outputs = [inspection.inspection_to_json(check, now, voucher) for check in checks]
+        console.print_json(
+            inspection.ChangeInspectOutput(format=1, bundles=outputs) if result.is_change else outputs[0]
+        )
     else:
-        console.print_result("\n\n".join(inspection.format_inspection(check.bundle, now, check) for check in checks))
-    return VerificationError.exit_code if any(check.faults for check in checks) else EXIT_OK
+        console.print_result("\n\n".join(inspection.format_inspection(check, now, voucher) for check in checks))
+    warn_about_failures(result, console)
+    return VerificationError.exit_code if result.failures else EXIT_OK
 
 
-def _check_bundle(path: Path, attachments: Attachments, origins: origin.OriginCheck) -> BundleCheckResult:
-    bundle = bundle_file.read_bundle(path, look_into_images=True)
-    check = origin.judge_bundle(check_bundle_contents(bundle), origins)
-    return check._replace(bundle=replace(bundle, path=Path(attachments.restore_names(str(path)))))
+def _present_bundle(check: BundleCheckResult, result: CheckResult) -> BundleCheckResult:
+    """Return a bundle under the path that the user knows, with its own faults and those of the files around it."""
+    name, original = check.bundle.path.name, result.attachments.original
+    others = {other.bundle.path.name for other in result.bundles} - {name}
+    faults = (
+        item.sentence if item.where == name else str(item) for item in result.failures if item.where not in others
+    )
+    bundle = replace(check.bundle, path=original / name if result.is_change else original)
+    return check._replace(bundle=bundle, faults=tuple(dict.fromkeys((*check.faults, *faults))))
 
 
-def _print_effects(checks: Sequence[BundleCheckResult], task: str, console: Console) -> None:
+def _print_effects(checks: Sequence[BundleCheckResult], result: CheckResult, task: str, console: Console) -> None:
     """Print the extract of each bundle, but only once for those that may run the same code. Failures come first."""
+    extracts: dict[str, str] = {}
     for check in checks:
         for fault in check.faults:
             console.print_result(sanitize_line(f"# VERIFICATION FAILED: {check.bundle.path.name}: {fault}"))
-    extracts: dict[str, str] = {}
     for check in checks:
         extract = format_effect_extract(check.bundle, task)
         extracts.setdefault(extract.partition("\n# SHA-256: ")[2], extract)
     console.print_result("\n\n".join(extracts.values()))
-    for check in checks:
-        for fault in check.faults:
-            console.warn(f"{check.bundle.path.name} has failed verification: {fault}")
-        if check.voucher and not check.faults:
-            console.info(f"{check.bundle.path.name} {origin.describe_voucher(check.voucher)}")
+    if result.voucher and result.is_partial:
+        console.info(f"{result.attachments.original} {origin.describe_voucher(result.voucher)}")
 
 
 def _describe_snapshot(arguments: Arguments, console: Console) -> int:
-    with contents.open_snapshot(arguments.bundle) as snapshot:
+    with contents.open_snapshot(arguments.bundle, verify=True) as snapshot:
         path, summary = snapshot.path, snapshot.summary
     if arguments.json:
         console.print_json(report.description_to_json(path, summary))

@@ -12,15 +12,15 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.diff.bundles import diff_bundles, is_payload_only
-from bundlegen.diff.installer import InstallerPair, pair_extracted_installers, pair_installers
+from bundlegen.diff.installer import InstallerPair, pair_installers
 from bundlegen.diff.installer_report import InstallerDiffOutput, format_installer_diff, installer_diff_to_json
 from bundlegen.diff.remainder import diff_bundles_completely, diff_bundles_exactly
-from bundlegen.errors import UsageError, VerificationError
+from bundlegen.errors import VerificationError
 from bundlegen.reader.bundle_file import Bundle, read_bundle
+from bundlegen.reader.change_files import ChangeFiles
 from bundlegen.record import files
 from bundlegen.record.comparison import ComparedHost, HostDifference, RecordComparison
 from bundlegen.record.difference_subject import describe_difference
-from bundlegen.record.schema import ChangeRecord
 from bundlegen.system.files import file_sha256
 from bundlegen.system.text import sanitize_line
 
@@ -33,17 +33,21 @@ class DiffResult(NamedTuple):
         added: The hosts that have a bundle on the new side only.
         hosts: The differences for each host that has a bundle on both sides.
         installers: The installers that differ.
+        files: The other files of two changes that differ, if their bundles do not.
     """
 
     gone: tuple[str, ...]
     added: tuple[str, ...]
     hosts: tuple[ComparedHost, ...]
     installers: tuple[InstallerPair, ...] = ()
+    files: tuple[str, ...] = ()
 
     @property
     def changed(self) -> bool:
         """Whether the two sides differ at all."""
-        return bool(self.gone or self.added or self.installers or any(host.changes for host in self.hosts))
+        return bool(
+            self.gone or self.added or self.installers or self.files or any(host.changes for host in self.hosts)
+        )
 
     @property
     def common_differences(self) -> tuple[HostDifference, ...]:
@@ -55,7 +59,10 @@ class DiffResult(NamedTuple):
 
 
 class DiffOutput(TypedDict):
-    """The differences between two bundles or two change directories, by host, and between their installers."""
+    """The differences between two bundles or two change directories, by host, and between their installers.
+
+    If the bundles of two changes have none, ``files`` lists the other files that differ.
+    """
 
     format: Literal[1]
     changed: bool
@@ -63,28 +70,21 @@ class DiffOutput(TypedDict):
     hostsAdded: list[str]
     hosts: list[ComparedHost]
     installers: NotRequired[list[InstallerDiffOutput]]
+    files: NotRequired[list[str]]
 
 
-def compare_paths(old: Path, new: Path, *, is_complete: bool = False) -> DiffResult:
-    """Compare two bundles, two extracted installers, or two change directories host by host.
+def compare_bundles(
+    old: Sequence[Bundle], new: Sequence[Bundle], *, is_change: bool = True, is_complete: bool = True
+) -> DiffResult:
+    """Compare the bundles of two changes host by host, or two single bundles whatever their hosts are.
 
     With ``is_complete``, the result is empty only if the stubs and all files are the same. Otherwise, it has what a
     change record shows.
 
     Raises:
-        UsageError: Only one of the paths is a directory.
-        VerificationError: A bundle cannot be read, or a directory has no bundles or two for one host.
+        VerificationError: A file in a bundle cannot be parsed, or one side has two bundles for one host.
     """
-    if old.is_dir() != new.is_dir():
-        raise UsageError(
-            "cannot compare a bundle with a directory", hint="specify two bundles or two change directories"
-        )
-    if old.is_dir():
-        old_bundles, new_bundles = _read_bundles_by_host(old), _read_bundles_by_host(new)
-    elif pair := pair_extracted_installers(old, new):
-        return DiffResult((), (), (), (pair,) if pair.old_scripts != pair.new_scripts else ())
-    else:
-        old_bundles, new_bundles = {"": read_bundle(old)}, {"": read_bundle(new)}
+    old_bundles, new_bundles = (_index_by_host(side) if is_change else {"": side[0]} for side in (old, new))
     pairs = [(old_bundles[host], new_bundles[host]) for host in new_bundles if host in old_bundles]
     result = DiffResult(
         gone=tuple(host for host in old_bundles if host not in new_bundles),
@@ -97,18 +97,29 @@ def compare_paths(old: Path, new: Path, *, is_complete: bool = False) -> DiffRes
     return result
 
 
-def _read_bundles_by_host(directory: Path) -> dict[str, Bundle]:
-    """Read all bundles in a change directory. Raise VerificationError if there are none, or two for one host."""
-    paths = sorted(path for path in directory.iterdir() if path.name.endswith(layout.BUNDLE_SUFFIX))
-    if not paths:
-        raise VerificationError(f"{directory} contains no bundles", hint="specify a change directory")
-    bundles = {}
-    for path in paths:
-        bundle = read_bundle(path)
-        if bundle.owner in bundles:
-            raise VerificationError(f"{directory} contains two bundles for {bundle.owner}")
-        bundles[bundle.owner] = bundle
-    return bundles
+def _index_by_host(bundles: Sequence[Bundle]) -> dict[str, Bundle]:
+    by_host: dict[str, Bundle] = {}
+    for bundle in bundles:
+        if by_host.setdefault(bundle.owner, bundle) is not bundle:
+            raise VerificationError(f"{bundle.path.parent} contains two bundles for {bundle.owner}")
+    return by_host
+
+
+def list_differing_files(old: ChangeFiles | None, new: ChangeFiles | None) -> tuple[str, ...]:
+    """Return the files that differ between two changes that were checked. None stands for an unreadable SHA256SUMS."""
+    if old is None or new is None:
+        return () if old is new else (layout.CHECKSUMS_FILE,)
+    # A ZIP file never has the optional files, so one differs only if it is not the one that its record names.
+    found = [
+        {layout.CHECKSUMS_FILE: str(side.content)}
+        | {
+            name: value
+            for name, value in side.actual_checksums.items()
+            if value != side.optional_files.get(name, {}).get("sha256")
+        }
+        for side in (old, new)
+    ]
+    return tuple(sorted({name for name, _ in found[0].items() ^ found[1].items()}))
 
 
 def compare_with_previous_change(previous: Path, current: Path) -> RecordComparison:
@@ -119,34 +130,12 @@ def compare_with_previous_change(previous: Path, current: Path) -> RecordCompari
         VerificationError: That change record or one of the bundles is invalid.
     """
     previous_name = files.load_change_record(previous).change
-    result = compare_paths(previous, current)
+    old, new = ([*map(read_bundle, sorted(path.glob(f"[!.]*{layout.BUNDLE_SUFFIX}")))] for path in (previous, current))
+    if not old:
+        raise VerificationError(f"{previous} contains no bundles", hint="specify a change directory")
+    result = compare_bundles(old, new, is_complete=False)
     checksum = file_sha256(previous / layout.CHECKSUMS_FILE) or None
     return to_record_comparison(result, change=previous_name, sha256=checksum)
-
-
-def recompute_record_comparison(
-    record: ChangeRecord, recorded: RecordComparison, previous: Path, current: Path
-) -> RecordComparison:
-    """Recompute the comparison section of a change record from the bundles, so that it can be verified.
-
-    A host without a bundle in the previous change was compared with an even earlier change. Its entry is copied from
-    ``recorded``.
-
-    Args:
-        record: The change record of ``current``.
-        recorded: The comparison section that ``record`` contains.
-        previous: The change directory that ``recorded`` refers to.
-        current: The change directory that is being verified.
-
-    Raises:
-        UsageError: The change record in ``previous`` cannot be read.
-        VerificationError: That change record or one of the bundles is invalid.
-    """
-    previous_record = files.load_change_record(previous)
-    recomputed = {host.name: host for host in compare_paths(previous, current).hosts}
-    hosts = [recomputed.get(host.name, host) for host in recorded.hosts]
-    previous_name = None if recorded.change is None else previous_record.change
-    return build_record_comparison(record, hosts, before=previous_name, sha256=recorded.sha256)
 
 
 def to_record_comparison(
@@ -168,22 +157,6 @@ def to_record_comparison(
     )
 
 
-def build_record_comparison(
-    record: ChangeRecord, hosts: Sequence[ComparedHost], *, before: str | None, sha256: str | None
-) -> RecordComparison:
-    """Build the comparison section of a change record from per-host differences.
-
-    Args:
-        record: The change record, which determines the added and removed hosts.
-        hosts: The differences on the hosts that are part of both changes.
-        before: The name of the previous change.
-        sha256: The checksum of the previous change's SHA256SUMS file.
-    """
-    new_control_planes = (host.name for host in record.control_plane_hosts if host.after is None)
-    result = DiffResult(record.removed_members, (*record.added_members, *new_control_planes), tuple(hosts))
-    return to_record_comparison(result, change=before, sha256=sha256)
-
-
 def diff_to_json(result: DiffResult, *, with_lines: bool = False) -> DiffOutput:
     """Return the output of ``bundlegen diff --json``."""
     return {
@@ -193,6 +166,7 @@ def diff_to_json(result: DiffResult, *, with_lines: bool = False) -> DiffOutput:
         "hostsAdded": list(result.added),
         "hosts": [host.to_json_data() for host in result.hosts],
         "installers": [installer_diff_to_json(pair, with_lines=with_lines) for pair in result.installers],
+        "files": list(result.files),
     }
 
 
@@ -200,6 +174,13 @@ def format_diff(result: DiffResult, *, with_lines: bool = False) -> str:
     """Return the text output of ``bundlegen diff``. Whatever is identical on all hosts appears once."""
     if not result.changed:
         return "Nothing changes."
+    if result.files:
+        return "\n".join(
+            (
+                "The bundles are the same, but these files differ:",
+                *(f"  {sanitize_line(name)}" for name in result.files),
+            )
+        )
     lines = [sanitize_line(f"{host}: bundle removed") for host in result.gone]
     lines += [sanitize_line(f"{host}: bundle added") for host in result.added]
     all_hosts = f"all {len(result.hosts)} hosts"

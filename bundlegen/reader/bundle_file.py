@@ -26,7 +26,6 @@ from bundlegen.reader import image_index
 from bundlegen.reader.image_index import ImageIndexEntry
 from bundlegen.reader.line_ends import CONVERTED_LINE_ENDS, HEAD_BYTES, has_converted_line_ends
 from bundlegen.reader.piece_scan import PieceChecksumError, read_piece, require_piece_checksum, scan_items
-from bundlegen.reader.system_files import explain_system_file
 from bundlegen.reader.unpack import ImageFileOpener, ImageScanResult, PayloadContents, PayloadError
 from bundlegen.spec.canonical import read_executables
 from bundlegen.spec.types import Executable
@@ -227,6 +226,9 @@ def _parse_bundle(
         number = declared.index(error.piece) + 1
         raise _damaged_error(path, f"payload section {number} does not match its checksum") from error
     pieces, archives, binaries = _identify_pieces(path, declared, [*file_sizes, *(scan.sizes for scan in scans)])
+    parents = {name[: match.start()] for name in contents.sizes for match in re.finditer("/", name)}
+    if empty := min(contents.directories - parents - _list_binary_directories(), default=""):
+        raise _damaged_error(path, f"its payload contains the empty directory {empty[:200]}")
     for label, script in ((layout.ENROLL_LABEL, layout.ENROLL_SCRIPT), (layout.REPORT_LABEL, layout.REPORT_SCRIPT)):
         if f'\nlabel="{label} '.encode() in stub and layout.MANIFEST not in contents.files:
             has_private_key = any(b"PRIVATE KEY-----" in data for data in contents.files.values())
@@ -269,6 +271,12 @@ def _parse_bundle(
     )
 
 
+def _list_binary_directories() -> set[str]:
+    """Return the directories that a bundle has for the binaries and images, even if it does not carry them."""
+    path = Path(layout.payload_path(layout.BINARIES_DIR))
+    return {layout.IMAGES_DIR, str(path), *map(str, path.parents)}
+
+
 def _reject_converted_bundle(path: Path, stream: IO[bytes]) -> None:
     """Raise VerificationError if a bundle cannot be parsed because it was transferred as text."""
     stream.seek(0)
@@ -287,8 +295,7 @@ def _find_stub_length(path: Path, head: bytes) -> int:
     """Return the length of the stub in bytes, given the start of the file. Raise VerificationError if there is none."""
     match = re.search(rb'\nskip="(\d{1,5})"\n', head)
     if not head.startswith(b"#!/bin/sh\n") or match is None:
-        hint = explain_system_file(path.name) or "specify a file that bundlegen built, such as infra0.run"
-        raise VerificationError(f"{path} is not a bundle", hint=hint)
+        raise VerificationError(f"{path} is not a bundle", hint="specify a bundle, a change directory or its ZIP file")
     lines = head.split(b"\n", int(match[1]))
     if len(lines) <= int(match[1]):
         _reject_split_part(path)

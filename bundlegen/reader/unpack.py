@@ -160,6 +160,11 @@ class PieceReader:
     def _inflate_member(self, number: int, start: bytes, contents: PayloadContents) -> Generator[bytes, None, bytes]:
         """Yield the decompressed blocks of the gzip member that begins in ``start``, and return the unused input."""
         data, inflater = start, zlib.decompressobj(31)
+        if len(data) < 4:
+            data += self._read_compressed()
+        # The flags announce a name, a comment or an extra field, which could hold anything (RFC 1952 section 2.3).
+        if data.startswith(b"\x1f\x8b\x08") and any(data[3:4]):
+            raise PayloadError("has unexpected data in a gzip header")
         while not inflater.eof:
             data = data or self._read_compressed()
             if not data:

@@ -1,4 +1,4 @@
-"""The risk and the downtime of giving a control plane a new address, for the approval summary."""
+"""The downtime of giving a control plane a new address, for the approval summary."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ def is_address_edited(name: str, edited_fields: Iterable[str]) -> bool:
     return any(map(pattern.fullmatch, edited_fields))
 
 
-def describe_address_change(change: ChangeRecord) -> tuple[str, str] | None:
-    """Return the risk and the downtime of giving control planes new addresses, or None if they all keep theirs."""
+def list_moved_control_planes(change: ChangeRecord) -> list[str]:
+    """Return the control planes that get a new address."""
     fields = [edit.field for edit in change.differences]
-    names = [host.name for host in change.control_plane_hosts if is_address_edited(host.name, fields)]
-    if not names:
-        return None
+    return [host.name for host in change.control_plane_hosts if is_address_edited(host.name, fields)]
+
+
+def describe_address_change(change: ChangeRecord) -> str:
+    """Return the downtime of giving control planes new addresses, or an empty string if they all keep theirs."""
+    if not (names := list_moved_control_planes(change)):
+        return ""
     hosts, period = join_with_and(names), "from the change of address until the steps by hand are done"
-    risk = f"High: {hosts} must be moved to another address by hand, with a new certificate and kubeconfig files."
     if len(change.control_planes) == 1:
-        return risk, f"THE KUBERNETES API IS UNAVAILABLE {period}."
-    return (
-        risk,
-        f"The API server on {hosts} is unavailable {period}, and so is the API if the endpoint leads only there.",
-    )
+        return f"THE KUBERNETES API IS UNAVAILABLE {period}."
+    return f"The API server on {hosts} is unavailable {period}, and so is the API if the endpoint leads only there."

@@ -163,7 +163,7 @@ def derive_record_fields(
 ) -> dict[str, Any]:
     """Return the record fields that can be derived from the bundles.
 
-    ``verify`` derives these fields again and compares them. It has to accept the other fields as recorded.
+    ``verify`` derives these fields again and compares them.
 
     Args:
         cluster: The cluster specification.
@@ -202,9 +202,7 @@ def derive_record_fields(
         "snapshot": position.snapshot,
         "moves_in": position.moves_in,
         "tested_key_count": position.tested_keys.number if position.tested_keys else None,
-        "control_planes": tuple(
-            schema.RecordHostAddress(name=host.name, address=host.address) for host in cluster.control_planes
-        ),
+        "control_planes": list_control_planes(cluster),
         "signer": "" if cluster.trust is None else cluster.trust.signer,
         "after_snapshot": (cluster.backup and cluster.backup.after_snapshot) or "",
         "units": root_code.list_units(cluster, {host.role for host in hosts}),
@@ -215,6 +213,11 @@ def derive_record_fields(
             schema.RecordBinary(**file._asdict()) for file in (cluster.binaries.executables if cluster.binaries else ())
         ),
     }
+
+
+def list_control_planes(cluster: Cluster) -> tuple[schema.RecordHostAddress, ...]:
+    """Return the control planes that use the cluster."""
+    return tuple(schema.RecordHostAddress(name=host.name, address=host.address) for host in cluster.control_planes)
 
 
 def serialize_record(record: schema.ChangeRecord) -> bytes:

@@ -33,6 +33,12 @@ def summarize_restarts(change: ChangeRecord) -> str:
     return " ".join(sentences)
 
 
+def plans_api_server_restart(change: ChangeRecord) -> bool:
+    """Return whether a step restarts an API server that is as the change expects it."""
+    has_new_link = bool(change.ca_round or change.added_members or change.removed_members)
+    return any(_name_restarting_hosts(change, kind) for kind in _RESTART_SENTENCES if kind != "link" or has_new_link)
+
+
 def has_steps_besides_bundles(change: ChangeRecord) -> bool:
     """Return whether a step other than the install of a bundle edits files on the control planes."""
     return _sets_up_kubernetes(change) or any(
@@ -48,8 +54,7 @@ def _sets_up_kubernetes(change: ChangeRecord) -> bool:
 def summarize_downtime(change: ChangeRecord, narrative: Narrative) -> str:
     """Return the downtime that Kubernetes sees: that of etcd, and of an API server that moves or has no peer."""
     for_etcd = f"None for etcd. {narrative.availability}".strip()
-    if address_change := describe_address_change(change):
-        _, api_downtime = address_change
+    if api_downtime := describe_address_change(change):
         return f"{api_downtime} {f'For etcd: {narrative.downtime}' if narrative.downtime else for_etcd}"
     if narrative.downtime:
         return narrative.downtime

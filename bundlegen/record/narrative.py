@@ -14,7 +14,6 @@ class Narrative(NamedTuple):
 
     Attributes:
         summary: What the change does, and how.
-        risk: "Low", "Medium" or "High", followed by the reason.
         downtime: When etcd is unavailable. Empty if it stays available.
         restarts: Which services restart on which members. Empty if none does.
         quorum_impact: How the change affects quorum, and how the bundles protect it.
@@ -30,10 +29,11 @@ class Narrative(NamedTuple):
         closing_notes: What to know after the last step.
         minutes_per_host: The time to allow for each host.
         rollback_limit: The point after which a rollback is no longer possible.
+        risk: "Low", "Medium" or "High", followed by the reasons. It comes from ``risk.py``, and no template sets it.
+        risk_note: What else to know about the risk.
     """
 
     summary: str
-    risk: str
     downtime: str
     restarts: str
     quorum_impact: str
@@ -49,3 +49,5 @@ class Narrative(NamedTuple):
     closing_notes: tuple[Block, ...] = ()
     minutes_per_host: int = 2
     rollback_limit: str = ""
+    risk: str = ""
+    risk_note: str = ""

@@ -44,6 +44,8 @@ _MAJOR_GROUPS: Final = {
     "kubeadm-upgrade": "upgrade Kubernetes",
 }
 """The groups of effects that the summary names, in few words, because it has to fit on one page."""
+_ROLLING_TASKS: Final = ("configure", "upgrade", "trust", "adopt")
+"""The tasks that restart on a running member whatever its replaced files call for."""
 _DEFRAGMENTATION_COST: Final = (
     "A defragmentation stops no member, but holds its requests and watches for 10 s or more per GiB."
 )
@@ -149,12 +151,43 @@ def _list_abilities(change: ChangeRecord) -> list[tuple[str, set[str], set[str],
     roles = []
     if change.member_hosts:
         scopes = [effect_scope.get_member_scope(_select_task(change, host.name)) for host in change.member_hosts]
-        roles.append(("Members", *_list_major_groups(MEMBER_ROWS, scopes)))
+        unused: set[str] = set()
+        if all(scope.planned[0] in _ROLLING_TASKS for scope in scopes):
+            restarts = list_rolling_restarts(change)
+            unused = set() if "etcd" in restarts else {"stop-etcd"} if restarts else {"stop-etcd", "services"}
+        roles.append(("Members", *_list_major_groups(MEMBER_ROWS, scopes, unused)))
     if change.control_plane_hosts:
         scope = effect_scope.get_control_plane_scope(moves_in=change.moves_in)
         scope = scope._replace(planned=(*scope.planned, *_list_control_plane_verbs(change)))
-        roles.append(("Control planes", *_list_major_groups(CONTROL_PLANE_ROWS, [scope])))
+        roles.append(
+            ("Control planes", *_list_major_groups(CONTROL_PLANE_ROWS, [scope], _list_unused_on_planes(change)))
+        )
     return roles
+
+
+def list_rolling_restarts(change: ChangeRecord) -> set[str]:
+    """Return the services that restart on members that keep running. For a host that was not compared, both may."""
+    compared = {
+        host.name: host.restarts
+        for host in (change.compared_with.hosts if change.after and change.compared_with else ())
+    }
+    restarts: set[str] = set()
+    for host in change.member_hosts:
+        if (task := _select_task(change, host.name)) in _ROLLING_TASKS:
+            restarts.update(compared.get(host.name, ("kubelet",) if task == "adopt" else ("kubelet", "etcd")))
+    return restarts
+
+
+def _list_unused_on_planes(change: ChangeRecord) -> set[str]:
+    """Return what an install is allowed to do, but does only on a control plane that lacks its previous files."""
+    compared = {host.name: host.files for host in (change.compared_with.hosts if change.compared_with else ())}
+    names = [host.name for host in change.control_plane_hosts]
+    if change.moves_in or not compared.keys() >= {*names}:
+        return set()
+    paths = {file.path for name in names for file in compared[name]}
+    if not all(path.startswith(f"{layout.PKI_DIR}/") for path in paths - {*layout.VERSION_DEPENDENT_FILES}):
+        return set()
+    return {"configuration"} if _list_control_plane_verbs(change) else {"configuration", "services"}
 
 
 def _select_task(change: ChangeRecord, host: str) -> str:
@@ -177,17 +210,20 @@ def _list_control_plane_verbs(change: ChangeRecord) -> set[str]:
 
 
 def _list_major_groups(
-    rows: Mapping[str, EffectRow], scopes: Sequence[effect_scope.EffectScope]
+    rows: Mapping[str, EffectRow], scopes: Sequence[effect_scope.EffectScope], unused: set[str]
 ) -> tuple[set[str], set[str], set[str]]:
-    """Return the groups that are planned, those that are exceptional, and the installer's remaining ones."""
+    """Return the groups that are planned, those that are exceptional, and the installer's remaining ones.
+
+    The ``unused`` groups are allowed, but the files that the change replaces do not call for them.
+    """
 
     def list_groups(names: Iterable[str]) -> set[str]:
         return {
             group for name in names if name in rows for group in rows[name].groups.split() if group in _MAJOR_GROUPS
         }
 
-    planned = list_groups(row for scope in scopes for row in scope.planned)
-    exceptional = list_groups(row for scope in scopes for row in scope.exceptional) - planned
+    planned = list_groups(row for scope in scopes for row in scope.planned) - unused
+    exceptional = list_groups(row for scope in scopes for row in (*scope.planned, *scope.exceptional)) - planned
     return planned, exceptional, list_groups(rows) - planned - exceptional
 
 
@@ -197,7 +233,6 @@ def _name_actions(groups: Collection[str]) -> str:
 
 def _find_replaced_installers(change: ChangeRecord) -> dict[str, list[str]]:
     """Return the other versions of the installer that each host may have, omitting the hosts that have none."""
-    # A first change has no history, but may be compared with the change of another store.
     compared = {
         host.name: (difference.old,)
         for host in (change.compared_with.hosts if change.compared_with else ())
@@ -206,7 +241,7 @@ def _find_replaced_installers(change: ChangeRecord) -> dict[str, list[str]]:
     }
     replaced = {}
     for host in change.hosts:
-        versions = host.earlier_installers or compared.get(host.name, ())
+        versions = dict.fromkeys((*host.earlier_installers, *compared.get(host.name, ())))
         if others := [version for version in versions if version != change.versions["bundlegen"]]:
             replaced[host.name] = others
     return replaced

@@ -14,6 +14,7 @@ from bundlegen.bundle.items import Place
 from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit, drop_retired_keys
+from bundlegen.record.previous import ChangeIdentity, PreviousChange
 from bundlegen.record.procedure import Procedure
 from bundlegen.store.entries import Ticket
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
@@ -353,6 +354,8 @@ class ChangeRecord(RecordModel):
     )
     units: tuple[RecordUnit, ...] = Field(default=(), description="the services and timers; empty before 0.9")
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
+    identity: ChangeIdentity | None = Field(default=None, description="what changeId covers; null before 0.12")
+    previous: PreviousChange | None = Field(default=None, description="null for a first change, and before 0.12")
     versions: dict[str, str]
     procedure: Procedure = Field(default_factory=Procedure, description="the steps; versions before 0.6 recorded none")
     _drop_retired_keys = drop_retired_keys("images", "lapsedProtections")

@@ -201,6 +201,7 @@ class HistoryEntry(_Line):
         id: The identity of the change, which all its builds share; see ``lineage``.
         has_computed_id: Whether ``migration`` has computed the ID, which the bundles and receipts therefore lack.
         parent: The ID of the change that it was built on.
+        certificates: The checksums of the certificate files that the ID covers. Empty before 0.12.
         receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
         supersedes: In a rebuilt store, the highest number of a change that the hosts had from the earlier store.
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
@@ -236,6 +237,7 @@ class HistoryEntry(_Line):
     id: ChangeId = ""
     has_computed_id: bool = False
     parent: ChangeId = ""
+    certificates: tuple[Sha256, ...] = ()
     receipts: tuple[str, ...] = ()
     supersedes: int = Field(default=0, ge=0, le=MAX_SUPERSEDED_NUMBER)
     lapsed_protections: tuple[Protection, ...] = ()

@@ -3,25 +3,31 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.reader.attachments import Attachments, is_zip_archive, open_attachments
-from bundlegen.reader.bundle_file import Bundle, EnrollScriptError, read_bundle
-from bundlegen.reader.system_files import explain_system_file
+from bundlegen.reader.bundle_file import read_bundle
+from bundlegen.reader.change_files import is_change_directory
+from bundlegen.reader.system_files import is_system_file
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import format_table, pluralize, sanitize_line, truncate_list
-from bundlegen.verify import check_bundle, origin, secret_scan
+from bundlegen.verify import origin, payload_file, secret_scan
+from bundlegen.verify.check_bundle import KeyState
 from bundlegen.verify.key_audit import AuditedKey, BundleKeys, find_shared_keys, index_private_keys, list_bundle_keys
+from bundlegen.verify.origin import OriginCheck
+from bundlegen.verify.result import CheckOptions, CheckResult
+from bundlegen.verify.run import UNSIGNED_SCRIPT, check_attachments
 
-KeyState: TypeAlias = Literal["readable", "sealed", "absent"]
+_OPTIONS: Final = CheckOptions(regenerates="if-unknown")
 _MAX_BUNDLE_COLUMNS: Final = 8
 _MAX_OBSTACLES: Final = 10
 
@@ -34,12 +40,12 @@ class Audit:
         bundles: The fingerprints of the keys in each bundle.
         key_states: Whether the keys in each bundle are readable, sealed or absent.
         keys: The private keys by fingerprint.
-        faults: A message for each shared key, and for each bundle that fails its check.
+        faults: A message for each shared key, and for each failed check.
         vouchers: What vouches for each bundle that was checked only in part.
         without_secrets: The bundles that are proven to contain no secret.
         obstacles: A message for each file that has a secret or could not be examined.
         expected_obstacles: Those of them that are readable secrets which a build has written.
-        has_damaged_bundle: Whether a bundle could not be read.
+        has_files: Whether there was any change or bundle to check.
     """
 
     bundles: dict[str, BundleKeys] = field(default_factory=dict)
@@ -50,7 +56,7 @@ class Audit:
     without_secrets: list[str] = field(default_factory=list)
     obstacles: list[str] = field(default_factory=list)
     expected_obstacles: set[str] = field(default_factory=set)
-    has_damaged_bundle: bool = False
+    has_files: bool = False
 
     @property
     def failures(self) -> list[str]:
@@ -95,65 +101,68 @@ class AuditOutput(TypedDict):
     obstacles: list[str]
 
 
-def audit_path(path: Path, origins: origin.OriginCheck, *, is_nested: bool = False) -> Audit:
-    """Audit a directory tree, a ZIP archive or a bundle. ``is_nested`` is set for an archive within a directory.
+def audit_path(path: Path, origins: OriginCheck) -> Audit:
+    """Audit a directory tree, a ZIP archive or a bundle.
 
     Raises:
-        VerificationError: An archive cannot be read, or there is neither a bundle nor a change record.
+        VerificationError: An archive cannot be read, or there is neither a bundle nor a change.
     """
+    audit = Audit()
     with open_attachments(path) as attachments:
-        audit = audit_attachments(attachments, origins, is_nested=is_nested)
-        if not (audit.bundles or audit.has_damaged_bundle or (attachments.path / layout.RECORD_JSON).is_file()):
-            raise VerificationError(
-                f"{path} contains no bundles", hint="specify a change directory or the output directory"
-            )
+        if not attachments.path.is_dir() or is_change_directory(attachments.path):
+            _add_check(audit, check_attachments(attachments, origins, _OPTIONS), "")
+        else:
+            _audit_tree(attachments, origins, audit)
+    if not audit.has_files:
+        raise VerificationError(
+            f"{path} contains no bundles", hint="specify a change directory or the output directory"
+        )
     audit.keys = index_private_keys(audit.bundles.values())
     audit.faults[:0] = find_shared_keys(audit.keys)
     return audit
 
 
-def audit_attachments(
-    attachments: Attachments, origins: origin.OriginCheck, *, is_nested: bool = False, is_verified: bool = False
-) -> Audit:
-    """Search every file for secrets. With ``is_verified``, the bundles of the change itself are not checked again."""
-    audit = Audit()
-    for name, file in _list_files(attachments.path, attachments.root, audit):
-        if _is_bundle(file):
-            _audit_bundle(name, file, None if is_verified and file.parent == attachments.path else origins, audit)
-        elif is_zip_archive(file) and not is_nested:
-            _audit_inner_archive(name, file, origins, audit)
-        elif not _is_later_archive_part(file) and (problem := secret_scan.find_secret(file)):
-            message = "; ".join(filter(None, (f"{name} {problem}", explain_system_file(name))))
-            audit.add_obstacle(message, is_expected=secret_scan.is_secret_of_change(file, problem))
-    return audit
-
-
-def _list_files(path: Path, root: Path, audit: Audit) -> Iterator[tuple[str, Path]]:
-    """Yield the name and the path of everything but directories. An unreadable directory becomes an obstacle."""
-    if not path.is_dir():
-        yield path.name, path
-        return
+def _audit_tree(attachments: Attachments, origins: OriginCheck, audit: Audit) -> None:
+    """Check the changes and the bundles below a directory, and search all other files for secrets."""
 
     def report(error: OSError) -> None:
-        audit.obstacles.append(f"{error.filename} cannot be read: {error.strerror}")
+        audit.add_obstacle(f"{error.filename} cannot be read: {error.strerror}")
 
-    for parent, subdirectories, names in os.walk(root, onerror=report):
+    def check(path: Path, directory: Path) -> None:
+        known_as = attachments.source / path.relative_to(attachments.root)
+        inner = attachments._replace(path=path, original=known_as, root=path, source=known_as)
+        prefix = "".join(f"{part}/" for part in directory.relative_to(attachments.root).parts)
+        _add_check(audit, check_attachments(inner, origins, _OPTIONS), prefix)
+
+    for parent, subdirectories, names in os.walk(attachments.root, onerror=report):
+        directory = Path(parent)
         subdirectories.sort()
-        links = [name for name in subdirectories if Path(parent, name).is_symlink()]
-        for file in (Path(parent, name) for name in sorted((*names, *links))):
-            yield file.relative_to(path if file.is_relative_to(path) else root).as_posix(), file
+        if is_change_directory(directory):
+            check(directory, directory)
+            subdirectories.clear()
+            continue
+        links = [name for name in subdirectories if (directory / name).is_symlink()]
+        for file in (directory / name for name in sorted((*names, *links))):
+            name = file.relative_to(attachments.root).as_posix()
+            if _is_bundle(file):
+                check(file, directory)
+            elif is_zip_archive(file) and not attachments.is_archive:
+                _audit_inner_archive(name, file, origins, audit)
+            elif not _is_later_archive_part(file) and (problem := _find_secret(file, name)):
+                audit.add_obstacle(f"{name} {problem}")
+
+
+def _find_secret(path: Path, name: str) -> str:
+    is_payload = path.name == layout.PAYLOAD_FILE and not any(payload_file.check_payload_file(path.parent, []))
+    return "" if is_payload else secret_scan.find_secret(path, name)
 
 
 def _is_bundle(path: Path) -> bool:
-    """Return whether a file is named like a bundle, or is a renamed one that is not a copy of a bundle next to it."""
-    if path.is_symlink():
-        return False
-    if path.name.endswith(layout.BUNDLE_SUFFIX):
-        return True
-    if path.with_name(path.name.rpartition(layout.BUNDLE_SUFFIX)[0] + layout.BUNDLE_SUFFIX).is_file():
+    """Return whether a file is named like a bundle, or is a renamed one."""
+    if path.is_symlink() or is_system_file(path):
         return False
     with suppress(OSError, VerificationError), open_regular_file(path) as stream:
-        return stream.read(2) == b"#!" and bool(read_bundle(path))
+        return path.name.endswith(layout.BUNDLE_SUFFIX) or (stream.read(2) == b"#!" and bool(read_bundle(path)))
     return False
 
 
@@ -161,54 +170,49 @@ def _is_later_archive_part(path: Path) -> bool:
     """Return whether a file continues a split ZIP archive, which is audited from its first part."""
     stem, separator, rest = path.name.rpartition(f"{layout.TICKET_ARCHIVE_SUFFIX}.")
     number, dot, extension = rest.partition(".")
-    first = path.with_name(f"{stem}{separator}001{dot}{extension}")
-    return bool(separator) and number.isdecimal() and first != path and is_zip_archive(first)
+    if not (separator and re.fullmatch("[0-9]{3}", number) and int(number) > 1):
+        return False
+    earlier = [path.with_name(f"{stem}{separator}{index:03d}{dot}{extension}") for index in range(1, int(number))]
+    return is_zip_archive(earlier[0]) and all(map(Path.is_file, earlier))
 
 
-def _audit_inner_archive(name: str, path: Path, origins: origin.OriginCheck, audit: Audit) -> None:
+def _audit_inner_archive(name: str, path: Path, origins: OriginCheck, audit: Audit) -> None:
     """Add the obstacles in an archive. Its bundles are not listed, because they are usually next to it too."""
     try:
-        inner = audit_path(path, origins, is_nested=True)
+        inner = audit_path(path, origins)
     except VerificationError:
         audit.add_obstacle(f"{name} is a ZIP archive without an intact change, so it was not searched for secrets")
         return
+    audit.has_files = True
     for problem in (*inner.obstacles, *inner.faults):
         audit.add_obstacle(f"{name}/{problem}", is_expected=problem in inner.expected_obstacles)
 
 
-def _audit_bundle(name: str, path: Path, origins: origin.OriginCheck | None, audit: Audit) -> None:
-    """Add a bundle to the audit. ``origins`` is None if the caller has checked it, and its images need not be read."""
-    try:
-        bundle = read_bundle(path, known_sha256="" if origins else "unused")
-    except EnrollScriptError as error:
-        if error.has_private_key:
-            audit.faults.append(f"{name} contains an unexpected private key")
-        return
-    except VerificationError as error:
-        reason = error.lines()[0].replace(str(path), "it")
-        audit.add_obstacle(f"{name} could not be searched for secrets: {reason}")
-        audit.has_damaged_bundle = True
-        return
-    state = audit.key_states[name] = _classify_keys(bundle)
-    if state == "readable":
-        audit.add_obstacle(f"{name} contains readable private keys", is_expected=True)
-    if origins is None:
-        return
-    # Finding no key file is no proof. A file that can be regenerated from the specification cannot hide a key.
-    result = origin.judge_bundle(check_bundle.check_bundle_contents(bundle), origins)
-    audit.faults += (f"{name} may contain a secret: {fault}" for fault in result.faults)
-    if result.voucher and not result.faults:
-        audit.vouchers[name] = result.voucher
-    if state == "absent" and not result.faults:
-        audit.without_secrets.append(name)
-    audit.bundles[name] = list_bundle_keys(bundle, name)
-
-
-def _classify_keys(bundle: Bundle) -> KeyState:
-    keys = {path for path in bundle.destinations if path.startswith("/") and path.endswith(".key")}
-    if keys - bundle.sealed or any(b"PRIVATE KEY-----" in content for content in bundle.files.values()):
-        return "readable"
-    return "sealed" if bundle.sealed else "absent"
+def _add_check(audit: Audit, result: CheckResult, prefix: str) -> None:
+    """Add the check of a change or a bundle, whose files have ``prefix`` before their names."""
+    audit.has_files |= not result.is_script
+    # The audit looks for shared keys in all changes at once.
+    # A script has no secret if its checks pass, although only a signature could vouch for it.
+    failures = [item for item in result.failures if item.where != "private keys" and item.sentence != UNSIGNED_SCRIPT]
+    for where, sentence, _ in failures:
+        if result.obstacles.get(where) != sentence:
+            is_whole = where == str(result.attachments.original)
+            audit.faults.append(f"{where if is_whole else prefix + where}: {sentence}")
+    obstacles, failed = dict(result.obstacles), {item.where for item in failures}
+    for check in result.bundles:
+        name = prefix + check.bundle.path.name
+        audit.key_states[name] = check.key_state
+        audit.bundles[name] = list_bundle_keys(check.bundle, name)
+        if check.key_state == "readable":
+            obstacles[check.bundle.path.name] = "contains readable private keys"
+        if check.made_by and result.voucher:
+            audit.vouchers[name] = result.voucher
+        # Finding no key file is no proof. A bundle that has passed the check cannot hide a key.
+        is_proven = check.bundle.path.name not in failed and (result.voucher or not check.made_by)
+        if check.key_state == "absent" and is_proven and not check.faults:
+            audit.without_secrets.append(name)
+    for name, problem in obstacles.items():
+        audit.add_obstacle(f"{prefix}{name} {problem}", is_expected=name not in failed)
 
 
 def audit_to_json(audit: Audit) -> AuditOutput:

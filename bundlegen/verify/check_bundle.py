@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen import __version__, layout, releases
 from bundlegen.bundle import conf
@@ -20,6 +20,7 @@ from bundlegen.store.formats import is_newer_version
 from bundlegen.system.text import format_timestamp, pluralize
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH, CA_KEY_PATH, reconstruct_bundle_plan
 
+KeyState: TypeAlias = Literal["readable", "sealed", "absent"]
 _MAX_REPORTED_KEYS: Final = 5
 _LEGACY_SEALED_MAGIC: Final = b"Salted__"
 _MAX_SEALED_BYTES: Final = 16 << 10
@@ -33,14 +34,14 @@ class BundleCheckResult(NamedTuple):
         plan: The reconstructed plan, or None if the bundle could not be reconstructed.
         faults: One message for each problem.
         made_by: The version of bundlegen that built the bundle. Empty means this version.
-        voucher: What vouches for a bundle of another version, once ``origin.judge_bundle`` has looked.
+        key_state: Whether its private keys are readable, sealed or absent.
     """
 
     bundle: Bundle
     plan: BundlePlan | None
     faults: tuple[str, ...]
     made_by: str = ""
-    voucher: str = ""
+    key_state: KeyState = "readable"
 
     @property
     def unproven(self) -> tuple[str, ...]:
@@ -50,27 +51,41 @@ class BundleCheckResult(NamedTuple):
         return (f"declares bundlegen {self.made_by}, and only that version can fully verify its files",)
 
 
-def check_bundle_contents(bundle: Bundle) -> BundleCheckResult:
+def check_bundle_contents(bundle: Bundle, *, regenerates: bool = True) -> BundleCheckResult:
     """Reconstruct a bundle from its embedded specification and report every difference.
 
     A bundle from another version of bundlegen gets only the version-independent checks. The result does not depend on
-    the current time; see ``check_certificate_dates``.
+    the current time; see ``check_certificate_dates``. Without ``regenerates``, only the keys are classified.
     """
-    if (version := bundle.conf["BUNDLEGEN_VERSION"]) != __version__:
-        return BundleCheckResult(bundle, None, tuple(_check_other_version(bundle, version)), version)
+    version = bundle.conf["BUNDLEGEN_VERSION"]
+    result = BundleCheckResult(
+        bundle, None, (), "" if version == __version__ else version or "?", _classify_keys(bundle)
+    )
+    if not regenerates:
+        return result
+    if result.made_by:
+        return result._replace(faults=tuple(_check_other_version(bundle, version)))
     faults = list(_check_scripts(bundle))
     if conf_faults := list(conf.check_conf_values(bundle.conf)):
-        return BundleCheckResult(bundle, None, (*faults, *conf_faults))
+        return result._replace(faults=(*faults, *conf_faults))
     try:
         plan = reconstruct_bundle_plan(bundle)
     except ValueError as error:
-        return BundleCheckResult(bundle, None, (*faults, str(error)))
+        return result._replace(faults=(*faults, str(error)))
     faults += _check_files(bundle, plan)
     faults += _check_images(bundle)
     faults += _check_binaries(bundle, plan)
     faults += _check_pki(bundle, plan)
     faults += _check_misplaced_keys(bundle)
-    return BundleCheckResult(bundle, plan, tuple(faults))
+    return result._replace(plan=plan, faults=tuple(faults))
+
+
+def _classify_keys(bundle: Bundle) -> KeyState:
+    keys = {path for path in bundle.destinations if path.startswith("/") and path.endswith(".key")}
+    contents = (bundle.stub, *bundle.files.values())
+    if keys - bundle.sealed or any(b"PRIVATE KEY-----" in content for content in contents):
+        return "readable"
+    return "sealed" if bundle.sealed else "absent"
 
 
 def _check_scripts(bundle: Bundle) -> Iterator[str]:

@@ -2,71 +2,59 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.reader.bundle_file import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
-from bundlegen.reader.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding, warn_about_partial_check
-from bundlegen.reader.system_files import explain_system_file
+from bundlegen.reader.bundle_file import Bundle, UnsupportedFormatError, read_bundle
+from bundlegen.reader.change_files import ChangeFiles, VerifyFinding
 from bundlegen.record.builder import list_missing_images
 from bundlegen.spec import canonical
 from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.verify import check_bundle, check_record, key_audit, payload_file, shared_images
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
-
-_MAX_FILES: Final = 100_000
-_MAX_REHASHED_BYTES: Final = 256 << 20
-"""A larger file that has already been refused is not hashed only to tell whether it was damaged in transit."""
+from bundlegen.verify.result import CheckOptions
 
 
 def check_change_directory(
-    files: ChangeFiles, at: datetime, recompute_comparison: check_record.RecomputeComparison | None = None
+    files: ChangeFiles, options: CheckOptions, checked: list[BundleCheckResult]
 ) -> Iterator[VerifyFinding]:
-    """Yield the errors and warnings for a change directory. The caller verifies the signature.
-
-    Args:
-        files: The change directory.
-        at: The time at which the certificates must be valid.
-        recompute_comparison: See ``check_record.check_change_record``.
-    """
-    yield from _check_unlisted_files(files)
-    if _is_record_only(files):
-        yield from _check_record_only(files)
-        return
+    """Yield the findings for the files that a change lists, and add each bundle that can be read to ``checked``."""
     results: list[BundleCheckResult] = []
     first_seen: dict[str, tuple[Any, str]] = {}
     specifications: dict[object, CanonicalSpec] = {}
     unproven: tuple[str, ...] = ()
     unreadable = ""
     for name in files.checksums:
-        if not os.path.lexists(files.directory / name):
-            yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
-        elif not name.endswith(layout.BUNDLE_SUFFIX):
-            if not files.has_valid_checksum(name):
-                yield VerifyFinding(name, files.describe_mismatch(name))
-        else:
-            try:
-                bundle = read_listed_bundle(files, name)
-            except UnsupportedFormatError as error:
-                unproven, unreadable = (error.message,), name
-                continue
-            except VerificationError as error:
-                yield VerifyFinding(name, error.message)
-                continue
-            result = check_bundle.check_bundle_contents(bundle)
+        if not os.path.lexists(files.locate(name)):
+            if not files.is_record_only or name in (*layout.RECORD_FILES, layout.RECORD_ANNEX):
+                yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
+            continue
+        result = None
+        try:
+            if name.endswith(layout.BUNDLE_SUFFIX):
+                result = check_bundle_file(files, name, options)
+                checked.append(result if options.keeps_contents else _discard_file_contents(result, specifications))
+        except UnsupportedFormatError as error:
+            unproven, unreadable = (error.message,), name
+        except VerificationError as error:
+            yield VerifyFinding(
+                name, describe_error(error) if files.has_valid_checksum(name) else files.describe_mismatch(name)
+            )
+            continue
+        if not files.has_valid_checksum(name):
+            yield VerifyFinding(name, files.describe_mismatch(name))
+        elif result is not None:
             unproven = unproven or result.unproven
-            yield from collect_bundle_findings(result, at)
+            yield from collect_bundle_findings(result, options.at)
             yield from _check_shared_values(result, first_seen)
-            results.append(_discard_file_contents(result, specifications))
+            results.append(checked[-1])
     if not any(name.endswith(layout.BUNDLE_SUFFIX) for name in files.checksums):
         yield VerifyFinding(str(files.directory), "contains no bundles")
     if unreadable and results:
@@ -74,66 +62,61 @@ def check_change_directory(
         yield VerifyFinding(unreadable, f"has another format than {results[0].bundle.path.name}")
     bundles = [result.bundle for result in results]
     yield from _check_duplicates(bundles)
-    yield from shared_images.check_listed_images_file(files, bundles)
-    if not files.just_written and not unproven:
-        yield from payload_file.check_payload_file(files.directory, bundles)
-    if unproven:
-        yield from (warn_about_partial_check(str(files.directory), message) for message in unproven)
-        yield from _check_legacy_signature_present(files)
-    else:
-        yield from check_record.check_change_record(
-            files, results, skip_documents=files.just_written, recompute_comparison=recompute_comparison
-        )
+    yield from _check_optional_files(files, bundles, options)
+    if files.is_record_only:
+        unproven = ("has only the change record, and none of its bundles",)
+    yield from (VerifyFinding(str(files.directory), message, "unproven") for message in unproven)
+    if options.regenerates != "never":
+        yield from shared_images.check_listed_images_file(files, bundles)
+        yield from () if unproven else check_record.check_change_record(files, results)
 
 
-def read_listed_bundle(files: ChangeFiles, name: str) -> Bundle:
-    """Read a bundle of the change, and compare the bytes that were read with SHA256SUMS.
+def check_bundle_file(files: ChangeFiles, name: str, options: CheckOptions) -> BundleCheckResult:
+    """Read and check a bundle in the directory, and note the checksum of the bytes that were read.
 
     Raises:
-        VerificationError: The file does not match its checksum, or ``read_bundle`` refuses it.
+        VerificationError: ``read_bundle`` refuses the file.
     """
-    path, expected = files.directory / name, files.checksums[name]
+    regenerates = options.regenerates != "never"
     if files.just_written:
-        return read_bundle(path, known_sha256=expected)
-    try:
-        bundle = read_bundle(path, look_into_images=True)
-    except VerificationError as error:
-        is_fatal = not isinstance(error, EnrollScriptError | UnsupportedFormatError)
-        if (is_fatal and path.is_file() and path.stat().st_size > _MAX_REHASHED_BYTES) or files.has_valid_checksum(
-            name
-        ):
-            raise
+        bundle = read_bundle(files.locate(name), known_sha256=files.checksums[name])
     else:
-        if bundle.sha256 == expected and not path.is_symlink():
-            return bundle
-    raise VerificationError(files.describe_mismatch(name))
+        bundle = read_bundle(files.locate(name), look_into_images=regenerates)
+        files.actual_checksums[name] = "a symbolic link" if bundle.path.is_symlink() else bundle.sha256
+    return check_bundle.check_bundle_contents(bundle, regenerates=regenerates)
 
 
-def _is_record_only(files: ChangeFiles) -> bool:
-    """Return whether the directory is from the archive of a change whose bundles must not be attached to a ticket."""
-    with suppress(VerificationError):
-        has_bundles = any(files.directory.glob(f"*{layout.BUNDLE_SUFFIX}"))
-        return not has_bundles and files.read(layout.BUNDLES_NOT_ATTACHED) == b""
-    return False
+def check_unlisted_bundles(files: ChangeFiles, options: CheckOptions) -> Iterator[BundleCheckResult]:
+    """Yield the readable bundles that SHA256SUMS does not list, so that a command can still show them."""
+    for path in sorted(files.directory.glob(f"*{layout.BUNDLE_SUFFIX}")):
+        if path.name not in files.checksums:
+            with suppress(VerificationError):
+                yield check_bundle_file(files, path.name, options)
 
 
-def _check_record_only(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    for name in files.checksums:
-        if not os.path.lexists(files.directory / name):
-            if name in (*layout.RECORD_FILES, layout.RECORD_ANNEX):
-                yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
-        elif not files.has_valid_checksum(name):
-            yield VerifyFinding(name, files.describe_mismatch(name))
-    yield from _check_legacy_signature_present(files)
-    yield warn_about_partial_check(str(files.directory), "has only the change record, and none of its bundles")
+def describe_error(error: VerificationError) -> str:
+    """Return why a file cannot be read as a bundle, as the sentence of a finding."""
+    return f"is not a bundle; {error.hint}" if error.message.endswith(" is not a bundle") else error.message
+
+
+def _check_optional_files(files: ChangeFiles, bundles: list[Bundle], options: CheckOptions) -> Iterator[VerifyFinding]:
+    """Check the large files whose checksums are in the record, whichever version has written that."""
+    if files.just_written:
+        return
+    present = {name: entry for name, entry in files.optional_files.items() if os.path.lexists(files.locate(name))}
+    altered = [name for name, entry in present.items() if entry.get("sha256") and not files.has_valid_checksum(name)]
+    yield from (VerifyFinding(name, f"does not match its checksum in {layout.RECORD_JSON}") for name in altered)
+    # The record has no checksum if the workstation has never had all the items at once.
+    has_checksum = present.get(layout.PAYLOAD_FILE, {}).get("sha256")
+    if layout.PAYLOAD_FILE not in altered and (options.regenerates != "never" or not has_checksum):
+        yield from payload_file.check_payload_file(files.directory, bundles)
 
 
 def _discard_file_contents(result: BundleCheckResult, specifications: dict[object, CanonicalSpec]) -> BundleCheckResult:
     """Return a copy of ``result`` without the data that later checks do not need, to limit memory use.
 
-    Only keys, certificates and the image list keep their content. Every specification lists all hosts, and the
-    specifications have already been compared, so ``specifications`` caches a single one per kind of bundle. The plan of
-    a faulty bundle is dropped.
+    Only keys, certificates and the image list keep their content. Every specification lists all hosts, so
+    ``specifications`` caches a single one per kind of bundle. The plan of a faulty bundle is dropped.
     """
     kept_suffixes = (".crt", ".key", layout.IMAGE_LIST)
     files = {name: content for name, content in result.bundle.files.items() if name.endswith(kept_suffixes)}
@@ -142,70 +125,28 @@ def _discard_file_contents(result: BundleCheckResult, specifications: dict[objec
         spec = specifications.setdefault(
             (plan.kind, check_record.is_host_removed(result.bundle.conf)), plan.specification
         )
-        entries = tuple(replace(entry, content=None) for entry in plan.entries)
-        plan = replace(plan, specification=spec, entries=entries)
+        plan = replace(plan, specification=spec)
     return result._replace(bundle=replace(result.bundle, files=files), plan=plan)
 
 
-def _check_legacy_signature_present(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    """Report a missing signature. The record is read as plain JSON, because another version wrote it."""
-    with suppress(VerificationError, ValueError, RecursionError):
-        record = json.loads(files.read(layout.RECORD_JSON))
-        if isinstance(record, dict) and record.get("signed") is True:
-            yield from check_record.check_signature_present(files)
-
-
-def collect_bundle_findings(result: BundleCheckResult, at: datetime) -> Iterator[VerifyFinding]:
+def collect_bundle_findings(result: BundleCheckResult, at: datetime | None) -> Iterator[VerifyFinding]:
     """Yield the errors and warnings for one checked bundle, including certificates that are not valid at ``at``."""
     bundle, plan = result.bundle, result.plan
-    for message in (*result.faults, *check_bundle.check_certificate_dates(bundle, at)):
+    for message in (*result.faults, *(check_bundle.check_certificate_dates(bundle, at) if at else ())):
         yield VerifyFinding(bundle.path.name, message)
     if plan is not None and plan.specification.rule_violations:
-        yield VerifyFinding(
-            bundle.path.name, f"its {layout.SPEC_FILE} {plan.specification.rule_violations}", fatal=False
-        )
+        yield VerifyFinding(bundle.path.name, f"its {layout.SPEC_FILE} {plan.specification.rule_violations}", "warning")
     if plan is not None and (missing := list_missing_images(plan)):
         message = f"cannot set up a bare host, because these images are missing: {', '.join(missing)}"
-        yield VerifyFinding(bundle.path.name, message, fatal=False)
+        yield VerifyFinding(bundle.path.name, message, "warning")
     if bundle.path.name != layout.bundle_name(bundle.owner):
         description = "the base bundle" if bundle.is_base else f"the bundle for {bundle.owner}"
-        yield VerifyFinding(bundle.path.name, f"has been renamed; the file is actually {description}", fatal=False)
+        yield VerifyFinding(bundle.path.name, f"has been renamed; the file is actually {description}", "warning")
     if bundle.mode & 0o077 and bundle.conf["SEALED"] != "yes" and not bundle.is_base and not bundle.has_host_keys:
         mode = f"{bundle.mode:04o}"
         yield VerifyFinding(
-            bundle.path.name, f"contains private keys and is accessible to other users (mode {mode})", fatal=False
+            bundle.path.name, f"contains private keys and is accessible to other users (mode {mode})", "warning"
         )
-
-
-def _check_unlisted_files(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    """Report symbolic links, and files in the change directory that SHA256SUMS does not list."""
-    with os.scandir(files.directory) as entries:
-        for count, entry in enumerate(entries):
-            if count > _MAX_FILES:
-                yield VerifyFinding(str(files.directory), "contains too many files for a change directory")
-                return
-            if entry.is_dir(follow_symlinks=False) and any(
-                name.startswith(f"{entry.name}/") for name in files.checksums
-            ):
-                nested_names = {f"{entry.name}/{path.name}" for path in Path(entry.path).iterdir()}
-                yield from (_report_unlisted_file(name) for name in sorted(nested_names - files.checksums.keys()))
-            elif entry.name == layout.RECEIPTS_DIR and entry.is_dir(follow_symlinks=False):
-                yield VerifyFinding(entry.name, "is not part of the change; bundlegen reconcile checks it", fatal=False)
-            elif entry.name == layout.BUNDLES_NOT_ATTACHED and _is_record_only(files):
-                continue
-            elif entry.name not in files.checksums and entry.name not in FILES_WITHOUT_CHECKSUM:
-                yield _report_unlisted_file(entry.name)
-            elif entry.is_symlink():
-                yield VerifyFinding(entry.name, "is a symbolic link")
-
-
-def _report_unlisted_file(name: str) -> VerifyFinding:
-    """Return the error for an unlisted file. Its name alone says nothing about its content, so it stays an error."""
-    message = f"is not listed in {layout.CHECKSUMS_FILE}"
-    remedy = explain_system_file(name)
-    if not remedy and layout.TICKET_ARCHIVE_SUFFIX in name.lower():
-        remedy = "move the ZIP file out of this directory, or verify the ZIP file itself"
-    return VerifyFinding(name, f"{message}; {remedy}" if remedy else message)
 
 
 def _check_duplicates(bundles: list[Bundle]) -> Iterator[VerifyFinding]:

@@ -1,72 +1,46 @@
 """Verification of a change record against the bundles of its change.
 
 The record is rebuilt from the bundles with the same code that ``build`` uses, and so are the documents rendered from
-it. Fields that depend on the PKI store, such as the previous specification and the imported receipts, cannot be rebuilt
-and are copied from the record.
+it. ``check_history`` proves the statements about the previous change.
 """
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from pydantic import ValidationError
 
 from bundlegen import __version__, layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.member import BootstrapConfig
-from bundlegen.errors import UsageError, VerificationError
 from bundlegen.pki import sealing
 from bundlegen.plan.operations import registry
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.reader import certs, known_scripts
-from bundlegen.reader.attachments import is_zip_archive, open_attachments
 from bundlegen.reader.bundle_file import Bundle
 from bundlegen.reader.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, is_split_part
 from bundlegen.record import builder, render, schema
-from bundlegen.record.comparison import RecordComparison
 from bundlegen.record.files import describe_invalid_record
 from bundlegen.record.schema import ChangeRecord, RecordHost
-from bundlegen.system.files import file_sha256
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_bundle import BundleCheckResult
+from bundlegen.verify.check_history import recompute_history_fields
 from bundlegen.verify.reconstruct import is_first_change, read_bootstrap_config
 
-UNVERIFIED_COMPARISON: Final = (
-    "cannot verify the comparison with the previous change: put that change's directory, or its ZIP file with the "
-    "original name and the bundles, next to this one"
-)
 _MAX_REPORTED_FIELDS: Final = 6
 _VERSIONED_TOOLS: Final = ("bundlegen", "makeself", "python", "zlib")
 _VERSION_PATTERN: Final = re.compile(r"[0-9A-Za-z.+~-]{1,40}", re.ASCII)
 
-RecomputeComparison: TypeAlias = Callable[[ChangeRecord, RecordComparison, Path, Path], RecordComparison]
-"""The signature of ``diff.compare.recompute_record_comparison``. It is passed in because ``diff`` is a higher layer."""
 
-
-def check_change_record(
-    files: ChangeFiles,
-    results: Sequence[BundleCheckResult],
-    *,
-    skip_documents: bool = False,
-    recompute_comparison: RecomputeComparison | None = None,
-) -> Iterator[VerifyFinding]:
+def check_change_record(files: ChangeFiles, results: Sequence[BundleCheckResult]) -> Iterator[VerifyFinding]:
     """Yield findings for the change record, its documents, and listed files that do not belong in a change.
 
-    Args:
-        files: The change directory.
-        results: The results of checking its bundles.
-        skip_documents: Whether the caller has just rendered the documents from this record. If the record is correct,
-            they are then not rendered again.
-        recompute_comparison: The function that compares this change with the previous one. Without it, the record's
-            comparison is reported as unverified.
+    A build has just computed the comparison and rendered the documents, so for its files that is not done again.
     """
     bundles = [result.bundle for result in results]
     yield from _check_unexpected_files(files, bundles)
@@ -82,8 +56,6 @@ def check_change_record(
     except ValidationError as error:
         yield VerifyFinding(layout.RECORD_JSON, describe_invalid_record(content, error))
         return
-    if not files.just_written and record.signed:
-        yield from check_signature_present(files)
     recorded_names = [*(host.bundle for host in record.hosts), *([record.base.bundle] if record.base else [])]
     actual_names = [bundle.path.name for bundle in bundles]
     for name in sorted(set(recorded_names) - files.checksums.keys()):
@@ -100,56 +72,28 @@ def check_change_record(
     if sorted(recorded_names) != sorted(bundle.path.name for bundle, _ in planned_bundles):
         return
     try:
-        expected_record = _rebuild_record(files, planned_bundles, record, recompute_comparison)
+        expected_record, doubts = _rebuild_record(files, planned_bundles, record)
     except ValueError as error:
         yield VerifyFinding(layout.RECORD_JSON, str(error))
         return
     is_identical = builder.serialize_record(expected_record) == content
     mismatches = [] if is_identical else list(_compare_records(record, expected_record))
     yield from mismatches
-    yield from _check_payload_file_checksum(files, bundles, record)
-    yield from _check_sealed_snapshot(files, record)
-    yield from ca_rotation.check_api_server_files(files, bundles, record)
-    if not (skip_documents and is_identical):
-        yield from _check_documents(files, expected_record, None if mismatches else content)
-    refers_to_previous = record.compared_with or record.differences
-    if refers_to_previous and not files.just_written and expected_record.compared_with is record.compared_with:
-        yield VerifyFinding(layout.RECORD_JSON, UNVERIFIED_COMPARISON, fatal=False)
-
-
-def _check_payload_file_checksum(
-    files: ChangeFiles, bundles: Sequence[Bundle], record: ChangeRecord
-) -> Iterator[VerifyFinding]:
-    """Check that the record of thin bundles names the shared payload file, and that a file at hand is that one."""
-    path = files.directory / layout.PAYLOAD_FILE
-    if record.payload is None:
-        if any(bundle.is_thin for bundle in bundles):
-            yield VerifyFinding(layout.RECORD_JSON, f"does not name {path.name}, although a bundle needs it")
-    elif record.payload.file != path.name:
-        yield VerifyFinding(layout.RECORD_JSON, f"names another shared payload file than {path.name}")
-    elif (
-        not files.just_written
-        and os.path.lexists(path)
-        and record.payload.sha256
-        and not _has_checksum(path, record.payload.size, record.payload.sha256)
+    if (record.payload is None and any(bundle.is_thin for bundle in bundles)) or (
+        record.payload is not None and record.payload.file != layout.PAYLOAD_FILE
     ):
-        yield VerifyFinding(path.name, f"does not match its checksum in {layout.RECORD_JSON}")
-
-
-def _check_sealed_snapshot(files: ChangeFiles, record: ChangeRecord) -> Iterator[VerifyFinding]:
-    """Check that a sealed snapshot at hand is the one that the record names. Only a host can check its content."""
-    path = files.directory / layout.SEALED_SNAPSHOT_FILE
-    if files.just_written or not os.path.lexists(path):
-        return
-    if record.sealed_snapshot is None or not record.snapshot:
-        yield VerifyFinding(path.name, "does not belong to this change")
-    elif not _has_checksum(path, record.sealed_snapshot.size, record.sealed_snapshot.sha256):
-        yield VerifyFinding(path.name, f"does not match its checksum in {layout.RECORD_JSON}")
-
-
-def _has_checksum(path: Path, size: int | None, checksum: str) -> bool:
-    """Return whether a file has this size and checksum. A file of another size is not read."""
-    return path.is_file() and path.stat().st_size == size and file_sha256(path) == checksum
+        yield VerifyFinding(layout.RECORD_JSON, f"does not name {layout.PAYLOAD_FILE} as the shared payload file")
+    yield from ca_rotation.check_api_server_files(files, bundles, record)
+    if not (files.just_written and is_identical):
+        yield from _check_documents(files, expected_record, None if mismatches else content)
+    for doubt in truncate_list(doubts):
+        yield VerifyFinding(layout.RECORD_JSON, f"cannot prove what changes, because {doubt}", "unproven")
+    if record.snapshot and not record.restore_test_of:
+        message = "describes a snapshot, and only the workstation that read it can confirm that description"
+        yield VerifyFinding(layout.RECORD_JSON, message, "unconfirmed")
+    if record.compared_with and not record.previous:
+        message = "has a comparison with another cluster's change, which only its author can confirm"
+        yield VerifyFinding(layout.RECORD_JSON, message, "unconfirmed")
 
 
 def _compare_records(record: ChangeRecord, expected_record: ChangeRecord) -> Iterator[VerifyFinding]:
@@ -188,14 +132,6 @@ def _format_value(value: Any) -> str:
 
 def _join_truncated(paths: list[str]) -> str:
     return ", ".join(truncate_list(paths, _MAX_REPORTED_FIELDS))
-
-
-def check_signature_present(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    """Report a missing signature file. Call this only if the record states that the change is signed."""
-    if not os.path.lexists(files.directory / layout.SIGNATURE_FILE):
-        yield VerifyFinding(
-            layout.SIGNATURE_FILE, f"is missing, although {layout.RECORD_JSON} states that the change is signed"
-        )
 
 
 def is_host_removed(conf: Mapping[str, str]) -> bool:
@@ -241,12 +177,9 @@ def _check_documents(
 
 
 def _rebuild_record(
-    files: ChangeFiles,
-    planned_bundles: Sequence[tuple[Bundle, BundlePlan]],
-    record: ChangeRecord,
-    recompute_comparison: RecomputeComparison | None,
-) -> ChangeRecord:
-    """Return the change record that ``build`` would write for the bundles.
+    files: ChangeFiles, planned_bundles: Sequence[tuple[Bundle, BundlePlan]], record: ChangeRecord
+) -> tuple[ChangeRecord, list[str]]:
+    """Return the change record that ``build`` would write for the bundles, and what leaves it unproven.
 
     Raises:
         ValueError: The record cannot belong to these bundles. The message is phrased as a finding about the record.
@@ -262,8 +195,6 @@ def _rebuild_record(
     cluster = next(control_plane_plans, plan).specification.cluster
     if creates_cluster and [host.name for host in record.hosts] != [host.name for host in cluster.all_hosts]:
         raise ValueError("does not list the same hosts in the same order as the specification")
-    if creates_cluster:
-        record = record.model_copy(update={"after": None, "differences": ()})
     members_before = " ".join(f"{member.name}={member.address}" for member in record.members_before)
     if members_before != reference.conf.get("MEMBERS_BEFORE", members_before):
         raise ValueError("disagrees with the bundles about which members the cluster had before this change")
@@ -300,10 +231,12 @@ def _rebuild_record(
     fields |= {
         "control_planes": fields["control_planes"] or record.control_planes,
         "members": builder.build_member_records(cluster, {} if creates_cluster else bootstrap_configs),
-        "compared_with": _rebuild_comparison(files, record, recompute_comparison),
         "versions": _rebuild_versions(reference, record),
     }
-    return add_procedure(record.model_copy(update=fields))
+    record, doubts = record.model_copy(update=fields), list[str]()
+    if not files.just_written:
+        record, doubts = recompute_history_fields(record, [plan for _, plan in ordered])
+    return add_procedure(record), doubts
 
 
 def _rebuild_versions(reference: Bundle, record: ChangeRecord) -> dict[str, str]:
@@ -318,37 +251,6 @@ def _rebuild_versions(reference: Bundle, record: ChangeRecord) -> dict[str, str]
         raise ValueError(f"must list valid versions of exactly these tools: {', '.join(_VERSIONED_TOOLS)}")
     makeself_version = known_scripts.detect_stub_version(reference) or record.versions["makeself"]
     return {**record.versions, "bundlegen": __version__, "makeself": makeself_version}
-
-
-def _rebuild_comparison(
-    files: ChangeFiles, record: ChangeRecord, recompute: RecomputeComparison | None
-) -> RecordComparison | None:
-    """Recompute the comparison with the previous change, whose directory or ZIP file may be next to this one.
-
-    Return the record's own comparison object if the previous change is unavailable or unreadable.
-    """
-    recorded = record.compared_with
-    if recorded is None or recompute is None or files.just_written:
-        return recorded
-    siblings: list[Path] = []
-    for path in {files.directory, files.original or files.directory}:
-        with suppress(OSError):
-            siblings += path.absolute().parent.iterdir()
-    # In the output directory, a ZIP file is next to the directory that holds its cluster's changes.
-    for cluster_directory in [sibling for sibling in siblings if sibling.name == record.cluster]:
-        with suppress(OSError):
-            siblings += cluster_directory.iterdir()
-    for sibling in siblings:
-        with suppress(OSError, UsageError, VerificationError):
-            # The name avoids unpacking every archive in a directory of downloads.
-            is_archive = sibling.name.startswith(f"{record.cluster}-{recorded.change or ''}") and is_zip_archive(
-                sibling
-            )
-            if is_archive or file_sha256(sibling / layout.CHECKSUMS_FILE) == recorded.sha256:
-                with open_attachments(sibling) as previous:
-                    if file_sha256(previous.path / layout.CHECKSUMS_FILE) == recorded.sha256:
-                        return recompute(record, recorded, previous.path, files.directory)
-    return recorded
 
 
 def _rebuild_host(

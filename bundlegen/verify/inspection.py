@@ -114,8 +114,9 @@ def _describe_keys(bundle: Bundle) -> dict[str, str]:
     return {path: _describe_key(bundle, path) for path in paths}
 
 
-def inspection_to_json(bundle: Bundle, now: datetime, result: BundleCheckResult) -> InspectOutput:
+def inspection_to_json(result: BundleCheckResult, now: datetime, voucher: str) -> InspectOutput:
     """Return the output of ``bundlegen inspect --json``."""
+    bundle = result.bundle
     fingerprints = _describe_keys(bundle)
     return {
         "format": 1,
@@ -126,7 +127,7 @@ def inspection_to_json(bundle: Bundle, now: datetime, result: BundleCheckResult)
         "stubKnown": not known_scripts.check_stub(bundle),
         "faults": list(result.faults),
         "unproven": list(result.unproven),
-        "vouchedBy": result.voucher or None,
+        "vouchedBy": voucher if voucher and result.unproven else None,
         "installer": {
             "sha256": known_scripts.get_manifest_checksum(bundle, layout.INSTALLER),
             "bundlegen": known_scripts.detect_installer_version(bundle) or None,
@@ -184,9 +185,9 @@ def _describe_file(line: ManifestLine, fingerprint: str | None) -> _File:
     return description if fingerprint is None else {**description, "keyFingerprint": fingerprint}
 
 
-def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) -> str:
+def format_inspection(result: BundleCheckResult, now: datetime, voucher: str) -> str:
     """Return the text output of ``bundlegen inspect``."""
-    conf = bundle.conf
+    bundle, conf = result.bundle, result.bundle.conf
     target = "golden images" if bundle.is_base else f"{conf['HOST']} ({conf['ADDRESS']})"
     image_location = f"in {bundle.images_file} next to the bundle" if bundle.images_file else "embedded"
     lines = [
@@ -195,7 +196,7 @@ def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) 
         f"Kubernetes {conf['KUBERNETES_VERSION']}, built by bundlegen {conf['BUNDLEGEN_VERSION']}",
         f"payload digest {bundle.digest}",
         *_format_script_status(bundle, result.made_by),
-        *_format_verdict(result),
+        *_format_verdict(result, voucher),
         *(
             f"image {image.archive}: {format_size(image.size)} compressed, {image_location}, SHA-256 {image.sha256}"
             for image in bundle.images
@@ -273,12 +274,12 @@ def _format_script_status(bundle: Bundle, made_by: str) -> list[str]:
     ]
 
 
-def _format_verdict(result: BundleCheckResult) -> list[str]:
+def _format_verdict(result: BundleCheckResult, voucher: str) -> list[str]:
     """Return lines that report whether the files match their reconstruction."""
     if result.faults:
         return ["VERIFICATION FAILED:", *(sanitize_line(f"  {message}") for message in result.faults)]
     if result.unproven:
-        messages = (*result.unproven, describe_voucher(result.voucher))
+        messages = (*result.unproven, *([describe_voucher(voucher)] if voucher else []))
         return [sanitize_line(f"files: the bundle {message}") for message in messages]
     return [f"files: all files except keys, certificates and images were regenerated from {layout.SPEC_FILE} and match"]
 

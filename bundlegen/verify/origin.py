@@ -1,126 +1,148 @@
 """The origin of a bundle or a change: a trusted signature, or the history in a store.
 
-Anyone can make a bundle name another version of bundlegen, which this one cannot regenerate. A check that was only
-partial therefore passes only if one of these vouches for the bytes.
+Anyone can build a change that is consistent in itself, or make a bundle name a version that this one cannot regenerate.
+So a change is compared with the store whenever that knows its cluster, and a partial check passes only if something
+vouches for the bytes. A voucher covers SHA256SUMS, and through it only the files that match their checksums.
 """
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.errors import StoreError, VerificationError
-from bundlegen.reader.change_files import ChangeFiles, load_change_files
+from bundlegen.errors import StoreError
+from bundlegen.reader.change_files import ChangeFiles, UnreadableFileError, VerifyFinding
 from bundlegen.store import history_file
 from bundlegen.store.entries import EarlierBuild, HistoryEntry
-from bundlegen.system.files import file_sha256
+from bundlegen.store.history import History
+from bundlegen.store.lineage import list_payload_digests
+from bundlegen.system.file_types import detect_encryption
+from bundlegen.system.files import open_regular_file
 from bundlegen.verify import signature
-from bundlegen.verify.check_bundle import BundleCheckResult
 
 UNVOUCHED: Final = (
     "was checked only in part, and neither a trusted signature nor the store's history vouches for it; "
     "add --allowed-signers FILE --signer ID, or --pki DIR"
 )
-_BuildKey: TypeAlias = tuple[str, str] | frozenset[str]
-"""What identifies a build: the kind and the checksum of one of its files, or the checksums of all its bundles."""
+_ARMOR: Final = re.compile(
+    rb"-----BEGIN SSH SIGNATURE-----\n([A-Za-z0-9+/=]{70}\n)*[A-Za-z0-9+/=]{1,70}\n-----END SSH SIGNATURE-----\n"
+)
+"""A signature file as ssh-keygen writes it. When it verifies one, it ignores whatever follows."""
 
 
 class Origin(NamedTuple):
-    """What is known about where some bytes come from.
+    """What one source of trust says about some bytes.
 
     Attributes:
         voucher: What vouches for them, such as "the signature of ops", or an empty string.
-        faults: The evidence that the user has demanded and that is lacking, worded to follow the name of the file.
+        findings: The faults and the warnings.
     """
 
     voucher: str = ""
-    faults: tuple[str, ...] = ()
+    findings: tuple[VerifyFinding, ...] = ()
+
+
+class _RecordedBuilds(NamedTuple):
+    """The checksums of the SHA256SUMS files and of the bundles in some builds."""
+
+    sums: frozenset[str]
+    bundles: frozenset[str]
+    bundles_without_sums: frozenset[frozenset[str]]
 
 
 class OriginCheck:
-    """The signers and the stores that the user trusts."""
+    """The signers and the stores that the user trusts.
 
-    def __init__(self, pki: Path, *, requires_history: bool, allowed: Path | None = None, signer: str = "") -> None:
-        """Raise UsageError if the allowed signers file does not exist."""
+    Args:
+        pki: The directory of the stores.
+        source: The path that the user has named. A store in its directory may have arrived with it.
+        requires_history: Whether the user has named ``pki``, so that it is trusted, and must have the change.
+        allowed: The allowed signers file. If given, a missing signature is a fault.
+        signer: The identity in ``allowed`` that must have signed.
+
+    Raises:
+        UsageError: The allowed signers file does not exist.
+    """
+
+    def __init__(
+        self, pki: Path, source: Path, *, requires_history: bool = False, allowed: Path | None = None, signer: str = ""
+    ) -> None:
         signature.require_allowed_signers_file(allowed)
-        self._pki, self._requires_history, self._allowed, self._signer = pki, requires_history, allowed, signer
+        self._pki, self._requires_history, self.allowed, self._signer = pki, requires_history, allowed, signer
+        directory = source.parent if source.suffix == layout.BUNDLE_SUFFIX else source
+        self._may_vouch = requires_history or not pki.resolve().is_relative_to(directory.resolve())
+        self._builds: dict[str, _RecordedBuilds] = {}
 
-    def find_origin(self, path: Path, checksum: str = "", *, is_partial: bool) -> Origin:
-        """Return the origin of a bundle, or of the SHA256SUMS file in a change directory.
+    def check_signature(self, files: ChangeFiles) -> Origin:
+        """Verify the signature of SHA256SUMS. Raise ToolError if there is one, and ssh-keygen is not installed."""
+        name, path = layout.SIGNATURE_FILE, files.directory / layout.SIGNATURE_FILE
+        if not os.path.lexists(path) and self.allowed is not None:
+            remedy = "ask for a signed one or, if your team does not sign changes, omit --allowed-signers and --signer"
+            problem = f"is missing: {self._signer} has not signed this change; {remedy}"
+        elif not os.path.lexists(path):
+            is_signed = files.record.get("signed") is True
+            problem = f"is missing, although {layout.RECORD_JSON} states that the change is signed" if is_signed else ""
+            return Origin("", (VerifyFinding(name, problem),) if problem else ())
+        else:
+            try:
+                content = files.read(name)
+                files.actual_checksums[name] = sha256(content).hexdigest()
+                problem = "" if _ARMOR.fullmatch(content) else "is not a valid signature of SHA256SUMS"
+            except UnreadableFileError as error:
+                problem = error.problem
+            problem = problem or signature.check_signature(files.content, path, self.allowed, self._signer)
+        if problem:
+            return Origin("", (VerifyFinding(name, problem),))
+        if self.allowed is None:
+            message = "is valid, but the signer was not checked; add --allowed-signers and --signer to check it"
+            return Origin("", (VerifyFinding(name, message, "warning"),))
+        return Origin(f"the signature of {self._signer}")
+
+    def check_history(
+        self, where: str, cluster: str, files: ChangeFiles | None, bundle: str = "", *, is_optional: bool = False
+    ) -> Origin:
+        """Compare a change or a bundle with the history of its cluster.
 
         Args:
-            path: The bundle or the directory. The caller must compare the files in a directory with their checksums.
-            checksum: The checksum of the bundle, if the caller has read it.
-            is_partial: Whether its content was checked only in part. Otherwise, only what is demanded is looked up.
+            where: The name of the change or the bundle in findings.
+            cluster: The cluster that it names.
+            files: The change, or the SHA256SUMS file that lists the bundle.
+            bundle: The checksum of the bundle, or empty for a change.
+            is_optional: Whether it can be honest without being in the history, like the base bundle of ``packer``.
         """
-        if not (is_partial or self._requires_history or self._allowed):
-            return Origin()
-        directory = path if path.is_dir() else path.absolute().parent
-        checksum = "" if path.is_dir() else checksum or file_sha256(path) or "unreadable"
-        files = None
-        with suppress(VerificationError):
-            files = load_change_files(directory)
-        if files is not None and checksum and checksum not in files.checksums.values():
-            files = None
-        is_signed = self._is_signed(files)
-        # A store next to the files may have arrived with them.
-        may_use_history = self._requires_history or not self._pki.resolve().is_relative_to(directory.resolve())
-        store = self._find_store(files, checksum) if may_use_history else None
-        faults = []
-        if self._allowed is not None and not is_signed:
-            faults.append(f"is not signed by {self._signer}")
-        if self._requires_history and store is None:
-            faults.append(f"is not part of a current change in any history in {self._pki}")
-        if is_signed:
-            return Origin(f"the signature of {self._signer}", tuple(faults))
-        return Origin("" if store is None else f"the history in {store}", tuple(faults))
-
-    def _is_signed(self, files: ChangeFiles | None) -> bool:
-        if files is None or self._allowed is None:
-            return False
+        store = self._pki / (cluster if layout.is_safe_path(cluster) and "/" not in cluster else "-")
+        path = store / history_file.HISTORY_FILE
         try:
-            files.read(layout.SIGNATURE_FILE)
-        except VerificationError:
-            return False
-        signature_file = files.directory / layout.SIGNATURE_FILE
-        return not signature.check_signature(files.content, signature_file, self._allowed, self._signer)
-
-    def _find_store(self, files: ChangeFiles | None, checksum: str) -> Path | None:
-        """Return a store with a build that has written ``files``, or the bundle with this checksum."""
-        keys: list[_BuildKey] = [("bundle", checksum)]
-        if files is not None:
-            keys.append(("sums", sha256(files.content).hexdigest()))
-        if files is not None and not checksum:
-            names = (name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX))
-            keys.append(frozenset(files.checksums[name] for name in names))
-        return next((self._stores[key] for key in keys if key in self._stores), None)
-
-    @cached_property
-    def _stores(self) -> dict[_BuildKey, Path]:
-        stores: dict[_BuildKey, Path] = {}
-        for store, build in _load_builds(self._pki):
-            bundles = frozenset(bundle.sha256 for bundle in build.hosts.values())
-            for checksum in bundles:
-                stores.setdefault(("bundle", checksum), store)
-            # The first releases recorded only the hosts' bundles.
-            stores.setdefault(("sums", build.sums) if build.sums else bundles, store)
-        return stores
-
-
-def judge_bundle(result: BundleCheckResult, origins: OriginCheck) -> BundleCheckResult:
-    """Return the check of a bundle with what vouches for it. If it was partial and nothing does, that is a fault."""
-    bundle, is_partial = result.bundle, bool(result.unproven)
-    voucher, faults = origins.find_origin(bundle.path, bundle.sha256, is_partial=is_partial)
-    if is_partial and not voucher and not result.faults:
-        faults += (f"declares bundlegen {result.made_by[:40]}, so it {UNVOUCHED}",)
-    return result._replace(
-        faults=(*result.faults, *(f"it {fault}" for fault in faults)), voucher=voucher if is_partial else ""
-    )
+            if cluster not in self._builds and os.path.lexists(path):
+                self._builds[cluster] = _index_current_builds(history_file.load_history(store))
+        except StoreError as error:
+            # A store that is locked away from this user is as good as none.
+            is_closed = not os.access(path, os.R_OK) or _is_encrypted(path)
+            message = f"was not compared with the store's history: {error.lines()[0]}"
+            is_warning = is_closed and not self._requires_history
+            return Origin("", (VerifyFinding(where, message, "warning" if is_warning else "fault"),))
+        builds = self._builds.get(cluster, _index_current_builds(History()))
+        listed = files.checksums if files else {}
+        if bundle in builds.bundles or (files and sha256(files.content).hexdigest() in builds.sums):
+            return Origin(f"the history in {store}" if self._may_vouch else "")
+        if {
+            value for name, value in listed.items() if name.endswith(layout.BUNDLE_SUFFIX)
+        } in builds.bundles_without_sums:
+            message = f"{path} has the checksums of its bundles, but not of its record; verify each bundle by itself"
+            return Origin("", (VerifyFinding(where, message, "warning"),))
+        if self._requires_history or (builds.bundles and not is_optional):
+            message = (
+                f"is not part of a current change in {path}, so it was altered, withdrawn, or built from another "
+                "store; if a colleague has built it, get their store first"
+            )
+            return Origin("", (VerifyFinding(where, message),))
+        return Origin()
 
 
 def describe_voucher(voucher: str) -> str:
@@ -128,11 +150,26 @@ def describe_voucher(voucher: str) -> str:
     return f"was checked only in part, but {voucher} vouches for it"
 
 
-def _load_builds(pki: Path) -> Iterator[tuple[Path, HistoryEntry | EarlierBuild]]:
-    """Yield each store with the builds of its active changes. A store that cannot be read vouches for nothing."""
-    with suppress(OSError):
-        for path in sorted(pki.glob(f"*/{history_file.HISTORY_FILE}")):
-            with suppress(OSError, StoreError):
-                for change in history_file.load_history(path.parent).changes:
-                    yield path.parent, change
-                    yield from ((path.parent, build) for build in change.earlier_builds)
+def _is_encrypted(path: Path) -> bool:
+    with suppress(OSError), open_regular_file(path) as stream:
+        return bool(detect_encryption(stream.read(64)))
+    return False
+
+
+def _index_current_builds(history: History) -> _RecordedBuilds:
+    builds = list(_list_current_builds(history))
+    bundles = [frozenset(bundle.sha256 for bundle in build.hosts.values()) for build in builds]
+    return _RecordedBuilds(
+        frozenset(build.sums for build in builds),
+        frozenset().union(*bundles),
+        frozenset(checksums for build, checksums in zip(builds, bundles, strict=True) if not build.sums),
+    )
+
+
+def _list_current_builds(history: History) -> Iterator[HistoryEntry | EarlierBuild]:
+    """Yield the builds of the active changes. A build that was repeated with the same bundles still counts."""
+    digests = {change.number: list_payload_digests(change) for change in history.changes}
+    for build in history.builds:
+        if list_payload_digests(build) <= digests.get(build.number, set()):
+            yield build
+            yield from build.earlier_builds

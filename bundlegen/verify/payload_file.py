@@ -33,7 +33,7 @@ def check_payload_file(directory: Path, bundles: Sequence[Bundle]) -> Iterator[V
     if not os.path.lexists(path):
         if any(bundle.is_thin for bundle in bundles):
             message = "is not in the same directory, so the binaries and images were not verified"
-            yield VerifyFinding(path.name, message, fatal=False)
+            yield VerifyFinding(path.name, message, "skipped")
         return
     try:
         contents = _scan_pieces(path)

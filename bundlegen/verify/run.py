@@ -1,164 +1,177 @@
-"""The entry point of ``bundlegen verify``. Nothing in the bundles is executed."""
+"""The one check of a bundle, a change directory or a ZIP file. Nothing in them is executed.
+
+``verify``, ``audit``, ``inspect``, ``diff`` and ``extract`` call ``check_path``, and only present its result.
+"""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from datetime import datetime
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.reader.bundle_file import EnrollScriptError, UnsupportedFormatError, read_bundle
-from bundlegen.reader.change_files import (
-    ChangeFiles,
-    UnreadableFileError,
-    VerifyFinding,
-    load_change_files,
-    warn_about_partial_check,
-)
-from bundlegen.reader.system_files import explain_system_file
+from bundlegen.reader.attachments import Attachments, join_parts, open_attachments
+from bundlegen.reader.bundle_file import EnrollScriptError, UnsupportedFormatError
+from bundlegen.reader.change_files import ChangeFiles, VerifyFinding, is_change_directory, load_change_files
 from bundlegen.system.invocation import quote_path
 from bundlegen.system.prose import mark_command
-from bundlegen.verify import check_bundle, check_directory, payload_file, shared_images, signature
-from bundlegen.verify.check_record import RecomputeComparison
+from bundlegen.verify import check_directory, inventory, origin, payload_file, shared_images
+from bundlegen.verify.check_bundle import BundleCheckResult
+from bundlegen.verify.origin import Origin, OriginCheck
 from bundlegen.verify.reconstruct import CA_KEY_PATH
+from bundlegen.verify.result import CheckOptions, CheckResult
 
-UNCHECKED_SCRIPT: Final = "is not a bundle, so only its checksums and signature were checked"
+UNSIGNED_SCRIPT: Final = "only a trusted signature can vouch for this script; add --allowed-signers FILE --signer ID"
 
 
-def verify_path(
-    path: Path,
-    at: datetime,
-    *,
-    allowed: Path | None = None,
-    signer: str = "",
-    recompute_comparison: RecomputeComparison | None = None,
-    original: Path | None = None,
-) -> list[VerifyFinding]:
-    """Verify a bundle or change directory and return the findings. It is valid if none of them is fatal.
+@contextmanager
+def check_path(path: Path, origins: OriginCheck, options: CheckOptions) -> Iterator[CheckResult]:
+    """Check a bundle, a change directory, its ZIP file or a bundle in that, and provide the result.
 
-    Args:
-        path: The bundle or change directory.
-        at: The time at which the certificates must be valid.
-        allowed: An allowed signers file. If given, a missing signature is an error.
-        signer: The identity in ``allowed`` that must have signed the change.
-        recompute_comparison: See ``check_record.check_change_record``.
-        original: See ``ChangeFiles``.
+    The files that were unpacked or joined exist until the context ends.
 
     Raises:
-        UsageError: The allowed signers file does not exist.
-        ToolError: The change is signed and ssh-keygen is not installed.
+        VerificationError: A ZIP file is refused.
+        OutputError: The temporary directory is full.
+        ToolError: The change is signed, and ssh-keygen is not installed.
     """
-    signature.require_allowed_signers_file(allowed)
+    with open_attachments(path) as attachments:
+        yield check_attachments(attachments, origins, options)
+
+
+def check_attachments(attachments: Attachments, origins: OriginCheck, options: CheckOptions) -> CheckResult:
+    """Check what ``open_attachments`` has provided."""
+    path = attachments.path
+    result = CheckResult(attachments, is_change=path.is_dir() and not _is_script_directory(path))
     try:
-        if path.is_dir():
-            return list(_verify_directory(path, at, allowed, signer, recompute_comparison, original))
-        findings = list(_verify_bundle(path, at, allowed, signer))
+        if result.is_change:
+            _check_change(result, path, origins, options)
+        elif attachments.is_archive and is_change_directory(path.parent):
+            # The other files in an archive get unpacked too.
+            _check_change(result, path.parent, origins, options)
+            result.bundles = [check for check in result.bundles if check.bundle.path.name == path.name]
+            if not result.bundles and not result.failures:
+                result.findings.append(VerifyFinding(path.name, "is not a bundle of this change"))
+        else:
+            _check_file(result, path / layout.ENROLL_SCRIPT if path.is_dir() else path, origins, options)
     except OSError as error:
-        return [VerifyFinding(str(path), f"cannot be read: {error.strerror or error}")]
-    if findings and findings[-1].sentence == f"{path} is not a bundle":
-        # The warnings about its origin do not matter then.
-        hint = explain_system_file(path.name) or "specify a bundle, a change directory or the ZIP file of a change"
-        errors = [finding for finding in findings[:-1] if finding.fatal]
-        return [*errors, VerifyFinding(path.name, f"is not a bundle; {hint}")]
-    return findings
+        result.findings.append(VerifyFinding(str(path), f"cannot be read: {error.strerror or error}"))
+    _judge_partial_check(result, options)
+    restore = attachments.restore_names
+    result.findings = [
+        item._replace(where=restore(item.where), sentence=restore(item.sentence))
+        for item in dict.fromkeys(result.findings)
+    ]
+    return result
 
 
-def _verify_directory(
-    directory: Path,
-    at: datetime,
-    allowed: Path | None,
-    signer: str,
-    recompute_comparison: RecomputeComparison | None,
-    original: Path | None,
-) -> Iterator[VerifyFinding]:
-    """Verify the signature and contents of a change directory."""
+def _is_script_directory(directory: Path) -> bool:
+    """Return whether ``enroll`` wrote the directory. It must neither be named like a change nor contain a bundle."""
+    scripts = {path.name for path in directory.glob(f"*{layout.BUNDLE_SUFFIX}")}
+    is_named_like_change = layout.parse_change_number(directory.resolve().name) is not None
+    return scripts == {layout.ENROLL_SCRIPT} and not is_named_like_change and not is_change_directory(directory)
+
+
+def _check_change(result: CheckResult, directory: Path, origins: OriginCheck, options: CheckOptions) -> None:
+    """Check the origin of a change, its listed files, and then every other file that came with it."""
     try:
-        files = load_change_files(directory)._replace(original=original)
+        files = load_change_files(directory)
     except VerificationError as error:
         message = error.message
         inner = sorted(directory.glob(f"*/{layout.CHECKSUMS_FILE}"))
         if inner and not os.path.lexists(directory / layout.CHECKSUMS_FILE):
             command = mark_command(f"bundlegen verify {quote_path(inner[0].parent)}")
             message += f", but a subdirectory has one; run: {command}"
-        yield VerifyFinding(str(directory), message)
+        result.findings.append(VerifyFinding(str(directory), message))
+        result.bundles += check_directory.check_unlisted_bundles(ChangeFiles(directory, b"", {}), options)
         return
-    if _is_enroll_directory(files):
-        yield from _verify_bundle(directory / layout.ENROLL_SCRIPT, at, allowed, signer)
-        return
-    yield from _verify_signature(files, allowed, signer)
-    yield from check_directory.check_change_directory(files, at, recompute_comparison)
+    join_parts(files, result.attachments)
+    history = origins.check_history(str(directory), str(files.record.get("cluster")), files)
+    regenerates = options.regenerates == "always" or (options.regenerates == "if-unknown" and not history.voucher)
+    options = options._replace(regenerates="always" if regenerates else "never")
+    result.files = files
+    result.findings += check_directory.check_change_directory(files, options, result.bundles)
+    # The record of another version is not compared with the bundles, so it might name another cluster.
+    clusters = {check.bundle.conf["CLUSTER"] for check in result.bundles} - {files.record.get("cluster")}
+    others = (origins.check_history(str(directory), cluster, files) for cluster in sorted(clusters))
+    _add_origins(result, origins.check_signature(files), history, *others)
+    result.bundles += check_directory.check_unlisted_bundles(files, options)
+    inventory.check_every_file(result, files)
 
 
-def _is_enroll_directory(files: ChangeFiles) -> bool:
-    """Return whether ``enroll`` wrote the directory. It must neither be named like a change nor contain a bundle."""
-    scripts = {path.name for path in files.directory.glob(f"*{layout.BUNDLE_SUFFIX}")}
-    is_named_like_change = layout.parse_change_number(files.directory.resolve().name) is not None
-    return files.checksums.keys() == scripts == {layout.ENROLL_SCRIPT} and not is_named_like_change
-
-
-def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
-    """Verify one bundle, using the SHA256SUMS, signature and shared payload file next to it if they exist."""
-    directory, files = path.absolute().parent, None
+def _check_file(result: CheckResult, path: Path, origins: OriginCheck, options: CheckOptions) -> None:
+    """Check one bundle, with the SHA256SUMS file, the signature and the shared files next to it if they exist."""
+    directory, name, signed = path.parent, path.name, Origin()
+    files = ChangeFiles(directory, b"", {})
     try:
-        if os.path.lexists(directory / layout.CHECKSUMS_FILE) or allowed is not None:
+        if os.path.lexists(directory / layout.CHECKSUMS_FILE) or origins.allowed is not None:
             files = load_change_files(directory)
-            yield from _verify_signature(files, allowed, signer)
-            if path.name not in files.checksums:
-                yield VerifyFinding(path.name, f"is not listed in {layout.CHECKSUMS_FILE}")
-        else:
-            yield VerifyFinding(
-                path.name,
-                f"cannot verify its origin: {layout.CHECKSUMS_FILE} is not in the same directory",
-                fatal=False,
-            )
-        if files is not None and path.name in files.checksums:
-            bundle = check_directory.read_listed_bundle(files._replace(directory=path.parent), path.name)
-        else:
-            bundle = read_bundle(path, look_into_images=True)
+            join_parts(files, result.attachments, name)
+            signed = origins.check_signature(files)
+    except VerificationError as error:
+        result.findings.append(VerifyFinding(name, error.message))
+    check: BundleCheckResult | None = None
+    try:
+        check = check_directory.check_bundle_file(files, name, options)
+        result.bundles.append(check)
     except EnrollScriptError as error:
         if error.has_private_key:
-            yield VerifyFinding(path.name, "contains an unexpected private key")
-        if error.script not in path.name.lower():
-            yield VerifyFinding(path.name, f"is not a bundle, but a renamed {error.script}")
-        yield warn_about_partial_check(path.name, UNCHECKED_SCRIPT)
-        return
-    except UnsupportedFormatError as error:
-        yield warn_about_partial_check(path.name, error.message)
-        return
+            result.findings.append(VerifyFinding(name, "contains an unexpected private key"))
+        if error.script not in name.lower():
+            result.findings.append(VerifyFinding(name, f"is not a bundle, but a renamed {error.script}"))
+        result.error, result.is_script = error, True
+        message = "is not a bundle, so only its checksums and signature were checked"
+        result.findings.append(VerifyFinding(name, message, "unproven"))
     except VerificationError as error:
-        yield VerifyFinding(path.name, error.message)
-        return
-    result = check_bundle.check_bundle_contents(bundle)
-    yield from check_directory.collect_bundle_findings(result, at)
-    yield from (warn_about_partial_check(path.name, message) for message in result.unproven)
-    yield from shared_images.check_images_file(bundle)
-    if bundle.is_thin:
-        yield from payload_file.check_payload_file(directory, [bundle])
-    if CA_KEY_PATH in bundle.destinations:
-        yield VerifyFinding(path.name, "contains the CA private key", fatal=False)
-
-
-def _verify_signature(files: ChangeFiles, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
-    """Verify the signature of SHA256SUMS. A signature is required only if ``allowed`` is given."""
-    signature_file = files.directory / layout.SIGNATURE_FILE
-    if not os.path.lexists(signature_file):
-        if allowed is not None:
-            remedy = "ask for a signed one or, if your team does not sign changes, omit --allowed-signers and --signer"
-            yield VerifyFinding(layout.SIGNATURE_FILE, f"is missing: {signer} has not signed this change; {remedy}")
-        return
-    try:
-        files.read(layout.SIGNATURE_FILE)
-    except UnreadableFileError as error:
-        yield VerifyFinding(layout.SIGNATURE_FILE, error.problem)
-        return
-    if problem := signature.check_signature(files.content, signature_file, allowed, signer):
-        yield VerifyFinding(layout.SIGNATURE_FILE, problem)
-    elif allowed is None:
-        yield VerifyFinding(
-            layout.SIGNATURE_FILE,
-            "is valid, but the signer was not checked; add --allowed-signers and --signer to check it",
-            fatal=False,
+        result.error = error
+        is_newer = isinstance(error, UnsupportedFormatError)
+        result.findings.append(
+            VerifyFinding(name, check_directory.describe_error(error), "unproven" if is_newer else "fault")
         )
+        if not is_newer:
+            return
+    is_listed = name in files.checksums and files.has_valid_checksum(name)
+    if not files.content:
+        message = f"cannot verify its origin: {layout.CHECKSUMS_FILE} is not in the same directory"
+        result.findings.append(VerifyFinding(name, message, "warning"))
+    elif not is_listed:
+        result.findings.append(VerifyFinding(name, files.describe_mismatch(name)))
+    _add_origins(result, signed if is_listed else signed._replace(voucher=""))
+    if check is None:
+        return
+    bundle = check.bundle
+    listing = files if is_listed else None
+    _add_origins(
+        result, origins.check_history(name, bundle.conf["CLUSTER"], listing, bundle.sha256, is_optional=bundle.is_base)
+    )
+    result.findings += check_directory.collect_bundle_findings(check, options.at)
+    result.findings += (VerifyFinding(name, message, "unproven") for message in check.unproven)
+    if options.regenerates != "never":
+        result.findings += shared_images.check_images_file(files, bundle)
+        result.findings += payload_file.check_payload_file(directory, [bundle]) if bundle.is_thin else ()
+    if CA_KEY_PATH in bundle.destinations:
+        result.findings.append(VerifyFinding(name, "contains the CA private key", "warning"))
+
+
+def _add_origins(result: CheckResult, *origins: Origin) -> None:
+    for voucher, findings in origins:
+        result.voucher = result.voucher or voucher
+        result.findings += findings
+
+
+def _judge_partial_check(result: CheckResult, options: CheckOptions) -> None:
+    """Decide whether the check may pass although it has left something unproven."""
+    if result.failures:
+        result.voucher = ""
+    elif result.voucher:
+        result.findings = [finding for finding in result.findings if finding.kind != "unconfirmed"]
+    kinds, problem = {finding.kind for finding in result.findings}, ""
+    if result.is_partial and options.requires_full_check:
+        problem = "was checked only in part, but --full requires a complete check"
+    elif "unproven" in kinds and not result.voucher and options.requires_voucher:
+        problem = UNSIGNED_SCRIPT if result.is_script else origin.UNVOUCHED
+    if problem and not result.failures:
+        result.findings.append(VerifyFinding(str(result.attachments.path), problem))

@@ -11,7 +11,7 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.reader.bundle_file import Bundle
-from bundlegen.reader.change_files import ChangeFiles, VerifyFinding, warn_about_partial_check
+from bundlegen.reader.change_files import ChangeFiles, VerifyFinding
 from bundlegen.reader.piece_scan import PieceChecksumError, require_piece_checksum
 from bundlegen.system.files import open_regular_file
 
@@ -20,20 +20,20 @@ def check_listed_images_file(files: ChangeFiles, bundles: Sequence[Bundle]) -> I
     """Check that SHA256SUMS lists the file if a bundle needs it, and that the file has the pieces of each bundle."""
     for bundle in {bundle.images: bundle for bundle in bundles if bundle.images_file}.values():
         if bundle.images_file in files.checksums:
-            yield from check_images_file(bundle)
+            yield from check_images_file(files, bundle)
         else:
             message = f"is not listed in {layout.CHECKSUMS_FILE}, but {bundle.path.name} needs it"
             yield VerifyFinding(bundle.images_file, message)
 
 
-def check_images_file(bundle: Bundle) -> Iterator[VerifyFinding]:
+def check_images_file(files: ChangeFiles, bundle: Bundle) -> Iterator[VerifyFinding]:
     """Check the file next to ``bundle``, if that needs one. Its absence is only a warning."""
     if not bundle.images_file:
         return
-    path = bundle.path.with_name(bundle.images_file)
+    path = files.locate(bundle.images_file)
     if not os.path.lexists(path):
         message = f"its images were not verified: {path.name} is not in the same directory"
-        yield warn_about_partial_check(bundle.path.name, message)
+        yield VerifyFinding(bundle.path.name, message, "unproven")
     elif not _has_pieces(path, bundle):
         yield VerifyFinding(path.name, f"does not have the images that {bundle.path.name} names")
 

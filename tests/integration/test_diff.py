@@ -13,7 +13,6 @@ import pytest
 
 from bundlegen.diff import bundles, compare
 from bundlegen.diff.inputs import PlannedBundle
-from bundlegen.errors import UsageError
 from bundlegen.reader import bundle_file
 from bundlegen.record.comparison import ComparedHost
 from bundlegen.verify import check_bundle
@@ -85,9 +84,11 @@ def test_identical_builds_have_no_differences(workdir: Path, capsys: pytest.Capt
 
 
 def test_sealing_is_the_only_difference_and_restarts_nothing(workdir: Path) -> None:
-    result = compare.compare_paths(
-        workdir / "old/prod/create", build_at_fixed_time(workdir, PLAIN_SPEC, "new", seal=True)
+    new = build_at_fixed_time(workdir, PLAIN_SPEC, "new", seal=True)
+    old_bundles, new_bundles = (
+        [*map(bundle_file.read_bundle, path.glob("*.run"))] for path in (workdir / "old/prod/create", new)
     )
+    result = compare.compare_bundles(old_bundles, new_bundles, is_complete=False)
     assert {(difference.what, difference.new) for host in result.hosts for difference in host.changes} == {
         ("keys sealed", "yes")
     }
@@ -108,14 +109,14 @@ def test_json_output_lists_differences_per_host(workdir: Path, capsys: pytest.Ca
     assert result["hosts"][1]["changes"] == []
 
 
-def test_output_contains_no_private_key(workdir: Path) -> None:
+def test_output_contains_no_private_key(workdir: Path, capsys: pytest.CaptureFixture[str]) -> None:
     new = build_at_fixed_time(workdir, make_spec_with("pki.encryptionAlgorithm", "ECDSA-P384"), "new")
-    text = str(compare.diff_to_json(compare.compare_paths(workdir / "old/prod/create", new)))
+    assert call_main(["diff", str(workdir / "old/prod/create"), str(new), "--json"]) == 1
+    text = capsys.readouterr().out
     for key in (workdir / "pki").rglob("*.key"):
         key_line = key.read_text().splitlines()[1]
         assert key_line not in text
 
 
 def test_comparing_a_directory_with_a_bundle_is_a_usage_error(workdir: Path) -> None:
-    with pytest.raises(UsageError, match="cannot compare a bundle with a directory"):
-        compare.compare_paths(workdir / "old/prod/create", workdir / "old/prod/create/infra0.run")
+    assert call_main(["diff", str(workdir / "old/prod/create"), str(workdir / "old/prod/create/infra0.run")]) == 2

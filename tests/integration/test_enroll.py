@@ -70,7 +70,7 @@ def test_directory_of_the_script_verifies_unless_it_poses_as_a_change(tmp_path: 
     (directory / "infra0.run").unlink()
     with (directory / "enroll.run").open("a") as script:
         script.write("\n")
-    assert "was modified" in cluster.run("verify", str(directory), expect=6).stdout
+    assert "is damaged" in cluster.run("verify", str(directory), expect=6).stdout
 
 
 def test_help_describes_the_operand_as_an_enrollment_file(tmp_path: Path) -> None:

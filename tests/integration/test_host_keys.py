@@ -12,6 +12,7 @@ import pytest
 
 from bundlegen.pki.entropy import generate_key
 from bundlegen.pki.validation import parse_private_key
+from bundlegen.store.formats import HISTORY_FORMAT
 from tests.support import company_pki, enrollment
 from tests.support.builds import make_spec_data, read_installed_file, read_tree
 from tests.support.bundle_tampering import BundleEdit, plant_file, replace_in_file
@@ -76,7 +77,7 @@ def test_audit_fails_if_a_bundle_has_additional_data(cluster: EnrolledCluster, e
 
 def test_enrolled_keys_are_in_format_3_and_rebuild_is_identical(cluster: EnrolledCluster) -> None:
     lines = (cluster.directory / "pki/prod/changes.jsonl").read_text().splitlines()
-    assert [json.loads(line)["format"] for line in lines] == [10] * 5
+    assert [json.loads(line)["format"] for line in lines] == [HISTORY_FORMAT] * 5
     change = get_first_change(cluster)
     original = read_tree(change)
     cluster.install(change, "infra0")

@@ -111,12 +111,12 @@ def test_verify_compares_valid_change_with_history(tmp_path: Path) -> None:
     ]
     assert run_cli_in_process(tmp_path, "verify", "elsewhere/prod/create", "--pki", "pki").returncode == 6
     assert run_cli_in_process(tmp_path, "verify", "elsewhere/prod/create", "--pki", "other").returncode == 0
-    # An unusable history is an error only if --pki was given.
+    # An unusable history proves nothing.
     (tmp_path / "pki/prod/changes.jsonl").chmod(0o644)
-    for options, code in (((), 0), (("--pki", "pki"), 6)):
+    for options, code in (((), 6), (("--pki", "pki"), 6)):
         result = run_cli_in_process(tmp_path, *args, *options)
         assert result.returncode == code
-        assert "SHA256SUMS: was not compared with the store's history: " in result.stdout + result.stderr
+        assert "create: was not compared with the store's history: " in result.stdout + result.stderr
     # Another store builds a change that this store does not know.
     write_spec(tmp_path, make_spec_data(2), "c.yaml")
     assert run_cli_in_process(tmp_path, "build", "c.yaml", "--pki", "other", "--output", "elsewhere").returncode == 0

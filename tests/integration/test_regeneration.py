@@ -95,7 +95,7 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     assert run_json(cluster, "build cluster.yaml --change create --output copy")["madeBy"] == LATEST_RELEASE
     with (cluster / "copy/prod/create/SHA256SUMS").open("a") as file:
         file.write("\n")
-    assert "differs from the file that was built" in run(cluster, "verify cluster.yaml --output copy", 6).stdout
+    assert "SHA256SUMS contains an invalid line" in run(cluster, "verify cluster.yaml --output copy", 6).stdout
 
 
 @pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")

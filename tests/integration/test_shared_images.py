@@ -11,11 +11,10 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.system.clock import now
-from bundlegen.verify.run import verify_path
 from tests.older import OldRelease
 from tests.support import image_archives
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
-from tests.support.bundle_verification import fatal_findings, fatal_locations, rewrite_checksums
+from tests.support.bundle_verification import fatal_findings, fatal_locations, list_findings, rewrite_checksums
 
 SHARED_FILE = layout.SHARED_IMAGES_FILE
 CHANGE = "out/prod/create"
@@ -85,5 +84,5 @@ def test_missing_file_fails_the_change_and_leaves_a_bundle_partly_checked(site: 
     (change / SHARED_FILE).unlink()
     rewrite_checksums(change)
     assert SHARED_FILE in fatal_locations(change)
-    findings = verify_path(change / "infra0.run", now())
+    findings = list_findings(change / "infra0.run", now())
     assert [finding.is_partial for finding in findings if SHARED_FILE in finding.sentence] == [True]

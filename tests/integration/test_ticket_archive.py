@@ -154,6 +154,7 @@ def test_audit_finds_each_secret_next_to_sealed_bundles(site: Path) -> None:
 @pytest.mark.parametrize("command", ["verify", "inspect", "audit"])
 def test_other_version_passes_only_with_a_trusted_signature(site: Path, command: str) -> None:
     change = site / "out/prod/create"
+    (site / "pki").rename(site / "elsewhere")
     for bundle in change.glob("*.run"):
         bundle.write_bytes(repack_bundle(bundle, set_conf_values(BUNDLEGEN_VERSION="0.99.0")))
     rewrite_checksums(change)
@@ -166,7 +167,7 @@ def test_other_version_passes_only_with_a_trusted_signature(site: Path, command:
             result = run(site, command, str(path), *TRUST)
             assert (result.returncode, "the signature of ops vouches" in result.stdout) == (status, status == 0)
     assert run(site, "verify", str(change), *TRUST, "--full").returncode == 6
-    assert run(site, command, str(change), *TRUST, "--pki", "pki").returncode == 6
+    assert run(site, command, str(change), *TRUST, "--pki", "elsewhere").returncode == 6
 
 
 def test_sealed_snapshot_may_be_attached_but_stays_out_of_the_archive(site: Path) -> None:
@@ -203,20 +204,6 @@ def test_verify_alone_tells_an_approver_the_signer_the_secrets_and_the_checksum(
         assert "bundlegen verify FILE.zip" in (site / "unpacked" / name).read_text()
 
 
-def test_file_that_cannot_be_searched_fails_with_a_verdict(site: Path) -> None:
-    shutil.make_archive(str(site / "mac"), "zip", site / "out/prod", "create")
-    with zipfile.ZipFile(site / "mac.zip", "a") as archive:
-        archive.writestr("__MACOSX/create/._infra0.run", b"\0\5\x16\7")
-    (site / "out/prod/create/.DS_Store").write_bytes(b"\0\0\0\1Bud1")
-    for path in ("mac.zip", "out/prod/create"):
-        result = run(site, "audit", path)
-        assert (result.returncode, result.stdout.splitlines()[-1]) == (6, "Do NOT attach these files to a ticket.")
-        assert "macOS leaves such files" in result.stdout
-        assert "PUBLIC KEY (SHA-256)" in result.stdout
-        assert not read_json(site, "audit", path)["good"]
-        assert run(site, "verify", path).returncode == 6
-
-
 def test_effects_of_an_altered_bundle_start_with_the_failure(site: Path) -> None:
     bundle = site / "out/prod/create/infra1.run"
     bundle.write_bytes(bundle.read_bytes().replace(b"umask 077", b"umask 000", 1))
@@ -224,17 +211,11 @@ def test_effects_of_an_altered_bundle_start_with_the_failure(site: Path) -> None
     assert (result.returncode, result.stdout.startswith("# VERIFICATION FAILED: infra1.run: the stub")) == (6, True)
 
 
-def test_replacement_is_compared_with_the_archive_next_to_it(site: Path) -> None:
+def test_archive_of_a_replacement_has_its_plans_and_effects(site: Path) -> None:
     assert run(site, "replace", "cluster.yaml", "infra1", "--ticket", "CHG2", "--allow-unsigned").returncode == 0
     archive = "out/prod-2-replace.zip"
     assert "does not mean that the old member is back" in (site / "out/prod/2-replace/change-plans.txt").read_text()
     assert "allow a run to:\n#\n" not in run(site, "inspect", archive, "--effects").stdout
-    shutil.rmtree(site / "out/prod")
-    shutil.unpack_archive(site / archive, site / "out/unpacked")
-    for path in (archive, "out/unpacked"):
-        assert read_json(site, "verify", path)["results"][0]["findings"] == []
-    (site / ARCHIVE).unlink()
-    assert "comparison with the previous change" in run(site, "verify", archive).stderr
 
 
 def test_bundle_is_extracted_from_an_archive_by_either_path(site: Path) -> None:

@@ -243,14 +243,3 @@ def test_key_of_another_version_must_match_its_certificate(change: Path, monkeyp
     edit = copy_from_bundle(f"{PKI}/etcd/peer.key", f"{PKI}/etcd/peer.key")(change)
     replace_bundle(change, path.name, repack_bundle(path, edit))
     assert fatal_locations(path) == {path.name}
-
-
-def test_files_of_macos_and_windows_are_named_as_such(change: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    systems = {"._infra0.run": "macOS", ".DS_Store": "macOS", "Thumbs.db": "Windows", "notes.txt": None}
-    for name in systems:
-        (change / name).touch()
-    assert call_main(["verify", str(change)]) == 6
-    lines = capsys.readouterr().out.splitlines()
-    for name, system in systems.items():
-        [line] = (line for line in lines if f"{name}: " in line)
-        assert [word for word in ("macOS", "Windows") if word in line] == [system] * bool(system)

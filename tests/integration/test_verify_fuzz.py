@@ -29,8 +29,7 @@ from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.system.clock import now
 from bundlegen.verify import inspection
 from bundlegen.verify.check_bundle import check_bundle_contents
-from bundlegen.verify.run import verify_path
-from tests.support.bundle_verification import build_first_change, put_entry, repack_bundle
+from tests.support.bundle_verification import build_first_change, list_findings, put_entry, repack_bundle
 
 pytestmark = pytest.mark.long("test_verify.py and test_verify_tampered_bundles.py cover common tampering")
 
@@ -191,7 +190,7 @@ def process_untrusted_bundle(content: bytes, scratch_dir: Path) -> str:
     for action in (
         lambda: _inspect(path),
         lambda: extract_bundle(path, target),
-        lambda: verify_path(path, now()),
+        lambda: list_findings(path, now()),
     ):
         try:
             action()
@@ -210,8 +209,8 @@ def process_untrusted_bundle(content: bytes, scratch_dir: Path) -> str:
 def _inspect(path: Path) -> None:
     bundle = read_bundle(path, look_into_images=True)
     check_result = check_bundle_contents(bundle)
-    assert "\x1b" not in inspection.format_inspection(bundle, now(), check_result)
-    inspection.inspection_to_json(bundle, now(), check_result)
+    assert "\x1b" not in inspection.format_inspection(check_result, now(), "")
+    inspection.inspection_to_json(check_result, now(), "")
 
 
 @pytest.mark.parametrize("part", PARTS)

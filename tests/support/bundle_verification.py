@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -16,13 +17,14 @@ from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.change.build import BuildResult, build_change
 from bundlegen.change.settings import BuildSettings
-from bundlegen.diff.compare import recompute_record_comparison
 from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.record import builder as make_record
 from bundlegen.store.entries import Request
 from bundlegen.system.clock import now
-from bundlegen.verify.run import verify_path
+from bundlegen.verify.origin import OriginCheck
+from bundlegen.verify.result import CheckOptions
+from bundlegen.verify.run import check_path
 from tests.support.builds import clear_history
 
 SPEC: dict[str, Any] = {
@@ -120,10 +122,15 @@ def rewrite_checksums(directory: Path) -> None:
     (directory / layout.CHECKSUMS_FILE).write_bytes(make_record.render_checksums(checksums))
 
 
+def list_findings(path: Path, at: datetime | None = None, **trust: Any) -> list[VerifyFinding]:
+    """Return the findings of verify without a store, and without the demand for a voucher."""
+    origins = OriginCheck(Path("/nonexistent"), path, **trust)
+    with check_path(path, origins, CheckOptions(at or now(), requires_voucher=False)) as result:
+        return result.findings
+
+
 def fatal_findings(path: Path, **options: Any) -> list[VerifyFinding]:
-    at = options.pop("at", None) or now()
-    findings = verify_path(path, at, recompute_comparison=recompute_record_comparison, **options)
-    return [finding for finding in findings if finding.fatal]
+    return [finding for finding in list_findings(path, **options) if finding.fatal]
 
 
 def fatal_messages(path: Path, **options: Any) -> list[str]:

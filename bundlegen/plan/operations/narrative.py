@@ -17,13 +17,12 @@ from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
 from bundlegen.procedure.outline import outline_record
 from bundlegen.procedure.way_back import find_downgrade_target
-from bundlegen.record.address_change import describe_address_change
 from bundlegen.record.blocks import parse_blocks
-from bundlegen.record.control_planes import summarize_restarts
 from bundlegen.record.difference_subject import CertificateField, parse_subject
 from bundlegen.record.formatting import join_with_and, quorum_size
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.private_keys import describe_ca_key_removal
+from bundlegen.record.risk import describe_risk, list_effects
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.record.snapshot_section import format_time
 from bundlegen.system.jinja import get_jinja_environment
@@ -47,10 +46,7 @@ def render_operation_narrative(change: ChangeRecord) -> Narrative:
     narrative = _combine_roles(change)
     if removal := describe_ca_key_removal(change):
         narrative = narrative._replace(rollback_limit=f"{narrative.rollback_limit} {removal}".strip())
-    if not (effects := describe_address_change(change)):
-        return narrative
-    risk, _ = effects
-    return narrative._replace(risk=risk)
+    return narrative._replace(risk=f"{describe_risk(list_effects(change))} {narrative.risk_note}".strip())
 
 
 def _combine_roles(change: ChangeRecord) -> Narrative:
@@ -65,7 +61,7 @@ def _combine_roles(change: ChangeRecord) -> Narrative:
         return Narrative(**_render_fields("control-planes-only", change))
 
     members_only = change.model_copy(update={"hosts": change.member_hosts})
-    members = Narrative(**_render_fields(template_name, members_only))
+    members = Narrative(**_render_fields(template_name, members_only, len(change.hosts)))
     control_planes = _render_fields("with-control-planes", change)
 
     def describe_host_action(host: RecordHost) -> str:
@@ -77,8 +73,10 @@ def _combine_roles(change: ChangeRecord) -> Narrative:
     return members._replace(summary=summary, describe_host_action=describe_host_action)
 
 
-def _render_fields(template_name: str, change: ChangeRecord) -> dict[str, Any]:
+def _render_fields(template_name: str, change: ChangeRecord, host_count: int = 0) -> dict[str, Any]:
     """Evaluate an operation's template and return the ``Narrative`` fields that it sets.
+
+    ``host_count`` is the number of all hosts with a bundle, if ``change`` has only the members among them.
 
     Raises:
         TypeError: The template exports a name that is not a field. A misspelled optional field would otherwise be
@@ -86,6 +84,8 @@ def _render_fields(template_name: str, change: ChangeRecord) -> dict[str, Any]:
     """
     template = get_jinja_environment().get_template(f"change/operations/{template_name}.j2")
     variables = {**_build_comparison_variables(change), **_build_procedure_variables(change), "change": change}
+    variables["hosts_in_change"] = host_count or len(change.hosts)
+    variables["hosts_in_cluster"] = len(change.member_endpoints) + len(change.control_planes)
     module = template.make_module({**_TEMPLATE_GLOBALS, **variables})
     fields: dict[str, Any] = {}
     for name, value in vars(module).items():
@@ -111,7 +111,6 @@ def _convert_field(name: str, value: Any) -> Any:
 def _build_procedure_variables(change: ChangeRecord) -> dict[str, bool]:
     """Return the template variables that say what the steps do on the control planes."""
     return {
-        "restarts_control_planes": bool(summarize_restarts(change)),
         "copies_files_by_hand": any(step.copies_client_key for step in change.procedure.implementation),
         "reverts_files_by_hand": any(step.copies_client_key for step in change.procedure.rollback),
     }
