@@ -14,13 +14,13 @@ from bundlegen.bundle.bundle_plan import (
     seal_private_entries,
 )
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition
+from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition, Lineage
 from bundlegen.bundle.payload import build_carrier_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.payload.change_payload import ChangePayload
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
-from bundlegen.plan.model import Plan
+from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.spec.model import AnyHostSpec, Cluster
@@ -37,11 +37,19 @@ class BundleExtras:
         unlock_codes: The code that seals the keys of each host. Empty if the keys are not sealed.
         counts_as_sealed: Whether to mark the bundles as sealed without encrypting their keys. This is for bundles that
             are only previewed or compared, because a comparison reads the checksums of the plain keys.
+        lineages: The ID of the change and of each host's earlier bundles. A preview has none, because the ID depends
+            on the certificates.
     """
 
     payload: ChangePayload | None = None
     unlock_codes: Mapping[str, str] = field(default_factory=dict, repr=False)
     counts_as_sealed: bool = False
+    lineages: Mapping[str, Lineage] = field(default_factory=dict)
+
+    def locate(self, host_plan: HostPlan) -> ChangePosition:
+        """Return the complete position of a host's bundle in the history."""
+        position = host_plan.position
+        return position._replace(lineage=self.lineages.get(host_plan.host.name, position.lineage))
 
 
 def render_bundles(plan: Plan, issued: IssuedCertificates | None, extras: BundleExtras) -> Iterator[BundlePlan]:
@@ -56,7 +64,7 @@ def render_bundles(plan: Plan, issued: IssuedCertificates | None, extras: Bundle
         leaving_renderer = _make_previous_renderer(plan, without_ca_key(plan.previous_cluster), token)
     for host_plan in plan.host_plans.values():
         host_renderer = leaving_renderer if host_plan.is_leaving else renderer
-        yield _render_bundle(host_plan.host, host_renderer, issued, extras, host_plan.position)
+        yield _render_bundle(host_plan.host, host_renderer, issued, extras, extras.locate(host_plan))
 
 
 def render_previous_bundles(
@@ -75,7 +83,7 @@ def render_previous_bundles(
         if host is None:
             continue
         if issued is None or all((name, spec.name) in issued.leaves for spec in catalog.leaf_specs(host)):
-            yield _render_bundle(host, renderer, issued, extras, host_plan.position)
+            yield _render_bundle(host, renderer, issued, extras, extras.locate(host_plan))
 
 
 def render_base_bundle(plan: Plan, extras: BundleExtras) -> BundlePlan:

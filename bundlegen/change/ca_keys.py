@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from datetime import datetime
 from pathlib import Path
 
+from bundlegen.change.model import BuildPlan
 from bundlegen.errors import StoreError, UsageError
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.validation import parse_certificate
@@ -26,42 +26,74 @@ from bundlegen.store import (
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.issuer import find_missing_certificates
-from bundlegen.store.passphrases import get_passphrases
+from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store import IssuedCertificates
 from bundlegen.system import clock
 from bundlegen.system.invocation import SPEC, Command
 
 
-def request_passphrases(plan: Plan, spec: Cluster, store: Path, now: datetime) -> None:
-    """Obtain every passphrase for a CA key that the build will need, before anything is issued.
+def load_active_cas(plan: BuildPlan) -> authorities.ActiveCas:
+    """Return the CAs of the change that already exist, without decrypting their keys."""
+    info = store_json.load_store_info(plan.store / STORE_JSON, plan.cluster.name)
+    return authorities.load_active_cas(plan.store, plan.cluster, info, plan.required_certificates.cas)
 
-    Args:
-        plan: The plan of the change.
-        spec: The user's specification.
-        store: The store's directory, which need not exist.
-        now: The time of issuance.
 
-    Raises:
-        StoreError: A passphrase is wrong or missing, or the certificates cannot be issued.
-        UsageError: The options do not fit the CA, or a new passphrase is unusable.
-    """
+def check_ca_options(plan: BuildPlan) -> None:
+    """Raise UsageError if the options about passphrases do not fit the CA, or a bundle would expose its key."""
+    spec, store, passphrases = plan.inputs.spec, plan.store, get_passphrases()
     if not _involves_encrypted_key(spec, store):
         _check_first_passphrase(spec, store)
         return
-    require_encryptable_ca(plan, spec, store)
-    if not plan.outcome.may_issue:
-        _decrypt_bundled_keys(plan, spec, store)
+    if passphrases.encrypts_new_key and spec.pki.ca_files is not None:
+        raise UsageError(
+            "--encrypt-ca-key applies only to a CA that bundlegen generates, but pki.ca specifies an external CA",
+            hint="remove --encrypt-ca-key; the key of an external CA is never copied into the store",
+        )
+    if plan.inputs.has_only_history:
         return
-    contents = inventory.load_inventory(store, plan.required_certificates, now)
-    missing = find_missing_certificates(contents, now, clock.now())
-    _decrypt_bundled_keys(plan, spec, store)
+    try:
+        trusted, signer, _ = load_active_cas(plan)
+    except MissingPassphraseError:
+        return  # A preview does not ask for the passphrase of an external CA. A build reports this when it asks.
+    if passphrases.encrypts_new_key and signer is not None and not signer.is_encrypted:
+        raise UsageError(
+            f"--encrypt-ca-key applies only to a new CA, but {store} already has one",
+            hint=f"to encrypt its key, run: {Command('encrypt-ca-key', spec.name)}",
+        )
+    if _bundles_ca_key(plan) and trusted and trusted.is_encrypted and spec.pki.ca_key_host in (None, NO_HOST):
+        key_host = plan.cluster.ca_key_host
+        raise UsageError(
+            f"the bundle of {key_host} in {plan.name} contains the CA key, which is now encrypted",
+            hint=f"to rebuild it with the decrypted key, set pki.caKeyHost: {key_host}",
+        )
+
+
+def request_passphrases(plan: BuildPlan) -> None:
+    """Obtain every passphrase for a CA key that the build will need, before anything is issued.
+
+    Raises:
+        StoreError: A passphrase is wrong or missing, or the certificates cannot be issued.
+        UsageError: A new passphrase is unusable.
+    """
+    if not _involves_encrypted_key(plan.inputs.spec, plan.store):
+        return
+    if not plan.outcome.may_issue:
+        _decrypt_bundled_keys(plan)
+        return
+    contents = inventory.load_inventory(plan.store, plan.required_certificates, plan.inputs.now)
+    missing = find_missing_certificates(contents, plan.inputs.now, clock.now())
+    _decrypt_bundled_keys(plan)
     if contents.signer is None:
-        generated_ca.select_new_ca_passphrase(store, plan.cluster.pki)
+        generated_ca.select_new_ca_passphrase(plan.store, plan.cluster.pki)
     elif missing.leaves or missing.cross:
         contents.signer.load_key()
     if missing.cross and contents.trusted is not None:
         contents.trusted.load_key()
+
+
+def _bundles_ca_key(plan: Plan) -> bool:
+    return plan.cluster.ca_key_host in plan.hosts and plan.outcome.name != "keep"
 
 
 def _check_first_passphrase(spec: Cluster, store: Path) -> None:
@@ -81,46 +113,15 @@ def _check_first_passphrase(spec: Cluster, store: Path) -> None:
         )
 
 
-def require_encryptable_ca(plan: Plan, spec: Cluster, store: Path) -> None:
-    """Raise UsageError if ``--encrypt-ca-key`` was given, but the CA is external or already has an unencrypted key."""
-    _reject_encrypting_external_ca(spec)
-    if not get_passphrases().encrypts_new_key or not os.path.lexists(store / STORE_JSON):
-        return
-    info = store_json.load_store_info(store / STORE_JSON, spec.name)
-    _, signer, _ = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas)
-    if signer is not None and not signer.is_encrypted:
-        raise UsageError(
-            f"--encrypt-ca-key applies only to a new CA, but {store} already has one",
-            hint=f"to encrypt its key, run: {Command('encrypt-ca-key', spec.name)}",
-        )
-
-
-def _decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
-    """Decrypt the CA keys that the bundles of ``plan`` need, before anything is issued.
+def _decrypt_bundled_keys(plan: BuildPlan) -> None:
+    """Decrypt the CA keys that the bundles need. Raise StoreError if a passphrase is wrong or missing.
 
     A passphrase file is checked even if nothing needs it, so that a wrong one is noticed before the next renewal.
-
-    Args:
-        plan: The plan of the change.
-        spec: The user's specification.
-        store: The store's directory.
-
-    Raises:
-        StoreError: A passphrase is wrong or missing.
-        UsageError: An encrypted key would go into a bundle although ``spec`` names no host for it.
     """
     passphrases = get_passphrases()
-    info = store_json.load_store_info(store / STORE_JSON, spec.name)
-    trusted, signer, _ = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas)
+    trusted, signer, _ = load_active_cas(plan)
     needed = [signer] if passphrases.file is not None else []
-    key_host = plan.cluster.ca_key_host
-    if key_host in plan.hosts and plan.outcome.name != "keep":
-        if trusted is not None and trusted.is_encrypted and spec.pki.ca_key_host in (None, NO_HOST):
-            raise UsageError(
-                f"the bundle of {key_host} in {plan.name} contains the CA key, which is now encrypted",
-                hint=f"to rebuild it with the decrypted key, set pki.caKeyHost: {key_host}",
-            )
-        needed.append(trusted)
+    needed += [trusted] if _bundles_ca_key(plan) else []
     try:
         for ca in filter(None, needed):
             ca.load_key()
@@ -182,11 +183,3 @@ def _involves_encrypted_key(spec: Cluster, store: Path) -> bool:
         or any(map(external_ca.has_encrypted_file, spec.pki.all_ca_files))
         or generated_ca.find_encrypted_ca_dir(store) is not None
     )
-
-
-def _reject_encrypting_external_ca(spec: Cluster) -> None:
-    if get_passphrases().encrypts_new_key and spec.pki.ca_files is not None:
-        raise UsageError(
-            "--encrypt-ca-key applies only to a CA that bundlegen generates, but pki.ca specifies an external CA",
-            hint="remove --encrypt-ca-key; the key of an external CA is never copied into the store",
-        )

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import chain
-from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from bundlegen import __version__, layout
@@ -15,11 +15,13 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
-from bundlegen.change import parts
+from bundlegen.change import parts, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.earlier_secrets import find_earlier_secrets
 from bundlegen.change.history_comparison import describe_previous_change
-from bundlegen.change.identity import describe_identity
+from bundlegen.change.identity import Identity, describe_identity, identify_change, trace_lineages
+from bundlegen.change.model import BuildPlan
+from bundlegen.change.sealed_snapshot import write_sealed_snapshot
 from bundlegen.diff.baseline import Baseline
 from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
@@ -46,6 +48,7 @@ from bundlegen.record.schema import (
 from bundlegen.spec.model import HostSpec
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.payload import StoredPayload
+from bundlegen.store.snapshots import SealedSnapshot
 from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system.text import truncate_list
 from bundlegen.system.threads import map_ahead, open_thread_pool
@@ -67,39 +70,53 @@ class _WrittenBundles(NamedTuple):
     payload: ChangePayload
 
 
+class StagedChange(NamedTuple):
+    """A change whose files are written and verified, but not yet signed.
+
+    Attributes:
+        record: The change record.
+        checksums: The content of SHA256SUMS.
+        payload: The binaries and images, as the history records them.
+        identity: The ID of the change, and what it was built on.
+    """
+
+    record: ChangeRecord
+    checksums: bytes
+    payload: StoredPayload | None
+    identity: Identity
+
+
 def write_change_files(
     staging: StagingDirectory,
-    plan: Plan,
+    plan: BuildPlan,
     issued: IssuedCertificates,
     codes: Mapping[str, str],
     store: Store,
-    payload: ChangePayload,
     stub: MakeselfStub,
-    previous_dir: Path | None,
-    earlier_builds: Sequence[EarlierBuild],
     progress: ProgressCallback,
-) -> tuple[ChangeRecord, bytes, StoredPayload | None]:
+) -> StagedChange:
     """Write every file of the change except the signature to ``staging``, and verify the result.
-
-    ``previous_dir`` is a change directory that the record of a first change is compared with (``--previous``).
-    ``earlier_builds`` are the builds by other versions that this one regenerates.
-
-    Returns:
-        The change record, the content of SHA256SUMS, and the payload for the history.
 
     Raises:
         OutputError: A file could not be written.
         VerificationError: The result did not pass verification.
     """
-    written = _write_bundles(staging, plan, issued, codes, payload, stub, progress)
+    identity = identify_change(plan, issued, plan.history)
+    sealed_snapshot = write_sealed_snapshot(staging, plan, plan.snapshot_source, codes)
+    extras = BundleExtras(
+        unlock_codes=codes if plan.request.seal else {}, lineages=trace_lineages(plan, identity.id, plan.history)
+    )
+    written = _write_bundles(staging, plan, issued, extras, stub, progress)
+    earlier_builds = regeneration.list_earlier_builds(plan, issued)
     hosts = [_add_earlier_digests(host, earlier_builds) for host in _add_code_uses(written.hosts, plan)]
     written = written._replace(hosts=hosts)
-    record = _build_record(plan, issued, written, stub)
+    record = _build_record(plan, issued, written, stub, sealed_snapshot)
     if previous := describe_previous_change(plan, store, issued.token):
         fields = Baseline(previous).derive_fields(record, plan.cluster, written.contents)
         record = record.model_copy(update={**fields, "previous": previous})
-    elif previous_dir is not None:
-        record = record.model_copy(update={"compared_with": compare_with_previous_change(previous_dir, staging.path)})
+    elif plan.settings.previous is not None and not plan.restore_test_of:
+        comparison = compare_with_previous_change(plan.settings.previous, staging.path)
+        record = record.model_copy(update={"compared_with": comparison})
     record = add_procedure(record)
 
     for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
@@ -112,15 +129,14 @@ def write_change_files(
     # The operator puts the snapshot of a restore next to the bundles.
     if record.has_host_keys and not plan.operation.restores_cluster:
         staging.make_public()
-    return record, checksums, written.payload.to_stored()
+    return StagedChange(record, checksums, written.payload.to_stored(), identity)
 
 
 def _write_bundles(
     staging: StagingDirectory,
-    plan: Plan,
+    plan: BuildPlan,
     issued: IssuedCertificates,
-    codes: Mapping[str, str],
-    payload: ChangePayload,
+    extras: BundleExtras,
     stub: MakeselfStub,
     progress: ProgressCallback,
 ) -> _WrittenBundles:
@@ -128,8 +144,8 @@ def _write_bundles(
     request = plan.request
     hosts, contents, base = [], [], None
     with staging.scratch_dir() as scratch, open_thread_pool() as pool:
-        payload = pack_payload(staging, plan, payload, scratch, progress)
-        extras = BundleExtras(payload, codes if request.seal else {})
+        payload = pack_payload(staging, plan, plan.payload, scratch, progress)
+        extras = replace(extras, payload=payload)
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)
 
@@ -202,12 +218,18 @@ def _add_earlier_digests(host: RecordHost, builds: Sequence[EarlierBuild]) -> Re
     return host.model_copy(update={"earlier_payload_digests": digests})
 
 
-def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundles, stub: MakeselfStub) -> ChangeRecord:
+def _build_record(
+    plan: BuildPlan,
+    issued: IssuedCertificates,
+    written: _WrittenBundles,
+    stub: MakeselfStub,
+    sealed_snapshot: SealedSnapshot | None,
+) -> ChangeRecord:
     """Return the change record, still without the comparison to the previous change."""
     cas = dict.fromkeys((issued.signer, issued.ca))
     derived_fields = builder.derive_record_fields(
         plan.cluster,
-        plan.host_plans[plan.hosts[0]].position,
+        written.extras.locate(plan.host_plans[plan.hosts[0]]),
         written.hosts,
         [RecordCertificate.from_cert_info(describe_pem(ca.certificate_pem)) for ca in cas],
         installer_sha256=sha256(install_script.build_install_script()),
@@ -222,8 +244,8 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         members_before=_build_previous_member_records(plan),
         members=builder.build_member_records(plan.cluster, bootstrap_settings_by_member(plan.members)),
         earlier_secrets=find_earlier_secrets(plan, derived_fields["issued_at"]),
-        snapshot_summary=plan.snapshot_summary,
-        sealed_snapshot=plan.sealed_snapshot,
+        snapshot_summary=plan.snapshot.recorded,
+        sealed_snapshot=sealed_snapshot,
         restore_test_of=plan.restore_test_of,
         ticket=plan.request.ticket,
         signed=plan.request.signed,

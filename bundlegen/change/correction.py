@@ -16,7 +16,7 @@ from bundlegen.plan.hints import format_correction_hint, format_new_store_hint, 
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.model import Cluster
-from bundlegen.store import generated_ca, history_file
+from bundlegen.store import generated_ca
 from bundlegen.store.authorities import CaChangedError
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
@@ -73,12 +73,11 @@ def _format_hint(changes: Sequence[HistoryEntry], history: History, spec: Cluste
 
 
 @contextmanager
-def suggest_new_store() -> Iterator[None]:
+def suggest_new_store(history: History) -> Iterator[None]:
     """Add the command that starts again to an error about an edited ``pki.ca``, if there is only a first change."""
     try:
         yield
     except CaChangedError as error:
-        history = history_file.load_history(error.store)
         if change := _find_unconfirmed_first_change(history):
             _append_hint(error, format_new_store_hint(change.name, change.request, error.store))
         raise

@@ -1,20 +1,16 @@
-"""The history entry of a change, and the check that a rebuild matches it."""
+"""The history entry of a change."""
 
 from __future__ import annotations
 
 from datetime import datetime
 
 from bundlegen import layout
-from bundlegen.errors import ConflictError
-from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
-from bundlegen.plan.request import format_options, strip_change_selection
 from bundlegen.plan.unlock_codes import choose_code_numbers
 from bundlegen.record.open_steps import list_further_steps
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.spec import canonical
 from bundlegen.store.entries import BundleChecksums, HistoryEntry, NamedAddress, Request
-from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates
 
 
@@ -44,8 +40,8 @@ def make_history_entry(
         moves_in=plan.moves_in,
         tools={name: record.versions[name] for name in ("python", "zlib") if name in record.versions},
         further_steps=list_further_steps(record),
-        snapshot_summary=plan.snapshot_summary,
-        sealed_snapshot=plan.sealed_snapshot,
+        snapshot_summary=record.snapshot_summary,
+        sealed_snapshot=record.sealed_snapshot,
         codes=choose_code_numbers(plan) if existing is None else existing.codes,
         forgets_codes=existing is not None and existing.forgets_codes,
     )
@@ -56,54 +52,3 @@ def _collect_checksums(host: RecordHost) -> BundleChecksums:
     pki_prefix = f"{layout.PKI_DIR}/"
     files = {file.path: file.sha256 for file in host.files if file.placed and not file.path.startswith(pki_prefix)}
     return BundleChecksums(payload_digest=host.payload_digest, sha256=host.sha256, files=files)
-
-
-def is_same_except_time(first: HistoryEntry, second: HistoryEntry) -> bool:
-    """Return whether two entries are equal apart from their build time."""
-    return first == second.model_copy(update={"time": first.time})
-
-
-def require_identical_rebuild(
-    history: History, original: HistoryEntry, rebuilt: HistoryEntry, *, replace: bool
-) -> None:
-    """Raise ConflictError if a rebuild would alter a change that may already have been approved or run.
-
-    ``replace`` allows a different result if no host has run the change. Different payloads are allowed only for the
-    latest change.
-    """
-    original_digests = {host: bundle.payload_digest for host, bundle in original.hosts.items()}
-    changed_hosts = [
-        host for host, bundle in rebuilt.hosts.items() if original_digests.get(host) != bundle.payload_digest
-    ]
-    has_same_ticket = original.request.ticket == rebuilt.request.ticket
-    if not changed_hosts and has_same_ticket and (not replace or is_same_except_time(original, rebuilt)):
-        return
-
-    subject = f"the bundles of {', '.join(changed_hosts[:4])}" if changed_hosts else "its record"
-    if not changed_hosts and original.request.signed:
-        subject += " and signature"
-    message = f"rebuilding {original.name} would change {subject}"
-    original_options = format_options(strip_change_selection(original.request))
-    if original_options != format_options(strip_change_selection(rebuilt.request)):
-        # Sealing needs no option unless the specification turns it off.
-        if rebuilt.request.seal and original.spec.get("pki", {}).get("seal") is not False:
-            typed_request = original.request.model_copy(update={"seal": False})
-            original_options = format_options(strip_change_selection(typed_request))
-        message += f" (it was built with {original_options or 'no options'})"
-    elif not replace and all(_installs_same_files(original, rebuilt, host) for host in changed_hosts):
-        message += f" (it was built with different images{' or unlock codes' if original.request.seal else ''})"
-
-    hint = "use the original options and images"
-    if confirmed_hosts := history.hosts_touched_by(original):
-        raise ConflictError(f"{message}, and {', '.join(confirmed_hosts[:4])} already ran it", hint=hint)
-    if not changed_hosts and replace:
-        return
-    if history.latest != original:
-        raise ConflictError(message, hint=f"{hint}; only the latest change can be corrected")
-    if not replace:
-        raise ConflictError(message, hint=f"{hint}; or, {format_correction_hint(original.name)}")
-
-
-def _installs_same_files(first: HistoryEntry, second: HistoryEntry, host: str) -> bool:
-    """Return whether both entries install the same configuration files on ``host``."""
-    return host in first.hosts and first.hosts[host].files == second.hosts[host].files

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 from typing import NamedTuple
 
 from bundlegen.bundle.entry import sha256
@@ -60,21 +59,20 @@ def describe_identity(plan: Plan, issued: IssuedCertificates) -> ChangeIdentity:
     )
 
 
-def add_lineage(plan: Plan, change_id: str, history: History) -> Plan:
-    """Return ``plan`` with the ID of its change, and with the IDs of each host's earlier bundles."""
+def trace_lineages(plan: Plan, change_id: str, history: History) -> dict[str, Lineage]:
+    """Return the ID of the change and those of the earlier bundles, for each host."""
     earlier = ChangeGraph(history.before_change(plan.number))
     known = [*earlier.active, *ChangeGraph(history).list_by_number(plan.number)]
     withdrawn = [change for change in earlier.changes if not earlier.is_active(change)]
     # A first change that supersedes nothing by name cannot know what the hosts have either.
     is_known = history.superseded_number or (earlier.changes and not history.may_have_unrecorded_predecessor)
     superseded_number = history.superseded_number if is_known else None
-    host_plans = {}
-    for host, host_plan in plan.host_plans.items():
+    lineages = {}
+    for host in plan.hosts:
         known_ids = tuple(other for other in _list_bundle_ids(known, host) if other != change_id)
         withdrawn_ids = tuple(_list_bundle_ids(withdrawn, host))
-        lineage = Lineage(change_id, known_ids, withdrawn_ids, earlier.history.started_at, superseded_number)
-        host_plans[host] = replace(host_plan, position=host_plan.position._replace(lineage=lineage))
-    return replace(plan, host_plans=host_plans)
+        lineages[host] = Lineage(change_id, known_ids, withdrawn_ids, earlier.history.started_at, superseded_number)
+    return lineages
 
 
 def _list_bundle_ids(changes: Iterable[TracedChange], host: str) -> Iterator[str]:

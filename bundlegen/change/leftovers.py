@@ -22,7 +22,7 @@ from bundlegen.system.prose import mark_command
 
 def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -> None:
     """Raise StoreError if a store without changes has another CA than ``cluster``. There is nothing to rotate."""
-    if history.latest is not None:
+    if history.latest is not None or history.is_inherited:
         return
     info = store_json.load_store_info(store / STORE_JSON, cluster.name)
     if info is None:
@@ -44,7 +44,7 @@ def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -
 
 def require_unexpired_leftovers(store: Path, plan: Plan, history: History, now: datetime) -> None:
     """Raise StoreError if ``plan`` would reuse expired certificates of a new host, which ``renew`` cannot replace."""
-    if plan.outcome.name != "new" or not (store / STORE_JSON).exists():
+    if plan.outcome.name != "new" or history.is_inherited or not (store / STORE_JSON).exists():
         return
     new_hosts = {
         host

@@ -7,7 +7,6 @@ it was the current specification, unless the certificates in the store or the ch
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -16,8 +15,7 @@ from bundlegen import layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.history_entry import make_history_entry
-from bundlegen.change.preparation import load_spec_and_check_store
-from bundlegen.change.settings import BuildSettings
+from bundlegen.change.inputs import BuildSettings
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.pki.catalog import RequiredCertificates
@@ -30,7 +28,7 @@ from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.store.entries import HistoryEntry, HistoryHeader, Request
 from bundlegen.store.history import History
-from bundlegen.store.history_file import HISTORY_FILE, UnmigratedStoreError, append_history
+from bundlegen.store.history_file import HISTORY_FILE, append_history
 from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.store.store import Store, load_recorded_specs, preview_issuance
 from bundlegen.system import clock
@@ -43,21 +41,12 @@ _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "m
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
 
 
-def load_spec_and_migrate_store(
-    spec: Path, request: Request, settings: BuildSettings
-) -> tuple[LoadedSpec, tuple[str, ...]]:
-    """Like ``load_spec_and_check_store``, but first add the history if the store has none. Also return any warnings.
+def migrate_store(spec: Path, request: Request, settings: BuildSettings) -> tuple[str, ...]:
+    """Add the history to a store that has none, and return any warnings.
 
     Raises:
         ConflictError: The store cannot be migrated with this specification, or the request needs an empty store.
     """
-    with suppress(UnmigratedStoreError):
-        return load_spec_and_check_store(spec, request, settings), ()
-    warnings = _add_history(spec, request, settings)
-    return load_spec_and_check_store(spec, request, settings), warnings
-
-
-def _add_history(spec: Path, request: Request, settings: BuildSettings) -> tuple[str, ...]:
     loaded = load_spec(spec, recorded=partial(load_recorded_specs, settings.pki), defer_download_problems=True)
     name = loaded.cluster.name
     if get_operation(request.operation).adopts_cluster:

@@ -2,35 +2,24 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Container, Mapping
-from datetime import datetime
-from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import ca_keys, correction, preparation, protections, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
-from bundlegen.change.pending_defaults import list_pending_default_notes
-from bundlegen.change.restored_snapshot import review_snapshot
-from bundlegen.change.settings import BuildSettings
+from bundlegen.change.certificates import preview_certificates
+from bundlegen.change.messages import list_notes, list_warnings
+from bundlegen.change.model import BuildPlan
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
-from bundlegen.payload.change_payload import prepare_payload
+from bundlegen.errors import UsageError
 from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
-from bundlegen.status.contradictions import list_clock_warnings
-from bundlegen.status.store_evidence import list_ledger_warnings
+from bundlegen.plan.planner import require_snapshot
 from bundlegen.status.unsafe_installer import list_unsafe_installer_warnings
-from bundlegen.store import external_ca, history_file
-from bundlegen.store.entries import Request
-from bundlegen.store.passphrases import MissingPassphraseError
-from bundlegen.store.private_files import STORE_JSON, require_private_dir
-from bundlegen.store.store import preview_issuance
-from bundlegen.system import clock
 
 
 class ChangePreview(NamedTuple):
@@ -49,7 +38,7 @@ class ChangePreview(NamedTuple):
         notes: The pending defaults, and the description of the snapshot of a restore.
     """
 
-    plan: Plan
+    plan: BuildPlan
     bundles: tuple[BundlePlan, ...]
     restarts: Mapping[str, tuple[str, ...]]
     starting_hosts: frozenset[str]
@@ -60,26 +49,15 @@ class ChangePreview(NamedTuple):
     notes: tuple[str, ...] = ()
 
 
-def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
-    """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
-    with correction.suggest_new_store():
-        loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    downloads = preparation.load_downloads(loaded, request, settings)
-    loaded = downloads.spec
-    now = clock.issuing_time(allow_skew=settings.source_date)
-    store = settings.pki / loaded.cluster.name
-    if os.path.lexists(store):
-        require_private_dir(store)
-    history = history_file.load_history(store)
-    plan, amendment = preparation.plan_build(downloads, request, settings, history, now)
-    request, history = amendment.request, amendment.history
-    ca_keys.require_encryptable_ca(plan, loaded.cluster, store)
-    payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
-    issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
-    if plan.outcome.name == "regenerate" and plan.existing_entry is not None:
-        store_warnings += (regeneration.format_regeneration_warning(plan.existing_entry),)
-    snapshot = review_snapshot(plan, history, settings, store)
-    extras = BundleExtras(payload, counts_as_sealed=plan.request.seal)
+def preview_change(plan: BuildPlan) -> ChangePreview:
+    """Describe the effects of a plan."""
+    issuance_messages, store_warnings = preview_certificates(plan)
+    try:
+        require_snapshot(plan, plan.amendment.request)
+    except UsageError as error:
+        # The steps of a restore are worth reading before there is a snapshot.
+        store_warnings += (error.message,)
+    extras = BundleExtras(plan.payload, counts_as_sealed=plan.request.seal)
     bundles = tuple(render_bundles(plan, None, extras))
     previous = {}
     if plan.previous_cluster is not None:
@@ -90,40 +68,11 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         restarts={bundle.host: _list_restarts(plan, previous.get(bundle.host), bundle) for bundle in bundles},
         starting_hosts=frozenset(name for name in plan.host_plans if _starts_etcd(plan, name, previous)),
         removed_files={name: _list_removed_files(previous.get(name), host) for name, host in plan.host_plans.items()},
-        base=render_base_bundle(plan, extras) if request.base else None,
+        base=render_base_bundle(plan, extras) if plan.request.base else None,
         issuance_messages=issuance_messages,
-        warnings=(
-            *preparation.collect_spec_warnings(plan, loaded, payload),
-            *preparation.collect_key_warnings(plan, history),
-            *protections.warn_about_unsealed_keys(plan, history),
-            *store_warnings,
-            *preparation.collect_precondition_warnings(plan, history),
-            *list_clock_warnings(history, now),
-            *list_ledger_warnings(store, history),
-            *list_unsafe_installer_warnings(history),
-            *snapshot.warnings,
-        ),
-        notes=(*list_pending_default_notes(plan, request, history, loaded.cluster, settings.change), *snapshot.notes),
+        warnings=(*list_warnings(plan), *store_warnings, *list_unsafe_installer_warnings(plan.history)),
+        notes=tuple(list_notes(plan)),
     )
-
-
-def _preview_certificates(
-    plan: Plan, settings: BuildSettings, store: Path, now: datetime
-) -> tuple[tuple[str, ...] | None, tuple[str, ...]]:
-    """Return the issuance messages and the store's warnings.
-
-    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case,
-    and also if an external CA is in an encrypted file that no build has read yet.
-    """
-    if (plan.existing_entry or plan.prior_history.latest) and not os.path.lexists(store / STORE_JSON):
-        return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
-    try:
-        if plan.cluster.pki.ca_files is not None:
-            external_ca.load_external_ca(plan.cluster.pki.ca_files, store)
-        issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
-    except MissingPassphraseError as error:
-        return None, (f"{error.message}, so this preview cannot take that CA into account ({error.hint})",)
-    return issuance.issuance_messages, issuance.warnings
 
 
 def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tuple[BundleEntry, ...]:

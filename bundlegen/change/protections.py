@@ -6,20 +6,19 @@ A withdrawn change counts too, so that its correction keeps what it had.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
-from pathlib import Path
 
+from bundlegen.change.ca_keys import load_active_cas
+from bundlegen.change.inputs import BuildSettings
+from bundlegen.change.model import BuildPlan
 from bundlegen.errors import ConflictError
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.plan.procedure import get_signing_trust
-from bundlegen.spec.model import Pki
-from bundlegen.store import authorities, generated_ca, store_json
-from bundlegen.store.entries import HistoryEntry
+from bundlegen.store import generated_ca
+from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
-from bundlegen.store.passphrases import get_passphrases
-from bundlegen.store.private_files import STORE_JSON
+from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.prose import mark_command
@@ -31,16 +30,18 @@ def find_image_signer_build(history: History) -> HistoryEntry | None:
     return next((build for build in _list_builds_since(history, last_image) if build.request.signer), None)
 
 
-def keep_image_signer(plan: Plan, history: History) -> Plan:
-    """Return ``plan`` with the signer that the earlier golden images require, unless it names one itself."""
-    if not plan.request.base or plan.request.signer or plan.cluster.trust is not None:
-        return plan
+def complete_request(plan: Plan, history: History, settings: BuildSettings, *, is_signed: bool) -> Request:
+    """Return the request of ``plan`` with its signature, and with the signer that earlier golden images require."""
+    if settings.change is not None:
+        return plan.request
+    request = plan.request.model_copy(update={"signed": is_signed})
+    if settings.allow_unsigned or not request.base or request.signer or plan.cluster.trust is not None:
+        return request
     existing = plan.existing_entry
     build = existing if existing is not None and existing.request.base else find_image_signer_build(history)
     if build is None:
-        return plan
-    signer = {"signer": build.request.signer, "signers": build.request.signers}
-    return replace(plan, request=plan.request.model_copy(update=signer))
+        return request
+    return request.model_copy(update={"signer": build.request.signer, "signers": build.request.signers})
 
 
 def find_signed_build(history: History, existing: HistoryEntry | None = None) -> HistoryEntry | None:
@@ -56,44 +57,48 @@ def find_signed_build(history: History, existing: HistoryEntry | None = None) ->
     return None
 
 
-def require_signature(plan: Plan, history: History) -> None:
+def require_signature(plan: BuildPlan) -> None:
     """Raise ConflictError if the change would lose the signature. With ``trust``, the hosts enforce it instead."""
-    if plan.request.signed or plan.outcome.name == "keep" or get_signing_trust(plan) is not None:
+    if plan.request.signed or plan.settings.allow_unsigned or get_signing_trust(plan) is not None:
         return
-    if build := find_signed_build(history, plan.existing_entry):
+    if build := find_signed_build(plan.history, plan.existing_entry):
         raise ConflictError(
             f"{build.name} was signed, but this build has no signing key",
             hint="add --sign-key KEY; to stop signing, add --allow-unsigned",
         )
 
 
-def check_ca_key_encryption(plan: Plan, pki: Pki, history: History, store: Path) -> Iterator[UrgentWarning]:
-    """Refuse a change while the CA key lacks its encryption. A change that cannot wait yields a warning instead.
+def require_encrypted_ca_key(plan: BuildPlan) -> None:
+    """Raise ConflictError if the CA key lacks its encryption. A change that cannot wait gets only a warning."""
+    if plan.outcome.name == "new" and plan.operation.can_wait(plan) and (error := find_unencrypted_ca_key(plan)):
+        raise error
 
-    Raises:
-        ConflictError: The key is not encrypted, although ``pki`` requires that or an earlier key was.
-    """
-    is_required = "encrypted-ca-key" in history.features if pki.encrypt_ca_key is None else pki.encrypt_ca_key
-    if not is_required:
-        return
-    info = store_json.load_store_info(store / STORE_JSON, plan.cluster.name)
-    signer = authorities.load_active_cas(store, plan.cluster, info, plan.required_certificates.cas).signer
+
+def find_unencrypted_ca_key(plan: BuildPlan) -> ConflictError | None:
+    """Return the problem if the key is not encrypted, although pki.encryptCaKey is set or an earlier one was."""
+    pki, store = plan.inputs.spec.pki, plan.store
+    is_required = "encrypted-ca-key" in plan.history.features if pki.encrypt_ca_key is None else pki.encrypt_ca_key
+    if not is_required or plan.inputs.has_only_history:
+        return None
+    try:
+        signer = load_active_cas(plan).signer
+    except MissingPassphraseError:
+        return None
     if signer is None:
         if pki.encrypt_ca_key or get_passphrases().encrypts_new_key or generated_ca.find_encrypted_ca_dir(store):
-            return
+            return None
         remedy = "set pki.encryptCaKey: true for a new CA with an encrypted key"
     elif signer.is_encrypted:
-        return
+        return None
     elif signer.is_external:
         command = mark_command("openssl pkey -aes256 -in ca.key -out ca-encrypted.key")
         remedy = f"set pki.ca.key to an encrypted copy: {command}"
     else:
         remedy = f"encrypt it: {Command('encrypt-ca-key', SPEC)}"
     reason = "pki.encryptCaKey is true" if pki.encrypt_ca_key else "an earlier one was"
-    problem, hint = f"the CA key is not encrypted, although {reason}", f"set pki.encryptCaKey: false, or {remedy}"
-    if plan.outcome.name == "new" and plan.operation.can_wait(plan):
-        raise ConflictError(problem, hint=hint)
-    yield UrgentWarning(f"{problem}; {hint}")
+    return ConflictError(
+        f"the CA key is not encrypted, although {reason}", hint=f"set pki.encryptCaKey: false, or {remedy}"
+    )
 
 
 def warn_about_unsealed_keys(plan: Plan, history: History) -> Iterator[UrgentWarning]:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bundlegen import __version__, layout
-from bundlegen.change.settings import BuildSettings
+from bundlegen.change.inputs import Inputs
 from bundlegen.output.ownership import has_bundles
 from bundlegen.plan.model import Plan
 from bundlegen.plan.payload import list_items
@@ -20,20 +20,20 @@ from bundlegen.reader.bundle_file import Bundle, read_bundle
 from bundlegen.record.files import load_change_record
 from bundlegen.store.entries import EarlierBuild, HistoryEntry, Request
 from bundlegen.store.payload import StoredArchive
+from bundlegen.store.store import IssuedCertificates
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, file_sha256, read_small_file
 from bundlegen.verify.signature import read_valid_signature
 
 
-def find_version_to_keep(
-    directory: Path, plan: Plan, archives: Sequence[StoredArchive], settings: BuildSettings
-) -> str:
-    """Return the other version whose bundles are in ``directory``, if they have everything that the user asks for.
+def find_version_to_keep(plan: Plan, inputs: Inputs, signing_key: Path | None) -> str:
+    """Return the other version whose bundles are in the change directory, if they have all that the user asks for.
 
     Returns:
         An empty string if the directory is missing or incomplete, if this version built it, or if keeping it would
         ignore an option or an image.
     """
-    change = plan.existing_entry
+    change, directory = plan.existing_entry, inputs.cluster_output / plan.name
+    previous = inputs.settings.previous
     if change is None:
         return ""
     for build in (*change.earlier_builds, describe_build(change)):
@@ -43,9 +43,9 @@ def find_version_to_keep(
             and has_bundles(directory, build)
         ):
             is_complete = (
-                _has_images(directory, plan, archives)
-                and _is_signed_by(directory, plan.signing_key)
-                and (plan.previous_cluster is not None or _is_compared_with(directory, settings.previous))
+                _has_images(directory, plan, inputs.downloads.archives or ())
+                and is_signed_by(directory, signing_key)
+                and (plan.previous_cluster is not None or previous is None or is_compared_with(directory, previous))
             )
             return build.bundlegen if is_complete else ""
     return ""
@@ -75,7 +75,7 @@ def _list_named_images(bundle: Bundle) -> set[tuple[str, str]]:
     return listed | {image for item in bundle.items for image in item.images}
 
 
-def _is_signed_by(directory: Path, key: Path | None) -> bool:
+def is_signed_by(directory: Path, key: Path | None) -> bool:
     """Return whether ``directory`` has a valid signature by ``key``, or no key is given."""
     if key is None:
         return True
@@ -86,12 +86,12 @@ def _is_signed_by(directory: Path, key: Path | None) -> bool:
     return bool(read_valid_signature(checksums, directory / layout.SIGNATURE_FILE, key))
 
 
-def _is_compared_with(directory: Path, previous: Path | None) -> bool:
-    """Return whether the record in ``directory`` has a comparison with ``previous``, or none is requested."""
-    if previous is None:
-        return True
+def is_compared_with(directory: Path, previous: Path | None) -> bool:
+    """Return whether the record in ``directory`` has a comparison with ``previous``, or has none if that is None."""
     comparison = load_change_record(directory).compared_with
-    return comparison is not None and comparison.sha256 in (None, file_sha256(previous / layout.CHECKSUMS_FILE))
+    if comparison is None or previous is None:
+        return comparison is None and previous is None
+    return comparison.sha256 in (None, file_sha256(previous / layout.CHECKSUMS_FILE))
 
 
 def is_regeneration(change: HistoryEntry, request: Request) -> bool:
@@ -109,9 +109,10 @@ def _has_same_bundle_options(first: Request, second: Request) -> bool:
     return all(getattr(first, name) == getattr(second, name) for name in names)
 
 
-def list_earlier_builds(change: HistoryEntry | None, request: Request) -> tuple[EarlierBuild, ...]:
-    """Return the builds by other versions whose receipts stay valid when ``change`` is rebuilt with ``request``."""
-    if change is None or not _has_same_bundle_options(change.request, request):
+def list_earlier_builds(plan: Plan, issued: IssuedCertificates) -> tuple[EarlierBuild, ...]:
+    """Return the builds by other versions whose receipts stay valid. A reissued certificate rules them out."""
+    change = plan.existing_entry
+    if change is None or issued.issuance_messages or not _has_same_bundle_options(change.request, plan.request):
         return ()
     if change.bundlegen == __version__:
         return change.earlier_builds

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -16,19 +16,26 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.addresses import InvalidValueError, canonical_member_address
 from bundlegen.bundle.metadata import TestedKeys
-from bundlegen.change import contents, identity, preparation, saved_stub, sealed_snapshot, sealing
+from bundlegen.change import contents, saved_stub, sealed_snapshot, sealing
+from bundlegen.change.amendment import Amendment
 from bundlegen.change.build import BuildResult
+from bundlegen.change.certificates import obtain_certificates
+from bundlegen.change.inputs import BuildSettings, Inputs
+from bundlegen.change.model import BuildPlan
 from bundlegen.change.restored_snapshot import review_snapshot
-from bundlegen.change.settings import BuildSettings
+from bundlegen.change.sealed_snapshot import SnapshotSource, seals_snapshot
 from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
 from bundlegen.output.ownership import take_inventory, warn_about_foreign_files
 from bundlegen.payload.change_payload import list_payload_warnings, prepare_payload
 from bundlegen.payload.downloads import read_downloads
+from bundlegen.pki import entropy
 from bundlegen.plan.model import Plan
+from bundlegen.plan.planner import plan_change
 from bundlegen.record.files import load_change_record
 from bundlegen.snapshot.sealed_file import read_plain_snapshot
-from bundlegen.spec.load import load_spec
+from bundlegen.snapshot.validation import resolve_snapshot_digest
+from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.restore_test import SPARE_HOST, derive_test_cluster, list_addresses
 from bundlegen.store import discovery
@@ -36,27 +43,20 @@ from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.private_files import StagedFiles, remove_staged_files
-from bundlegen.store.snapshots import RestoredSnapshot
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
 
 
 def build_restore_test(
-    spec: Path,
-    address: str,
-    snapshot: Path,
-    request: Request,
-    settings: BuildSettings,
-    progress: contents.ProgressCallback,
+    spec: Path, address: str, request: Request, settings: BuildSettings, progress: contents.ProgressCallback
 ) -> BuildResult:
     """Write the directory of a restore test, in place of any earlier one.
 
     Args:
         spec: The path of the real cluster's specification.
         address: The address of the spare machine.
-        snapshot: The snapshot, whose checksum is in ``request``.
         request: What the user asked for.
-        settings: Where and how to build.
+        settings: Where and how to build, with the file of the snapshot.
         progress: Called to report progress.
 
     Raises:
@@ -65,8 +65,38 @@ def build_restore_test(
     recorded = partial(load_recorded_specs, settings.pki)
     loaded = load_spec(spec, recorded=recorded, tolerates_violations=True, needs_ca=False)
     cluster = loaded.cluster
+    plan = _plan_test(loaded, address, request, settings)
+    stub = saved_stub.obtain_stub(settings.pki / cluster.name)
+    with _open_test_store(settings.pki, plan.cluster.name) as test_store:
+        # Every test has the same code, so that an earlier one on a drive still opens.
+        codes = sealing.obtain_codes(plan, test_store.path)
+        # The next test removes what a killed one has left in this place.
+        temporary = test_store.path / StagedFiles.STAGING_DIR / "pki"
+        with Store.open(temporary, plan.cluster.name) as store, staging_directory(plan.directory) as staging:
+            issued = obtain_certificates(plan, store, progress)
+            if not plan.seals_snapshot:
+                _copy_snapshot(Path(settings.snapshot or ""), staging, plan)
+            record = contents.write_change_files(staging, plan, issued, codes, store, stub, progress).record
+            inventory = take_inventory(plan.directory)
+            staging.publish(inventory)
+    warnings = (
+        *clock.list_clock_warnings(),
+        *list_payload_warnings(plan, plan.payload),
+        *plan.snapshot.warnings,
+        *warn_about_foreign_files(plan.directory, inventory.foreign),
+    )
+    notes = list(plan.snapshot.notes)
+    if cluster.trust is not None or settings.sign_key is not None:
+        notes.append(f"a restore test is never signed, so that no host of {cluster.name} accepts it as a change")
+    return BuildResult(record, issued.issuance_messages, warnings, True, plan, History(), notes=tuple(notes))
+
+
+def _plan_test(loaded: LoadedSpec, address: str, request: Request, settings: BuildSettings) -> BuildPlan:
+    """Plan the first change of the temporary cluster, which moves the snapshot in."""
+    cluster, snapshot = loaded.cluster, settings.snapshot or ""
     real_store = settings.pki / cluster.name
     real_history = load_history(real_store)
+    request = request.model_copy(update={"snapshot": resolve_snapshot_digest(snapshot, loaded, real_store)})
     test_cluster = derive_test_cluster(cluster, _require_spare_address(address, cluster, real_history))
     clock.require_usable_clock(test_cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
     directory = settings.output / test_cluster.name / layout.change_name(FIRST_CHANGE_NUMBER, request.operation)
@@ -75,53 +105,27 @@ def build_restore_test(
     downloads = read_downloads(
         replace(loaded, cluster=test_cluster), real_history.latest, settings.output / cluster.name, are_optional=False
     )
-    stub = saved_stub.obtain_stub(real_store)
     now = clock.issuing_time(allow_skew=settings.source_date)
+    inputs = Inputs(downloads=downloads, request=request, settings=settings, history=History(), now=now)
 
-    # The next test removes what a killed one has left in this place.
-    temporary = settings.pki / test_cluster.name / StagedFiles.STAGING_DIR
-    empty_site = BuildSettings(output=temporary / "out", pki=temporary / "pki", snapshot=str(snapshot))
-    with _open_test_store(settings.pki, test_cluster.name) as test_store, ExitStack() as stack:
-        plan = preparation.prepare_plan(downloads, request, empty_site, History(), now)
-        plan = replace(plan, restore_test_of=cluster.name)
-        review = review_snapshot(plan, real_history, settings, real_store)
-        payload = prepare_payload(plan, downloads, is_exact_rebuild=False)
-        # Every test has the same code, so that an earlier one on a drive still opens.
-        codes = sealing.obtain_codes(plan, test_store.path)
-        store = stack.enter_context(Store.open(empty_site.pki, test_cluster.name))
-        staging = stack.enter_context(staging_directory(directory))
-        issued = store.issue_missing(plan.required_certificates, now, clock.now(), jobs=settings.jobs)
-        plan = identity.add_lineage(plan, identity.identify_change(plan, issued, History()).id, History())
-        plan = _add_summary(plan, review.recorded)
-        if plan.seals_snapshot:
-            plan = sealed_snapshot.write_sealed_snapshot(staging, plan, codes, History(), empty_site)
-        else:
-            _copy_snapshot(snapshot, staging, plan)
-        record, _, _ = contents.write_change_files(
-            staging, plan, issued, codes, store, payload, stub, None, (), progress
-        )
-        inventory = take_inventory(directory)
-        staging.publish(inventory)
-    warnings = (
-        *clock.list_clock_warnings(),
-        *list_payload_warnings(plan, payload),
-        *review.warnings,
-        *warn_about_foreign_files(directory, inventory.foreign),
+    token, source = entropy.generate_token(), SnapshotSource(Path(snapshot), real_store)
+    change = plan_change(inputs.spec, request, History(), locate=loaded.locate_field, now=now, random_token=token)
+    review = review_snapshot(change, real_history, settings, real_store, cluster.name)
+    spare = change.host_plans[SPARE_HOST]
+    if summary := review.recorded:
+        # The bundle's verdict compares what etcd serves with these numbers.
+        keys = TestedKeys(summary.object_count + summary.other_key_count, summary.revision)
+        spare = replace(spare, position=spare.position._replace(tested_keys=keys))
+    change = replace(change, host_plans={SPARE_HOST: spare}, seals_snapshot=seals_snapshot(change, source))
+    return BuildPlan(
+        **vars(change),
+        inputs=inputs,
+        amendment=Amendment(History(), request),
+        payload=prepare_payload(change, downloads, is_exact_rebuild=False),
+        snapshot=review,
+        snapshot_source=source,
+        restore_test_of=cluster.name,
     )
-    notes = list(review.notes)
-    if cluster.trust is not None or settings.sign_key is not None:
-        notes.append(f"a restore test is never signed, so that no host of {cluster.name} accepts it as a change")
-    return BuildResult(directory, record, issued.issuance_messages, warnings, True, plan, notes=tuple(notes))
-
-
-def _add_summary(plan: Plan, summary: RestoredSnapshot | None) -> Plan:
-    """Return ``plan`` with what the snapshot contains, for the record and for the verdict of the bundle."""
-    if summary is None:
-        return plan
-    spare = plan.host_plans[SPARE_HOST]
-    keys = TestedKeys(summary.object_count + summary.other_key_count, summary.revision)
-    spare = replace(spare, position=spare.position._replace(tested_keys=keys))
-    return replace(plan, snapshot_summary=summary, host_plans={SPARE_HOST: spare})
 
 
 def _require_spare_address(text: str, cluster: Cluster, history: History) -> str:

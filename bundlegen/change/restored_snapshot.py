@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen.addresses import parse_ip
-from bundlegen.change.settings import BuildSettings
+from bundlegen.change.inputs import BuildSettings
 from bundlegen.errors import ConflictError, VerificationError
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
@@ -30,10 +30,12 @@ class SnapshotReview(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
-def review_snapshot(plan: Plan, history: History, settings: BuildSettings, store: Path) -> SnapshotReview:
+def review_snapshot(
+    plan: Plan, history: History, settings: BuildSettings, store: Path, restore_test_of: str = ""
+) -> SnapshotReview:
     """Describe the snapshot of a restore, from the file that ``--snapshot`` names or else from an earlier build.
 
-    For a restore test, ``history`` and ``store`` are those of the real cluster.
+    For a restore test, ``history`` and ``store`` are those of the real cluster, ``restore_test_of``.
 
     Raises:
         ConflictError: A new change would replace the cluster's data with another cluster's, without ``--accept-loss``.
@@ -45,12 +47,12 @@ def review_snapshot(plan: Plan, history: History, settings: BuildSettings, store
     if argument is not None and not argument.startswith(DIGEST_PREFIX):
         name = argument
         try:
-            summary = _read_summary(Path(argument), plan)
+            summary = _read_summary(Path(argument), plan, store)
         except VerificationError as error:
             warnings.append(f"the snapshot has the right checksum, but cannot be described: {error.message}")
     notes = []
     if summary is not None:
-        earlier = history if plan.restore_test_of else plan.prior_history
+        earlier = history if restore_test_of else plan.prior_history
         origin = _find_origin(summary, earlier, store)
         is_foreign = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, earlier))
         summary = summary.model_copy(update={"origin": origin, "has_foreign_members": is_foreign})
@@ -63,7 +65,7 @@ def review_snapshot(plan: Plan, history: History, settings: BuildSettings, store
                 "restored it without bundlegen, add --accept-loss",
             )
         notes.append(f"{name}: {snapshot_section.summarize_snapshot(summary)}")
-        warnings += _warn_about_doubts(summary, name, plan)
+        warnings += _warn_about_doubts(summary, name, plan, restore_test_of)
     # A repeated build writes the same record, whether or not either build had the file.
     if plan.existing_entry is not None and plan.outcome.name == "reproduce":
         summary = plan.existing_entry.snapshot_summary
@@ -88,8 +90,8 @@ def _find_earlier_summary(plan: Plan, history: History) -> RestoredSnapshot | No
     return None
 
 
-def _read_summary(path: Path, plan: Plan) -> RestoredSnapshot:
-    with open_snapshot(path) as snapshot:
+def _read_summary(path: Path, plan: Plan, store: Path) -> RestoredSnapshot:
+    with open_snapshot(path, store=store) as snapshot:
         unknown = tuple(host.name for host in plan.cluster.control_planes if not snapshot.has_node(host.name))
         return RestoredSnapshot(**dict(snapshot.summary), unknown_control_planes=unknown)
 
@@ -137,10 +139,10 @@ def _is_known_member(member: SnapshotMember, known: Collection[tuple[str, str]])
     return (member.name, str(ip)) in known
 
 
-def _warn_about_doubts(summary: RestoredSnapshot, name: str, plan: Plan) -> Iterator[str]:
+def _warn_about_doubts(summary: RestoredSnapshot, name: str, plan: Plan, restore_test_of: str) -> Iterator[str]:
     has_control_planes = bool(plan.cluster.control_planes)
-    cluster = plan.restore_test_of or plan.cluster.name
-    correction = "use the right one" if plan.restore_test_of else f"and {format_correction_hint(plan.name)}"
+    cluster = restore_test_of or plan.cluster.name
+    correction = "use the right one" if restore_test_of else f"and {format_correction_hint(plan.name)}"
     if doubts := list(snapshot_section.list_doubts(summary, cluster, has_control_planes=has_control_planes)):
         yield UrgentWarning(
             f"{name} {'; it '.join(doubts)}. Its members are: {snapshot_section.format_members(summary)}. If it is the "

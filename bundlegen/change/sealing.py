@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from dataclasses import replace
 from pathlib import Path
 
-from bundlegen.pki import entropy, sealing
 from bundlegen.plan.model import Plan
 from bundlegen.plan.unlock_codes import choose_code_numbers
 from bundlegen.store import unlock_codes
@@ -18,11 +16,11 @@ from bundlegen.system.console import UrgentWarning
 from bundlegen.system.text import truncate_list
 
 
-def add_lost_codes(plan: Plan, store: Path) -> Plan:
-    """Return ``plan`` with the hosts that get a new code, because their current one is missing or damaged."""
+def find_hosts_with_lost_code(plan: Plan, store: Path) -> frozenset[str]:
+    """Return the hosts that get a new code, because their current one is missing or damaged."""
     if not os.path.lexists(store / STORE_JSON):
         # A preview may have only a copy of the history, which says nothing about the codes in the real store.
-        return plan
+        return frozenset()
     recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
     numbers = {host: number for host, number in choose_code_numbers(plan).items() if host not in recorded}
     used = {code for build in plan.prior_history.builds for code in build.codes.items()}
@@ -31,13 +29,15 @@ def add_lost_codes(plan: Plan, store: Path) -> Plan:
         for host in numbers.keys() - unlock_codes.read_unlock_codes(store, numbers).keys()
         if (host, numbers[host]) in used or os.path.lexists(unlock_codes.get_code_path(store, host, numbers[host]))
     )
-    return replace(plan, hosts_with_lost_code=frozenset(lost))
+    return frozenset(lost)
 
 
 def require_original_codes(plan: Plan, history: History, store: Path) -> None:
     """Raise StoreError if the build seals an existing change again, and the store lacks one of its codes."""
     recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
-    numbers = {host: number for host, number in choose_code_numbers(plan).items() if recorded.get(host) == number}
+    numbers = choose_code_numbers(plan)
+    if plan.outcome.may_issue:
+        numbers = {host: number for host, number in numbers.items() if recorded.get(host) == number}
     codes = unlock_codes.read_unlock_codes(store, numbers)
     if hosts := [host for host in numbers if host not in codes]:
         # A renewal cannot end the outage that a restore is for.
@@ -59,6 +59,6 @@ def obtain_codes(plan: Plan, store: Path) -> dict[str, str]:
     numbers = choose_code_numbers(plan)
     if numbers and plan.outcome.may_issue:
         return unlock_codes.ensure_unlock_codes(store, numbers)
-    # A code is missing only if the change was not sealed, and then the build is refused when its bundles are compared.
-    substitutes = {host: sealing.format_unlock_code(entropy.generate_unlock_secret()) for host in numbers}
-    return substitutes | unlock_codes.read_unlock_codes(store, numbers)
+    codes = unlock_codes.read_unlock_codes(store, numbers)
+    # A bundle without a code would have readable keys, so one that has vanished since the planning must be an error.
+    return {host: codes[host] for host in numbers}

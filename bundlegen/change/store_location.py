@@ -20,8 +20,9 @@ from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store import discovery, history_file, key_pairs
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
+from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON
-from bundlegen.store.store import require_pinned_ca_in_store, require_unchanged_ca
+from bundlegen.store.store import require_pinned_ca_in_store
 from bundlegen.system.console import UrgentWarning, ask_confirmation
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, quote_path
 
@@ -30,9 +31,9 @@ _MAX_ENTRIES: Final = 1000
 
 
 def require_expected_store(
-    spec: Path, cluster: Cluster, pki: Path, output: Path, request: Request, *, existing: bool, any_ca: bool = False
+    spec: Path, cluster: Cluster, pki: Path, output: Path, request: Request, history: History, *, existing: bool
 ) -> None:
-    """Raise StoreError if the store of ``cluster`` should be in ``pki`` but is missing, or has another CA.
+    """Raise StoreError if the store of ``cluster`` should be in ``pki`` but is missing, or lacks the pinned CA.
 
     A store is expected if the operation needs one, or if a store or change directories of the cluster are found in
     ``output`` or near the specification. ``adopt`` is exempt, because it brings its own CA. Nothing is created.
@@ -43,10 +44,10 @@ def require_expected_store(
         pki: The directory that contains the stores.
         output: The output directory.
         request: What the user asked for.
+        history: The history in that place, which is empty if there is no store.
         existing: Whether the store must exist in any case.
-        any_ca: Whether to accept a store whose CA is not the external CA of the specification.
     """
-    require_pinned_ca_in_store(pki, cluster)
+    require_pinned_ca_in_store(pki / cluster.name, cluster, history)
     operation = registry.get_operation(request.operation)
     if not operation.adopts_cluster and not discovery.is_store(pki / cluster.name):
         nearby = tuple(_list_nearby_directories(spec))
@@ -65,8 +66,6 @@ def require_expected_store(
     if must_exist and not os.path.lexists(pki / cluster.name / STORE_JSON):
         hint = "use --pki to select this cluster's store, or change to the directory in which you built it"
         raise StoreError(f"there is no store in {pki / cluster.name}", hint=hint)
-    if not any_ca and not operation.rotates_ca:
-        require_unchanged_ca(pki, cluster)
 
 
 def confirm_new_ca(cluster: Cluster, pki: Path, request: Request) -> None:

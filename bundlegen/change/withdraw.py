@@ -22,6 +22,7 @@ from bundlegen.spec.load import load_spec
 from bundlegen.status.contradictions import find_divergence
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
+from bundlegen.store.history_file import load_history
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
@@ -59,7 +60,7 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
         ConflictError: A receipt shows that a host has run the change.
     """
     cluster = load_spec(spec, with_images=False, recorded=partial(load_recorded_specs, pki)).cluster
-    require_expected_store(spec, cluster, pki, output, Request(), existing=True, any_ca=True)
+    require_expected_store(spec, cluster, pki, output, Request(), load_history(pki / cluster.name), existing=True)
     with Store.open(pki, cluster.name) as store:
         history = store.load_history()
         if contradiction := find_divergence(store.path, history):

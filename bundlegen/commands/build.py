@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import fields
+from functools import partial
 from typing import Literal, TypeAlias
 
 from typing_extensions import TypedDict
 
 from bundlegen.addresses import InvalidValueError
-from bundlegen.change import build as change_build
 from bundlegen.change import parts
-from bundlegen.change.build import BuildResult
+from bundlegen.change.build import BuildResult, build_change
+from bundlegen.change.inputs import BuildSettings
 from bundlegen.change.rejection import warn_about_missing_signature
-from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build_summary import print_build_summary, print_warnings
 from bundlegen.errors import EXIT_OK, UsageError
@@ -21,10 +21,10 @@ from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.outcome import OutcomeName
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
 from bundlegen.store.entries import Request, Ticket
+from bundlegen.store.history_file import UnmigratedStoreError
 from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
@@ -67,7 +67,7 @@ JsonOutput: TypeAlias = BuildOutput | NothingDueOutput
 def run(arguments: Arguments, console: Console) -> int:
     """Build a change, then print what it contains and the steps for applying it."""
     operation = "" if arguments.command == "build" else arguments.command
-    request = build_request(arguments, operation)
+    request, settings = build_request(arguments, operation), build_settings(arguments)
 
     def report_issuance(messages: tuple[str, ...]) -> None:
         for message in messages:
@@ -86,14 +86,23 @@ def run(arguments: Arguments, console: Console) -> int:
             encrypts_new_key=arguments.encrypt_ca_key,
             before_prompt=print_pending_warnings,
         ):
-            result = change_build.build_change(
+            build = partial(
+                build_change,
                 arguments.spec,
                 request,
-                build_settings(arguments),
+                settings,
                 console.show_progress,
                 report_issuance,
                 lambda plan: pending_warnings.extend(warn_about_missing_signature(plan)),
             )
+            try:
+                result = build()
+            except UnmigratedStoreError:
+                from bundlegen.change.legacy_store import migrate_store  # Only a store of 0.1 needs this module.
+
+                warnings = migrate_store(arguments.spec, request, settings)
+                result = build()
+                result = result._replace(warnings=(*warnings, *result.warnings))
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, operation, console)
     _report_result(result, arguments, console)
@@ -130,7 +139,7 @@ def build_settings(arguments: Arguments) -> BuildSettings:
 
 
 def build_request(arguments: Arguments, operation: str) -> Request:
-    """Create the request for a change from the command line.
+    """Create the request for a change from the command line. The checksum of a snapshot is added when it is read.
 
     Args:
         arguments: The command line.
@@ -146,7 +155,6 @@ def build_request(arguments: Arguments, operation: str) -> Request:
     if arguments.thin and arguments.embed_payload:
         raise UsageError("--thin and --embed-payload each decide where the images go", hint="keep only one of them")
     signer, signer_keys = _load_required_signer(arguments)
-    digest = "" if arguments.snapshot is None else resolve_snapshot_digest(arguments.snapshot, arguments.spec)
     return Request(
         operation=operation,
         hosts=arguments.hosts,
@@ -155,7 +163,6 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         now=arguments.now,
         replace=arguments.replace,
         new=arguments.new,
-        snapshot=digest,
         seal=arguments.seal,
         base=arguments.base,
         thin=arguments.thin,
@@ -215,7 +222,7 @@ def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> I
         has_same_options = plan.request == plan.existing_entry.request
         if arguments.replace and has_same_options and arguments.command not in ("build", "adopt"):
             yield f"--replace selected {plan.name} and created no new change; to build the next one, remove --replace"
-    elif previous is not None and arguments.replace and not result.withdrawn:
+    elif previous is not None and arguments.replace and not plan.amendment.changes:
         yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
 
 

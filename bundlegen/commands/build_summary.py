@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
@@ -13,13 +12,17 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.attachments import describe_attachments
 from bundlegen.commands.image_steps import list_image_notes
 from bundlegen.commands.next_steps import format_next_steps, make_codes_command
-from bundlegen.plan.hints import format_import_hint, make_rebuild_command, make_withdraw_command
+from bundlegen.plan.hints import (
+    format_import_hint,
+    list_cancellation_warnings,
+    make_rebuild_command,
+    make_withdraw_command,
+)
 from bundlegen.record.bundle_commands import get_signer
 from bundlegen.record.private_keys import describe_earlier_secrets
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ReceiptEntry
-from bundlegen.store.history_file import load_history
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.prose import Remark
@@ -30,8 +33,8 @@ def print_warnings(result: BuildResult, warnings: Sequence[str], console: Consol
     """Print the warnings of a build, and the changes that it withdrew."""
     for warning in warnings:
         console.warn(warning)
-    if result.withdrawn:
-        console.info(f"withdrew {', '.join(result.withdrawn)}; delete every copy of the withdrawn bundles")
+    if withdrawn := [change.name for change in result.plan.amendment.changes]:
+        console.info(f"withdrew {', '.join(withdrawn)}; delete every copy of the withdrawn bundles")
 
 
 def print_build_summary(result: BuildResult, warnings: Sequence[str], arguments: Arguments, console: Console) -> None:
@@ -62,7 +65,7 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         *_list_bundles(result.record),
         *([] if _is_first_build(result) else [f"Outcome: {result.plan.outcome}"]),
         f"The change is in {result.directory}{os.sep}",
-        *_describe_key_protection(result, arguments.pki),
+        *_describe_key_protection(result),
         *_describe_next_steps(result, arguments),
     ]
     console.print_summary(lines)
@@ -78,7 +81,7 @@ def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]
     lines = [*describe_attachments(result), *list_image_notes(plan)]
     finished_hosts: tuple[str, ...] = ()
     if plan.existing_entry is not None and plan.outcome.name != "replace":
-        finished_hosts = load_history(arguments.pki / plan.cluster.name).hosts_that_completed(plan.existing_entry)
+        finished_hosts = result.history.hosts_that_completed(plan.existing_entry)
     if set(finished_hosts) >= set(plan.hosts):
         steps = result.directory / layout.RECORD_MARKDOWN
         return [*lines, "", f"Every host has run this change, according to the receipts. Its steps are in {steps}."]
@@ -93,8 +96,10 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     """
     plan = result.plan
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
-    previous = result.unconfirmed_previous_change
-    previous_change = plan.prior_history.latest
+    previous_change, previous = plan.prior_history.latest, ""
+    if previous_change is not None and not plan.history.hosts_that_completed(previous_change):
+        # A change that was rolled back has a warning of its own.
+        previous = "" if list_cancellation_warnings(result.history) else previous_change.name
     is_new_second_round = plan.ca_round == "2" and plan.outcome.name == "new" and not arguments.new
     if previous and is_new_second_round and previous_change and previous_change.operation == plan.operation.name:
         yield (
@@ -186,7 +191,7 @@ def _list_bundles(record: ChangeRecord) -> list[str]:
     return [format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)]
 
 
-def _describe_key_protection(result: BuildResult, pki: Path) -> Iterator[str]:
+def _describe_key_protection(result: BuildResult) -> Iterator[str]:
     """Yield what the steps do not say about the secrets in these bundles and in earlier ones."""
     record = result.record
     if not (record.has_host_keys or record.sealed):
@@ -196,7 +201,7 @@ def _describe_key_protection(result: BuildResult, pki: Path) -> Iterator[str]:
         yield "A machine that is new or was wiped asks for its unlock code. To show the codes, run:"
         yield f"  {make_codes_command(result)}"
     # The record of a rebuilt change cannot know about a later rotation.
-    latest = load_history(pki / record.cluster).latest if record.earlier_secrets else None
+    latest = result.history.latest if record.earlier_secrets else None
     if latest is not None and any(ca.sha256_fingerprint == latest.cas[0] for ca in record.cas[-1:]):
         yield describe_earlier_secrets(record)
         if record.ca_round != "1":

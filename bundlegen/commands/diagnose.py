@@ -55,7 +55,7 @@ def _print_diagnosis(site: Site, passphrase_file: Path | None, arguments: Argume
         with use_passphrases(None):
             recovery = plan_recovery(_load_site(arguments), reports, frozenset(arguments.lost))
     if site.snapshot is not None and recovery.strategy == "restore":
-        check_snapshot_file(site.snapshot, site.spec)
+        check_snapshot_file(site.snapshot, site.spec, site.cluster)
     unused = (SetAsideFile(file.name, f"it {file.reason}") for file in files.unused if not _is_own(file.name))
     recovery = replace(recovery, unused_files=(*unused, *recovery.unused_files))
     if _builds_files(recovery) and (problem := _find_signing_key_problem(site, arguments.sign_key, recovery)):

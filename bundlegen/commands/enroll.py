@@ -157,9 +157,8 @@ def _load_cluster(arguments: Arguments) -> tuple[Cluster, Sequence[StoredArchive
         hint = "to generate the keys on the hosts, set pki.keys to host"
         raise SpecError([Problem(loaded.locate_field(("pki", "keys")), "pki.keys", message, hint)])
     request = Request(operation="" if cluster.pki.ca_files is None else "adopt")
-    require_expected_store(
-        arguments.spec, cluster, arguments.pki, arguments.output, request, existing=False, any_ca=True
-    )
+    history = history_file.load_history(arguments.pki / cluster.name)
+    require_expected_store(arguments.spec, cluster, arguments.pki, arguments.output, request, history, existing=False)
     return cluster, archives
 
 

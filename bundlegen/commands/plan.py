@@ -9,6 +9,8 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.bundle import member
 from bundlegen.bundle.bundle_plan import BundlePlan
+from bundlegen.change.inputs import read_inputs
+from bundlegen.change.planning import plan_build
 from bundlegen.change.preview import ChangePreview, preview_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build import NothingDueOutput, build_request, build_settings, report_nothing_due
@@ -53,12 +55,15 @@ class PlanOutput(TypedDict):
     """The change that would be built. ``new`` is false if it has been built before.
 
     ``issue`` lists the certificates that would be issued. It is null if they are unknown because only the history is
-    available, not the rest of the store.
+    available, not the rest of the store. ``archive`` is the path of the ZIP file for the ticket, without a part number
+    or an extension.
     """
 
     format: Literal[1]
     cluster: str
     change: str
+    folder: str
+    archive: str | None
     operation: str
     new: bool
     outcome: OutcomeName
@@ -89,7 +94,7 @@ def run(arguments: Arguments, console: Console) -> int:
     request = build_request(arguments, arguments.operation)
     try:
         with use_passphrases(arguments.ca_passphrase_file, is_optional=True, encrypts_new_key=arguments.encrypt_ca_key):
-            preview = preview_change(arguments.spec, request, build_settings(arguments))
+            preview = preview_change(plan_build(read_inputs(arguments.spec, request, build_settings(arguments))))
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, arguments.operation, console)
     for note in preview.notes:
@@ -135,6 +140,8 @@ def _build_json_output(preview: ChangePreview, warnings: list[str]) -> PlanOutpu
         "format": 1,
         "cluster": plan.cluster.name,
         "change": plan.name,
+        "folder": str(plan.directory),
+        "archive": None if plan.archive is None else str(plan.archive),
         "operation": plan.operation.name,
         "new": plan.outcome.name == "new",
         "outcome": plan.outcome.name,

@@ -64,6 +64,7 @@ def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
         *_format_host_table(preview, 0 if detailed else _SUMMARY_WIDTH).splitlines(),
         "",
         f"Outcome:           {plan.outcome}",
+        f"Output:            {', '.join(str(path) for path in (plan.directory, plan.archive) if path)}",
         f"Members:           {', '.join(host.name for host in cluster.hosts)}",
         f"etcd image:        {member.etcd_image(cluster)}",
         f"Ports:             {ports.client} (client), {ports.peer} (peer), {ports.metrics} (metrics)",

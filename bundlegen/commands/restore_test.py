@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
@@ -37,8 +36,8 @@ def run(arguments: Arguments, console: Console) -> int:
             "--test-on needs the file of a snapshot", hint="fetch one from your backup storage, and add --snapshot FILE"
         )
     request = build_request(arguments._replace(sign_key=None), "restore")
-    snapshot, settings = Path(arguments.snapshot), build_settings(arguments)
-    result = build_restore_test(arguments.spec, arguments.test_on, snapshot, request, settings, console.show_progress)
+    settings = build_settings(arguments)
+    result = build_restore_test(arguments.spec, arguments.test_on, request, settings, console.show_progress)
     if arguments.json:
         console.print_json(build_json_output(result, list(result.warnings)))
     else:

@@ -7,7 +7,7 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.key_notes import describe_valid_keys
+from bundlegen.change.messages import describe_valid_keys
 from bundlegen.change.withdraw import withdraw_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK

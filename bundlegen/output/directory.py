@@ -22,7 +22,6 @@ from bundlegen.pki import entropy
 from bundlegen.store import key_pairs
 from bundlegen.system import git
 from bundlegen.system.files import UNFINISHED_PREFIX, file_sha256, translate_write_errors
-from bundlegen.system.text import truncate_list
 
 _AT_FDCWD: Final = -100
 _RENAME_EXCHANGE: Final = 2
@@ -83,17 +82,12 @@ class StagingDirectory:
         finally:
             shutil.rmtree(path, ignore_errors=True)
 
-    def list_differences(self, inventory: Inventory) -> list[str]:
-        """Return how the build in the destination differs from the staged one. Optional files do not count."""
-        problems = [(name, "is not part of this change") for name in inventory.written.keys() - self.checksums.keys()]
-        for name, checksum in self.checksums.items():
-            if not os.path.lexists(self.destination / name):
-                problems.append((name, "is missing"))
-            elif (inventory.written.get(name) or file_sha256(self.destination / name)) != checksum:
-                problems.append((name, "differs"))
-        # Bundles come first, because the record differs whenever one of them does.
-        problems.sort(key=lambda problem: (layout.BUNDLE_SUFFIX not in problem[0], problem))
-        return truncate_list([f"{name} {problem}" for name, problem in problems if name not in layout.OPTIONAL_FILES])
+    def differs(self, inventory: Inventory) -> bool:
+        """Return whether the destination lacks a staged file, or has it in another version."""
+        return any(self._read_checksum(name, inventory) != checksum for name, checksum in self.checksums.items())
+
+    def _read_checksum(self, name: str, inventory: Inventory) -> str:
+        return inventory.written.get(name) or file_sha256(self.destination / name)
 
     def list_outdated(self, inventory: Inventory) -> list[str]:
         """Return the staged files that the destination lacks, or has in another version.
@@ -104,11 +98,7 @@ class StagingDirectory:
         require_directory(self.destination)
         staged = dict(self.checksums)
         staged |= {name: checksum for name in layout.OPTIONAL_FILES if (checksum := file_sha256(self.path / name))}
-        outdated = [
-            name
-            for name, checksum in staged.items()
-            if (inventory.written.get(name) or file_sha256(self.destination / name)) != checksum
-        ]
+        outdated = [name for name, checksum in staged.items() if self._read_checksum(name, inventory) != checksum]
         require_free_names(self.destination, outdated, inventory)
         return outdated
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from hashlib import file_digest, sha256
 from pathlib import Path
-from typing import IO, Final, NamedTuple
+from typing import IO, Final
 
 from bundlegen import layout
 from bundlegen.output.directory import StagingDirectory
@@ -29,34 +29,21 @@ _UNIX: Final = 3
 _BLOCK_SIZE: Final = 1 << 20
 
 
-class ArchivePlace(NamedTuple):
-    """Where the archive of a change goes.
-
-    Attributes:
-        path: The path of the archive, without a part number or an extension. None if the change has no archive.
-        written: The archive that an earlier build of the change has written, or its parts in order.
-    """
-
-    path: Path | None
-    written: tuple[Path, ...]
-
-
-def find_archive_place(directory: Path, request: Request, builds: Sequence[Build]) -> ArchivePlace:
-    """Choose the name of the archive of a change directory, given the earlier builds of the change.
+def choose_archive_path(directory: Path, request: Request, builds: Sequence[Build]) -> Path | None:
+    """Return the path of a change's archive, without a part number or an extension, or None if it has no archive.
 
     Raises:
-        ConflictError: Another file has that name.
+        ConflictError: A file that none of the earlier ``builds`` has written is in the way.
     """
-    written = find_written_archive(directory, builds)
     if not (request.ticket.id or request.extension):
-        return ArchivePlace(None, written)
+        return None
+    written, paths = find_written_archive(directory, builds), _list_archive_paths(directory)
     obstacles: list[Path] = []
     # A change keeps the name that it has.
-    paths = _list_archive_paths(directory)
     for path in [path for path in paths if written and written[0].name.startswith(path.name)] or paths:
         whole, parts = _list_existing_files(path, request)
         if not (obstacles := [file for file in (*whole, *parts) if file not in written]):
-            return ArchivePlace(path, written)
+            return path
     raise make_obstacle_error(obstacles)
 
 

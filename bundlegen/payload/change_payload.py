@@ -98,6 +98,8 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
         return payload
     _require_available_items(plan, payload)
     _require_effective_options(plan, payload)
+    if plan.outcome.name == "regenerate":
+        _require_recorded_archives(plan, archives)
     has_bare_member = any(planning.is_bare_host(plan, name) for name in plan.hosts if name in plan.member_names)
     needs_images = request.base or (has_bare_member and not _restores_existing_hosts(plan))
     # Without any archive, the hosts are expected to get their images in another way.
@@ -205,8 +207,6 @@ def pack_payload(
         ConflictError: A download is not the file that the change names.
         OutputError: A file cannot be read or written.
     """
-    if plan.outcome.name == "regenerate":
-        _require_recorded_archives(plan, payload.archives)
     items, file, downloads, is_thin = payload.plan.items, payload.file, payload.downloads, plan.request.thin
     if file is None:
         needs_file = bool(items) and payload.archives is not None

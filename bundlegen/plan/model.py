@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.file_declaration import PlannedFile
@@ -15,7 +14,6 @@ from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
 from bundlegen.store.entries import HistoryEntry, NamedAddress, StoredMember
-from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,7 +35,7 @@ class HostPlan:
 
 @dataclass(frozen=True, kw_only=True)
 class Plan(Transition):
-    """The complete plan of a change. Only :func:`bundlegen.plan.planner.plan_change` creates one.
+    """What a change consists of, as :func:`bundlegen.plan.planner.plan_change` decides it.
 
     Attributes:
         operation: The kind of change.
@@ -51,11 +49,7 @@ class Plan(Transition):
             into account because no receipt confirms their removal.
         ca_round: The round of a CA rotation (``1``, ``2``, ``now`` or ``renewal``), or empty for other operations.
         token_suffix: What a new restore appends to the store's cluster token. Empty for other changes.
-        signing_key: The key that signs the change, if any. The build adds it, because it may have to find the key.
-        snapshot_summary: What the snapshot of a restore contains, if that is known. The build adds it too.
         seals_snapshot: Whether the snapshot of a restore travels sealed, which depends on whether the build has it.
-        sealed_snapshot: The file in which it does, once the build has written that.
-        restore_test_of: In a restore test, the name of the real cluster.
         hosts_with_lost_code: The hosts that get a new unlock code, because the store has lost theirs.
         recorded_builds: The builds of this change that the history has, including those that were replaced.
     """
@@ -69,11 +63,7 @@ class Plan(Transition):
     possibly_running_former_members: tuple[NamedAddress, ...]
     ca_round: str
     token_suffix: str
-    signing_key: Path | None = None
-    snapshot_summary: RestoredSnapshot | None = None
     seals_snapshot: bool = False
-    sealed_snapshot: SealedSnapshot | None = None
-    restore_test_of: str = ""
     hosts_with_lost_code: frozenset[str] = frozenset()
     recorded_builds: tuple[HistoryEntry, ...] = ()
 

@@ -178,14 +178,17 @@ def _get_recorded_scope(change: HistoryEntry) -> _Scope:
 def _can_build_only_defaults(history: History, spec: Cluster, request: Request, now: datetime) -> bool:
     """Return whether a ``build`` without edits adds the missing defaults, instead of repeating the latest change.
 
-    It repeats a change from before the defaults for as long as the hosts may still be running that.
+    It repeats a change that has left the defaults for later for as long as the hosts may still be running that, so
+    that a retried job does not create a second change.
     """
     latest = history.latest
     if latest is None or request.by or request.replace or has_edits(latest, spec):
         return False
     may_have_defaults = Quirk.OPTIONAL_PROTECTIONS not in latest.quirks
     has_defaults = may_have_defaults and load_recorded_cluster(latest, spec).health_timer is not None
-    if has_defaults or request.new:
+    # These are the changes that `build` makes without bringing the defaults.
+    has_postponed_defaults = latest.operation in ("add", "remove")
+    if (has_defaults and not has_postponed_defaults) or request.new:
         return True
     if history.hosts_touched_by(latest):
         return latest.hosts.keys() <= set(history.hosts_that_completed(latest))

@@ -20,6 +20,7 @@ from bundlegen.snapshot import kubernetes_keys, leases
 from bundlegen.snapshot.etcd_database import Database, DatabaseError, Entry, is_database
 from bundlegen.snapshot.keyspace import Keyspace
 from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
+from bundlegen.snapshot.sealed_file import UnsealedSnapshot, open_unsealed
 from bundlegen.store.snapshots import SnapshotMember, SnapshotSummary
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import sanitize_line, truncate_line
@@ -50,8 +51,9 @@ class SnapshotFile:
         """Read the keys and the members, or raise VerificationError."""
         self.path = path
         with translate_read_errors(path):
-            size = os.fstat(stream.fileno()).st_size
-            database = Database(partial(os.pread, stream.fileno()), size)
+            size = stream.seek(0, os.SEEK_END)
+            read_at = stream.read_at if isinstance(stream, UnsealedSnapshot) else partial(os.pread, stream.fileno())
+            database = Database(read_at, size)
             if size % SECTOR_SIZE not in (0, _CHECKSUM_SIZE):
                 raise DatabaseError("the file is incomplete")
             self.keyspace = Keyspace(database)
@@ -120,26 +122,27 @@ def is_snapshot(path: Path) -> bool:
     return False
 
 
-def require_unpacked(path: Path) -> None:
+def require_unpacked(path: Path, store: Path | None = None) -> None:
     """Raise VerificationError if ``path`` is a compressed, archived or encrypted file, whatever it contains."""
-    with suppress(OSError), open_regular_file(path) as stream:
+    with suppress(OSError), open_unsealed(path, store) as stream:
         if packing := detect_packing(path, stream):
             raise VerificationError(f"{path} is {packing.description}", hint=packing.hint)
 
 
 @contextmanager
-def open_snapshot(path: Path, *, verify: bool = False) -> Iterator[SnapshotFile]:
+def open_snapshot(path: Path, *, verify: bool = False, store: Path | None = None) -> Iterator[SnapshotFile]:
     """Open a snapshot, or etcd's database file.
 
     Args:
         path: The file.
         verify: Whether to verify its checksum, if it has one. That takes longer than everything else.
+        store: The store whose unlock codes may open the file, if it is sealed.
 
     Raises:
         VerificationError: The file is unreadable, packed, damaged or of another kind.
     """
-    require_unpacked(path)
-    with translate_read_errors(path), open_regular_file(path) as stream:
+    require_unpacked(path, store)
+    with translate_read_errors(path), open_unsealed(path, store) as stream:
         if not is_database(stream):
             raise VerificationError(
                 f"{path} is not an intact snapshot: the file does not start like an etcd database",

@@ -39,7 +39,10 @@ def detect_packing(path: Path, stream: IO[bytes]) -> Packing | None:
     head, file = stream.read(_HEAD_SIZE), quote_path(path)
     unpacked = quote_path(f"{path}.unpacked")
     if head.startswith(FORMAT_LINE):
-        return Packing("a sealed snapshot, which only the bundles of its change open", "use the plain snapshot")
+        return Packing(
+            "a sealed snapshot",
+            "use the plain snapshot; only restore opens a sealed one, with the store that has its unlock codes",
+        )
     if tool := file_types.detect_encryption(head):
         output = quote_path(path.with_suffix("")) if path.suffix in _ENCRYPTED_SUFFIXES else unpacked
         command = _keep_private(_DECRYPT_COMMANDS[tool].format(file=file, output=output))

@@ -8,7 +8,7 @@ absent, and the next run redoes whatever a killed run did not finish.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -209,34 +209,37 @@ class IssuancePreview(NamedTuple):
     warnings: tuple[str, ...]
 
 
-def load_recorded_specs(pki_root: Path, cluster: Cluster, amended: str | None = None) -> list[Mapping[str, Any]]:
+def load_recorded_specs(
+    pki_root: Path,
+    cluster: Cluster,
+    amended: str | None = None,
+    load_history: Callable[[Path], History] = history_file.load_history_or_inherit,
+) -> list[Mapping[str, Any]]:
     """Return the specification of each of the cluster's changes, oldest first, up to but without ``amended``.
 
     For an inherited cluster, that is ``cluster``. A build compares it with the existing bundles.
     """
-    history = history_file.load_history_or_inherit(pki_root / cluster.name)
+    history = load_history(pki_root / cluster.name)
     if history.is_inherited:
         return [canonical.spec_to_dict(cluster)]
     return [change.spec for change in takewhile(lambda change: change.name != amended, history.changes)]
 
 
-def require_pinned_ca_in_store(pki_root: Path, cluster: Cluster) -> None:
+def require_pinned_ca_in_store(store: Path, cluster: Cluster, history: History) -> None:
     """Raise StoreError if the specification pins a CA that the store lacks, or if the store is missing then."""
-    path = pki_root / cluster.name
-    info = store_json.load_store_info(path / STORE_JSON, cluster.name)
-    if info is not None or cluster.pki.ca_files is None:
-        latest = None if info is None else history_file.load_history(path).latest
-        known = () if info is None else (info.ca.fingerprint,)
-        authorities.require_pinned_ca(cluster, path, known if latest is None else latest.cas)
+    info = store_json.load_store_info(store / STORE_JSON, cluster.name)
+    if info is not None:
+        known = (info.ca.fingerprint,) if history.latest is None else history.latest.cas
+        authorities.require_pinned_ca(cluster, store, known)
+    elif cluster.pki.ca_files is None:
+        authorities.require_pinned_ca(cluster, store, ())
 
 
-def require_unchanged_ca(pki_root: Path, cluster: Cluster) -> None:
+def require_unchanged_ca(store: Path, cluster: Cluster, history: History) -> None:
     """Raise StoreError if ``pki.ca`` in the specification does not match the active CA."""
-    path = pki_root / cluster.name
-    info = store_json.load_store_info(path / STORE_JSON, cluster.name)
-    latest = None if info is None else history_file.load_history(path).latest
-    if info is not None and latest is not None:
-        authorities.require_spec_matches_ca(path, cluster, info, latest.cas[-1])
+    info = store_json.load_store_info(store / STORE_JSON, cluster.name)
+    if info is not None and history.latest is not None:
+        authorities.require_spec_matches_ca(store, cluster, info, history.latest.cas[-1])
 
 
 def preview_issuance(

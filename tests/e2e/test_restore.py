@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.snapshot.validation import check_snapshot_file
+from bundlegen.spec.load import load_existing_spec
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.writer import keys_of
 from tests.support import fault_injection
@@ -158,5 +159,6 @@ def test_deleted_database_is_saved_before_its_etcd_stops(
         shut_down(host)
         host.boot()
     (snapshot,) = host.path("/var/lib/bundlegen/deleted/snapshots").iterdir()
-    check_snapshot_file(snapshot, cluster.directory / "cluster.yaml")
+    spec = cluster.directory / "cluster.yaml"
+    check_snapshot_file(snapshot, spec, load_existing_spec(spec).cluster)
     assert b"the-only-copy" in snapshot.read_bytes()

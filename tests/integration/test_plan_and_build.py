@@ -13,17 +13,29 @@ from typing import Any
 import pytest
 
 from bundlegen import layout
+from bundlegen.store.history_file import load_history
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 from tests.support import records
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.etcd_database import make_snapshot
 
 SNAPSHOT = f"sha256:{'5c' * 32}"
+OWN_NAMES = (
+    *("snapshot.db", "snapshot.sealed", "payload.tar.gz", "base.run", "SHA256SUMS.sig"),
+    *("prod-2-configure.zip", "prod-3-renew.zip.txt", ".unfinished-create-abcdefgh"),
+)
 
 
 def edit_randomly(rng: random.Random, spec: dict[str, Any], number: int) -> None:
     """Apply a random edit, or none, to the specification."""
     hosts = spec["hosts"]
-    kind = rng.choice(("nothing", "flag", "version", "add", "remove", "address", "both"))
+    kind = rng.choice(("nothing", "flag", "version", "add", "remove", "address", "both", "protection"))
+    if kind == "protection" or rng.random() < 0.2:
+        section, field, value = rng.choice(
+            ((spec, "backup", False), (spec["pki"], "seal", False), (spec["pki"], "encryptCaKey", True))
+        )
+        if section.pop(field, None) is None:
+            section[field] = value
     if kind in ("flag", "both"):
         spec["etcd"] = {"extraArgs": {"heartbeat-interval": str(rng.randint(100, 200))}}
     if kind == "version":
@@ -36,24 +48,34 @@ def edit_randomly(rng: random.Random, spec: dict[str, Any], number: int) -> None
         rng.choice(hosts)["address"] = f"10.0.2.{number}"
 
 
-def choose_request(rng: random.Random, spec: dict[str, Any]) -> tuple[list[str], list[str]]:
-    """Return a random request as arguments for ``plan`` and for the command that builds it."""
+def choose_command(rng: random.Random, spec: dict[str, Any], latest: str) -> list[str]:
+    """Return a random command that builds a change."""
     host = rng.choice(spec["hosts"])["name"]
-    return rng.choice((
-        *[(["plan", "c.yaml"], ["build", "c.yaml"])] * 4,
-        (["plan", "c.yaml", "--by", host], ["build", "c.yaml", "--by", host]),
-        (["plan", "c.yaml", "renew"], ["renew", "c.yaml"]),
-        (["plan", "c.yaml", "renew", host], ["renew", "c.yaml", host]),
-        (["plan", "c.yaml", "replace", host], ["replace", "c.yaml", host]),
-        (["plan", "c.yaml", "rotate-ca"], ["rotate-ca", "c.yaml"]),
-        (["plan", "c.yaml", "restore"], ["restore", "c.yaml", "--snapshot", SNAPSHOT]),
+    command, *words = rng.choice((
+        *[["build"]] * 5, ["build", "--by", host], ["build", "--change", latest], ["build", "--base"], ["renew"],
+        ["renew", host], ["replace", host], ["rotate-ca"], ["restore", "--snapshot", "backup.db"],
+        ["restore", "--snapshot", SNAPSHOT],
     ))  # fmt: skip
+    options = (["--ticket", "T1"], ["--split", "200K"], ["--extension", "txt"], ["--replace"], ["--amend", latest])
+    return [command, "c.yaml", *words, *(word for option in options if rng.random() < 0.2 for word in option)]
+
+
+def plant_foreign_files(rng: random.Random, site: Path) -> dict[Path, bytes]:
+    """Put a file into every directory, under a name that resembles one of bundlegen's, and return the files."""
+    planted = {}
+    for directory in [site, *sorted(path for path in site.rglob("*") if path.is_dir())]:
+        names = [f"{path.name}{suffix}" for path in sorted(directory.iterdir()) for suffix in (".bak", ".001", ".txt")]
+        names = rng.choice((names or OWN_NAMES, OWN_NAMES))
+        path = directory / rng.choice(names)
+        if not path.exists():
+            planted[path] = b"foreign %d" % rng.getrandbits(64)
+            path.touch(0o600)
+            path.write_bytes(planted[path])
+    return planted
 
 
 def list_errors(result: CompletedProcess[str]) -> list[str]:
-    """Return the error messages, without the snapshot that their remedies repeat, because ``plan`` is given none."""
-    lines = result.stderr.replace(f" --snapshot {SNAPSHOT}", "").splitlines()
-    return [line for line in lines if line.startswith("bundlegen: error:")]
+    return [line for line in result.stderr.splitlines() if line.startswith("bundlegen: error:")]
 
 
 def list_files_by_host(hosts: list[dict[str, Any]]) -> dict[str, list[tuple[str, str, str]]]:
@@ -124,46 +146,77 @@ def test_verify_compares_valid_change_with_history(tmp_path: Path) -> None:
     assert [run_cli_in_process(tmp_path, *args, "--pki", pki).returncode for pki in ("other", "pki")] == [0, 6]
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 30))])
-def test_plan_matches_build_over_random_history(tmp_path: Path, seed: int) -> None:
-    rng, spec, build_count = random.Random(seed), make_spec_data(), 0
-    last_valid_spec = copy.deepcopy(spec)
-    for number in range(1, 9):
-        write_spec(tmp_path, spec, "c.yaml")
-        args, command = choose_request(rng, spec) if build_count else (["plan", "c.yaml"], ["build", "c.yaml"])
-        if (tmp_path / "pki").exists():
-            shutil.copytree(tmp_path / "pki", tmp_path / f"pki-{number}")
-        plan_result = run_cli_in_process(tmp_path, *args, "--json")
-        build_result = run_cli_in_process(tmp_path, *command, "--json")
-        assert (plan_result.returncode, list_errors(plan_result)) == (
-            build_result.returncode,
-            list_errors(build_result),
-        ), command
-        if build_result.returncode == 0:
-            build_count += 1
+def preview_and_build(site: Path, command: list[str]) -> dict[str, Any] | None:
+    """Preview a command, run it and repeat it. Return the output of the build, or None if it was refused."""
+    name, spec, *words = command
+    before = read_tree(site)
+    planned = run_cli_in_process(site, "plan", spec, *[name] * (name != "build"), *words, "--json")
+    assert read_tree(site) == before
+    result = run_cli_in_process(site, *command, "--json")
+    print(command, result.returncode, result.stderr)
+    assert (planned.returncode, list_errors(planned)) == (result.returncode, list_errors(result))
+    if result.returncode != 0:
+        assert read_tree(site) == before
+        return None
+    plan, built = json.loads(planned.stdout), json.loads(result.stdout)
+    record = built["change"]
+    for key in ("operation", "outcome", "outcomeReason", "differences", "folder"):
+        assert plan[key] == built[key]
+    assert (plan["change"], plan["issue"]) == (record["change"], built["issued"])
+    assert all(path.startswith(plan["archive"]) for path in built["attachments"])
+    assert list_files_by_host(plan["hosts"]) == list_files_by_host(record["hosts"])
+    if built["operation"] in ("configure", "upgrade", "rotate-ca", "renew"):
+        compared = {host["name"]: host["restarts"] for host in record["comparedWith"]["hosts"]}
+        assert {host["name"]: host["restarts"] for host in plan["hosts"]} == compared
+    # Repeating round 1 of a rotation is the documented way to build round 2.
+    if built["caRound"] != "1":
+        after = read_tree(site)
+        assert run_cli_in_process(site, *command).returncode == 0
+        assert read_tree(site) == after
+    return built
+
+
+@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(3, 60))])
+def test_plan_predicts_builds_that_can_be_repeated_and_keep_foreign_files(tmp_path: Path, seed: int) -> None:
+    rng, spec, site = random.Random(seed), make_spec_data(), tmp_path / "site"
+    site.mkdir()
+    (site / "backup.db").write_bytes(make_snapshot("3.5.0"))
+    last_valid_spec, foreign_files = copy.deepcopy(spec), dict[Path, bytes]()
+    for number in range(1, 11):
+        write_spec(site, spec, "c.yaml")
+        foreign_files |= plant_foreign_files(rng, site)
+        latest = load_history(site / "pki/prod").latest
+        if number > 2 and rng.random() < 0.15:
+            run_cli_in_process(site, "withdraw", "c.yaml")
+        elif built := preview_and_build(
+            site, choose_command(rng, spec, latest.name) if latest else ["build", "c.yaml"]
+        ):
             last_valid_spec = copy.deepcopy(spec)
-            plan, built = json.loads(plan_result.stdout), json.loads(build_result.stdout)
-            record = built["change"]
-            assert (plan["change"], plan["operation"]) == (record["change"], built["operation"])
-            assert plan["differences"] == built["differences"]
-            assert plan["issue"] == built["issued"]
-            assert list_files_by_host(plan["hosts"]) == list_files_by_host(record["hosts"])
-            assert run_cli_in_process(tmp_path, "verify", "c.yaml").returncode == 0
-            compared = {host["name"]: host["restarts"] for host in (record["comparedWith"] or {"hosts": []})["hosts"]}
-            planned_restarts = {host["name"]: host["restarts"] for host in plan["hosts"]}
-            if built["operation"] in ("configure", "upgrade", "rotate-ca", "renew"):
-                assert planned_restarts == compared
-            if rng.random() < 0.7:
-                ran = [index for index in range(len(record["hosts"])) if rng.random() < 0.9]
-                for index in ran:
-                    (tmp_path / f"receipt-{number}-{index}.json").write_bytes(records.make_receipt_json(record, index))
-                if ran:
-                    receipts = [f"receipt-{number}-{index}.json" for index in ran]
-                    run_cli_in_process(tmp_path, "reconcile", built["folder"], *receipts, "--pki", "pki")
+            ran = [index for index in range(len(built["change"]["hosts"])) if rng.random() < 0.9]
+            receipts = [tmp_path / f"receipt-{number}-{index}.json" for index in ran]
+            for index, receipt in zip(ran, receipts, strict=True):
+                receipt.write_bytes(records.make_receipt_json(built["change"], index))
+            if ran and rng.random() < 0.5:
+                run_cli_in_process(site, "reconcile", built["folder"], *map(str, receipts), "--pki", "pki")
         elif rng.random() < 0.8:
             spec = copy.deepcopy(last_valid_spec)
-        if number > 2 and rng.random() < 0.15:  # Restore the store from an older backup.
-            shutil.rmtree(tmp_path / "pki")
-            shutil.copytree(tmp_path / f"pki-{rng.randint(2, number)}", tmp_path / "pki")
+        assert {path: path.read_bytes() for path in foreign_files} == foreign_files
         edit_randomly(rng, spec, number)
-    assert build_count
+
+
+def test_plan_refuses_a_readable_ca_key_as_the_build_does(tmp_path: Path) -> None:
+    spec = make_spec_data(1)
+    write_spec(tmp_path, spec, "c.yaml")
+    assert preview_and_build(tmp_path, ["build", "c.yaml"])
+    edits = {"pki": {**spec["pki"], "encryptCaKey": True}, "etcd": {"extraArgs": {"snapshot-count": "5000"}}}
+    write_spec(tmp_path, spec | edits, "c.yaml")
+    assert preview_and_build(tmp_path, ["build", "c.yaml"]) is None
+
+
+@pytest.mark.parametrize("members", [2, 4])
+def test_retried_change_of_members_leaves_a_default_pending(tmp_path: Path, members: int) -> None:
+    write_spec(tmp_path, make_spec_data(backup=False), "c.yaml")
+    assert preview_and_build(tmp_path, ["build", "c.yaml"])
+    write_spec(tmp_path, make_spec_data(members), "c.yaml")
+    assert preview_and_build(tmp_path, ["build", "c.yaml"])
+    assert "backup.keep are pending" in run_cli_in_process(tmp_path, "plan", "c.yaml").stderr

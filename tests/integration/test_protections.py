@@ -106,7 +106,7 @@ def test_signature_lasts_until_it_is_turned_off(signed):
     before = read_tree(signed.path)
     for command in ("renew", "build --replace", "build --amend create"):
         assert "--allow-unsigned" in signed.run(command, 4)
-    signed.run("plan renew")
+    signed.run("plan renew", 4)
     assert read_tree(signed.path) == before
     signed.run("withdraw")
     signed.run("build", 4)

@@ -81,8 +81,7 @@ class Operator:
         built = self.type(self.site.complete(command, *words))
         if built.returncode != 0:
             assert self.history.changes == changes_before
-            # Only the build can find out that it would write other files than before.
-            assert built.returncode == planned.returncode or re.search("would change|already exists", built.stderr)
+            assert built.returncode == planned.returncode
             return
         plan = json.loads(planned.stdout)
         if (plan["change"], plan["outcome"]) != ("create", "new"):

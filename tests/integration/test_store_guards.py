@@ -15,6 +15,7 @@ from bundlegen.pki.issuance import CertKeyPair, certificate_pem
 from bundlegen.spec.model import Cluster
 from bundlegen.store import ca_copies, discovery, history_file
 from bundlegen.store.entries import HostKeysEntry, StolenKeysEntry
+from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store, require_pinned_ca_in_store
 from bundlegen.store.unlock_codes import ensure_unlock_codes, list_code_files
 from tests.support.pki import load_fixture_key, make_external_ca, make_pki_cluster
@@ -171,9 +172,9 @@ def test_directory_of_unlock_codes_that_others_can_write_is_refused(store: Path)
 
 
 def test_pin_accepts_the_ca_of_a_store_that_has_no_change_yet(store: Path) -> None:
-    require_pinned_ca_in_store(store.parent, make_pki_cluster(1, ca={"fingerprint": issue(store).ca.fingerprint}))
+    require_pinned_ca_in_store(store, make_pki_cluster(1, ca={"fingerprint": issue(store).ca.fingerprint}), History())
     with pytest.raises(StoreError, match="fingerprint"):
-        require_pinned_ca_in_store(store.parent, make_pki_cluster(1, ca={"fingerprint": "5c" * 32}))
+        require_pinned_ca_in_store(store, make_pki_cluster(1, ca={"fingerprint": "5c" * 32}), History())
 
 
 def test_certificate_of_another_host_is_refused(store: Path) -> None:

@@ -16,7 +16,7 @@ from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.change.build import BuildResult, build_change
-from bundlegen.change.settings import BuildSettings
+from bundlegen.change.inputs import BuildSettings
 from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.record import builder as make_record

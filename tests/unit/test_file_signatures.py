@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import SpecError, UsageError
-from bundlegen.snapshot.validation import resolve_snapshot_digest
+from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.load import load_spec
+from bundlegen.spec.model import Cluster
+from tests.support.builds import make_spec_data
 
 VALID_SPEC = "name: a\nkubernetesVersion: v1.31.4\nhosts: [{name: h0, address: 10.0.0.1}]\n"
 
@@ -31,7 +33,7 @@ def test_compressed_or_archived_snapshot_error_names_the_format(tmp_path: Path, 
     else:
         packed.write_bytes({"gzip": gzip, "xz": lzma, "bzip2": bz2}[file_format].compress(plain.read_bytes()))
     with pytest.raises(UsageError, match=file_format):
-        resolve_snapshot_digest(str(packed), tmp_path / "cluster.yaml")
+        check_snapshot_file(packed, tmp_path / "cluster.yaml", Cluster.model_validate(make_spec_data()))
 
 
 def test_swapped_certificate_and_key_are_reported_as_one_problem(tmp_path: Path) -> None:
