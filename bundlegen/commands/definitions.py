@@ -147,7 +147,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "rotate-ca",
-            "SPEC",
+            "SPEC...",
             "replace the CA, in two rounds",
             "Run this command once per round. Round 1 creates a new CA and installs certificates that are valid "
             "under both the old and the new CA; nothing restarts. Round 2 makes the hosts trust only the new CA; "
@@ -159,7 +159,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "report",
-            "[SPEC]",
+            "[SPEC...]",
             "write the script that describes a machine for diagnose",
             "Writes out/<cluster>/report/report.run. On any machine, that script writes HOST.report.txt. With "
             "pki.keys: host, it also enrolls the machine. This command needs neither the store nor the downloads.",
@@ -291,10 +291,11 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "unlock-codes",
-            "[CLUSTER]",
+            "[CLUSTER...]",
             "show the unlock codes for sealed bundles",
             "Prints the codes on the terminal, or writes them to a new private file with --file. The output is a "
-            "header line, then one line per host with its name and its code, separated by spaces. With --change, "
+            "header line, then one line per host with its name and its code, separated by spaces. With several "
+            "clusters, each line starts with the cluster's name. With --change, "
             "the codes are those of that change instead of the current ones.",
             ("--pki", "--change", "--file", "--quiet", "--verbose"),
         ),

@@ -17,7 +17,7 @@ from bundlegen.plan.protections import keep_protections
 from bundlegen.procedure.preparation import describe_member_ports
 from bundlegen.procedure.rolling import format_stop_command
 from bundlegen.record.formatting import join_with_and
-from bundlegen.spec.model import Cluster
+from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
@@ -123,7 +123,7 @@ def _list_first_boot_steps(
     return [
         ["Boot a clone with each host's address."],
         build,
-        *([_format_code_step(cluster, "each clone")] if is_sealed else []),
+        *([_format_code_step(cluster, cluster.hosts, "each clone")] if is_sealed else []),
         _format_delivery_step("each clone", is_signed=is_signed),
         [*_format_receipt_step(cluster), "Then back up the store."],
     ]
@@ -149,7 +149,11 @@ def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: boo
         stop,
         ["Boot a clone with the member's address."],
         ["Build its bundle.", *_list_member_builds(cluster, key, thin=_list_thin_words(cluster))],
-        *([_format_code_step(cluster, "the clone")] if _is_sealed(cluster) else []),
+        *(
+            [_format_code_step(cluster, cluster.hosts, "the clone, with the line for its member,")]
+            if _is_sealed(cluster)
+            else []
+        ),
         _format_delivery_step("the clone", is_signed=is_signed),
         wait,
         [*_format_receipt_step(cluster), "Then back up the store."],
@@ -169,19 +173,23 @@ def _is_sealed(cluster: Cluster) -> bool:
     return keep_protections(Request(), None, cluster).seal
 
 
-def _format_code_step(cluster: Cluster, clones: str) -> list[str]:
+def _format_code_step(cluster: Cluster, hosts: Sequence[HostSpec], clones: str) -> list[str]:
+    """Return the step with one complete command for each host, so that no code can go to another host."""
     return [
         f"Give {clones} its unlock code, for example over SSH. Keep the code off the bundle's drive.",
         f"  {Command('unlock-codes', cluster.name, '--file', _CODES_FILE)}",
-        f"  grep '^HOST ' {_CODES_FILE} | ssh HOST sudo dd status=none of={_UNLOCK_FILE}",
+        *(
+            f"  grep '^{host.name} ' {_CODES_FILE} | ssh {host.address} sudo dd status=none of={_UNLOCK_FILE}"
+            for host in hosts
+        ),
         f"  rm {_CODES_FILE}",
     ]
 
 
-def _format_delivery_step(clones: str, *, is_signed: bool) -> list[str]:
+def _format_delivery_step(clones: str, host: str = "HOST", *, is_signed: bool) -> list[str]:
     signature = f", along with {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if is_signed else ""
     return [
-        f"Give {clones} its bundle, HOST{layout.BUNDLE_SUFFIX} in the change directory{signature}.",
+        f"Give {clones} its bundle, {layout.bundle_name(host)} in the change directory{signature}.",
         f"Put it {_DESTINATIONS}.",
         f"For the commands, and for cloud-init, see: {_MANUAL_POINTER}",
         "A clone looks for its bundle for five minutes. Run this on it, which works at any time:",
@@ -242,9 +250,9 @@ def format_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequ
         ports = describe_member_ports(cluster.ports.client, cluster.ports.peer)
         return [f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}."]
     if kind == "unlock-codes" and plan.request.seal:
-        return _format_code_step(cluster, subject)
+        return _format_code_step(cluster, [host for host in cluster.hosts if host.name in clones], subject)
     if kind == "bundle":
-        return _format_delivery_step(subject, is_signed=plan.request.signed)
+        return _format_delivery_step(subject, clones[0] if len(clones) == 1 else "HOST", is_signed=plan.request.signed)
     return _format_receipt_step(cluster, *drives) if kind == "import-receipts" else []
 
 

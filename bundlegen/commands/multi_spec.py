@@ -13,13 +13,14 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.signing_key import KEY_PATH
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.build_summary import format_ca_round
 from bundlegen.commands.dispatch import run_and_report, run_command
 from bundlegen.commands.images import format_download_commands
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.spec.load import read_cluster_name
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import workers
-from bundlegen.system.console import Console, print_stderr
+from bundlegen.system.console import Console, UrgentWarning, print_stderr
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.signals import raise_if_interrupted
 from bundlegen.system.text import format_table, pluralize
@@ -107,6 +108,10 @@ def run(arguments: Arguments, console: Console) -> int:
         for text, label in messages:
             print_stderr(text if text.startswith(str(spec)) else f"{spec}: {text}", label)
     _print_results(results, arguments, console)
+    failed = [result["specification"] for result in results if result["exitCode"] != EXIT_OK]
+    if arguments.command == "rotate-ca" and 0 < len(failed) < len(results):
+        message = f"the same command would build round 2 of the other clusters; repeat it only for {', '.join(failed)}"
+        console.warn(UrgentWarning(message))
     exit_codes = [result["exitCode"] for result in results]
     return next((code for code in exit_codes if code not in (EXIT_OK, EXIT_CHANGES)), max(exit_codes))
 
@@ -163,6 +168,10 @@ def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, con
         downloads = (download for result in results for download in result["answer"].get("images", ()))
         console.print_result(format_download_commands(downloads))
         return
+    if arguments.command == "report":
+        console.print_summary(format_table(("SPECIFICATION", "SCRIPT", "SHA-256"), [*map(_format_report_row, results)]))
+        console.info(f"for the steps, name one specification: {Command('report', arguments.spec)}")
+        return
     table = format_table(("SPECIFICATION", "CLUSTER", "CHANGE", "RESULT"), [_format_row(result) for result in results])
     if arguments.command == "plan":
         console.print_report(table)
@@ -171,6 +180,13 @@ def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, con
         origins = {result["answer"]["change"]["keyOrigin"] for result in results if "folder" in result["answer"]}
         contents = "no secrets" if origins == {"host"} else "private keys"
         console.info(f"the bundles contain {contents}; CHANGE.md in each directory explains how to run them")
+
+
+def _format_report_row(result: SpecResult[Any]) -> tuple[str, ...]:
+    spec, output = result["specification"], result["answer"]
+    if "errors" in output:
+        return (spec, "-", f"failed, exit code {result['exitCode']}: see above")
+    return (spec, output["script"], output["sha256"])
 
 
 def _format_row(result: SpecResult[Any]) -> tuple[str, ...]:
@@ -183,7 +199,12 @@ def _format_row(result: SpecResult[Any]) -> tuple[str, ...]:
     if "folder" in output:
         record = output["change"]
         state = "built" if output["written"] else "up to date"
-        return (spec, record["cluster"], record["change"], f"{state}: {output['folder']}")
+        return (
+            spec,
+            record["cluster"],
+            record["change"],
+            f"{state}{format_ca_round(output['caRound'])}: {output['folder']}",
+        )
     return (spec, output["cluster"], output["change"], _summarize_plan(output))
 
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.dispatch import run_and_report
 from bundlegen.errors import EXIT_OK, StoreError, UsageError
 from bundlegen.layout import MODE_SECRET
 from bundlegen.store import history_file, unlock_codes
@@ -18,31 +20,40 @@ from bundlegen.system.text import format_table
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print a cluster's unlock codes on the terminal, or write them to the new private file given with ``--file``.
+    """Print the clusters' unlock codes on the terminal, or write them to the new private file given with ``--file``.
 
     Raises:
         UsageError: Standard output is not a terminal and ``--file`` is missing. The codes could end up in a log.
     """
-    cluster = arguments.clusters[0]
+    clusters = tuple(dict.fromkeys(arguments.clusters))
     selection = () if arguments.change is None else ("--change", arguments.change)
     if arguments.file is None and not sys.stdout.isatty():
-        command = Command("unlock-codes", cluster, *selection, "--file", "unlock-codes.txt")
+        command = Command("unlock-codes", *clusters, *selection, "--file", "unlock-codes.txt")
         raise UsageError(
             "cannot print unlock codes: standard output is not a terminal",
             hint=f"to write them to a private file, run: {command}",
         )
-    store = arguments.pki / cluster
-    if arguments.change is None:
-        codes = _load_current_codes(store, console)
-    else:
-        codes = _load_change_codes(store, arguments.change, console)
-    table = format_table(("HOST", "UNLOCK CODE"), codes)
-    if arguments.file is None:
-        console.print_result(table)
+    rows: list[tuple[str, ...]] = []
+
+    def add_codes(cluster: str) -> int:
+        store, change = arguments.pki / cluster, arguments.change
+        codes = _load_current_codes(store, console) if change is None else _load_change_codes(store, change, console)
+        rows.extend((cluster, *row) for row in codes)
         return EXIT_OK
-    write_new_file(arguments.file, f"{table}\n", MODE_SECRET)
-    console.info(f"wrote {arguments.file} (mode 0600); deliver each code to its host separately from the bundle")
-    return EXIT_OK
+
+    # The codes stay in this process, and never pass through the JSON output as the results of other commands do.
+    exit_codes = [run_and_report(partial(add_codes, name), console, verbose=arguments.verbose) for name in clusters]
+    if rows:
+        first = 0 if len(clusters) > 1 else 1
+        table = format_table(("CLUSTER", "HOST", "UNLOCK CODE")[first:], [row[first:] for row in rows])
+        if arguments.file is None:
+            console.print_result(table)
+        else:
+            write_new_file(arguments.file, f"{table}\n", MODE_SECRET)
+            console.info(
+                f"wrote {arguments.file} (mode 0600); deliver each code to its host separately from the bundle"
+            )
+    return next(filter(None, exit_codes), EXIT_OK)
 
 
 def _load_current_codes(store: Path, console: Console) -> list[tuple[str, str]]:

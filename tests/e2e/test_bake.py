@@ -85,14 +85,14 @@ def test_first_boot_with_another_hosts_bundle_installs_nothing_and_can_be_retrie
 
 def test_first_boot_waits_for_the_unlock_code_that_the_printed_step_delivers(golden: BuiltCluster, host: Host) -> None:
     steps = run_bundlegen(["packer"], golden.directory).stdout
-    fetch, deliver, clean_up = re.findall(r"^ +(\S.*unlock-codes\.txt.*)", steps, re.MULTILINE)
+    fetch, deliver, *_, clean_up = re.findall(r"^ +(\S.*unlock-codes\.txt.*)", steps, re.MULTILINE)
     bake_host(host, golden.change_dir / "base.run", wait="300")
     put_firstboot_bundles(host, golden.bundle(0))
     host.path(f"{FIRSTBOOT_DIR}/unlock-code").unlink()
     host.exec(["systemctl", "start", "--no-block", FIRSTBOOT_UNIT])
     wait_until(lambda: f"unlock code in {FIRSTBOOT_DIR}/unlock-code" in read_firstboot_journal(host))
     run_bundlegen(shlex.split(fetch)[1:], golden.directory)
-    on_workstation, on_host = deliver.replace("HOST", "infra0").split(" | ssh infra0 ")
+    on_workstation, on_host = re.split(r" \| ssh \S+ ", deliver)
     row = run(["sh", "-ec", f"{on_workstation}; {clean_up}"], cwd=golden.directory).stdout
     host.exec(shlex.split(on_host), stdin=row)
     host.exec(["systemctl", "start", FIRSTBOOT_UNIT], timeout=300)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
+from bundlegen.store.unlock_codes import find_unlock_code
 from tests.support import builds
 
 FIRST_BOOT = "sudo systemctl start bundlegen-firstboot"
@@ -29,3 +31,14 @@ def test_build_after_packer_prints_the_first_boot_only_for_new_machines(tmp_path
     output = run(tmp_path, "build")
     assert "Give infra3 its bundle" in output
     assert ("/infra0.run" in output, "/infra3.run" in output) == (True, False)
+
+
+def test_printed_line_delivers_only_the_code_of_the_new_clone(tmp_path: Path) -> None:
+    builds.write_spec(tmp_path, builds.make_spec_data(3))
+    run(tmp_path, "build")
+    run(tmp_path, "packer")
+    [line] = [line for line in run(tmp_path, "replace", "infra1").splitlines() if "firstboot/unlock-code" in line]
+    run(tmp_path, "unlock-codes", "--file", "unlock-codes.txt")
+    sent = subprocess.check_output(["sh", "-c", f'ssh() {{ echo "$1"; cat; }}; {line}'], cwd=tmp_path, text=True)
+    is_right = sent.split() == ["10.0.0.7", "infra1", find_unlock_code(tmp_path / "pki/prod", "infra1", "2-replace")]
+    assert is_right

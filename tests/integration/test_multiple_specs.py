@@ -12,7 +12,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, run_cli, write_spec
+from bundlegen.store.unlock_codes import load_unlock_codes
+from bundlegen.system.files import file_sha256
+from tests.support.builds import (
+    BUNDLEGEN_ARGV,
+    make_environment,
+    make_spec_data,
+    read_tree,
+    run_cli,
+    run_cli_in_process,
+    write_spec,
+)
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 NAMES = tuple(f"c{number}" for number in range(4))
@@ -82,3 +92,21 @@ def test_interrupted_run_leaves_intact_changes_and_can_be_resumed(tmp_path: Path
     assert run_cli(tmp_path, "build", *specs).returncode == 0
     assert before.items() <= read_tree(tmp_path / "out").items()
     assert run_cli(tmp_path, "verify", *specs).returncode == 0
+
+
+def test_rotation_reports_and_codes_of_several_clusters_go_on_after_a_failure(tmp_path: Path) -> None:
+    first, unbuilt, last = specs = write_specs(tmp_path, NAMES[:3])
+    assert run_cli_in_process(tmp_path, "build", first, last, "--jobs", "1").returncode == 0
+    result = run_cli_in_process(tmp_path, "rotate-ca", *specs, "--jobs", "1")
+    assert (result.returncode, result.stdout.count("round 1 of 2")) == (4, 2)
+    assert f"repeat it only for {unbuilt}" in result.stderr
+
+    rows = [line.split() for line in run_cli_in_process(tmp_path, "report", *specs).stdout.splitlines()[1:]]
+    assert [(spec, file_sha256(tmp_path / script)) for spec, script, _ in rows] == [(row[0], row[2]) for row in rows]
+    assert [row[0] for row in rows] == specs
+
+    assert run_cli_in_process(tmp_path, "unlock-codes", *specs, "--file", "codes").returncode == 4
+    listed = [line.split() for line in (tmp_path / "codes").read_text().splitlines()[1:]]
+    stored = [[name, *row] for name in NAMES[:3:2] for row in load_unlock_codes(tmp_path / "pki" / name).items()]
+    has_same_codes = sorted(listed) == sorted(stored)
+    assert (len(listed), has_same_codes) == (4, True)

@@ -23,7 +23,7 @@ from tests.support.etcd_database import make_snapshot, make_snapshot_with_writes
 from tests.support.sealed_snapshots import unseal
 from tests.support.site_choices import FULL_SITE
 from tests.support.sites import OUTPUT, PKI, Site
-from tests.support.spec_changes import edit_spec
+from tests.support.spec_changes import edit_spec, import_fake_receipts
 
 SPARE = "10.0.0.50"
 TEST = ("restore", "cluster.yaml", "--snapshot", "night.db", "--test-on")
@@ -140,6 +140,15 @@ def test_address_that_is_invalid_or_belongs_to_the_cluster_is_refused(cluster: P
     result = run(cluster, *TEST, address)
     assert (result.returncode, "--test-on" in result.stderr) == (2, True)
     assert not (cluster / DIRECTORY).parent.exists()
+
+
+def test_address_of_a_removed_member_is_refused_until_a_receipt_shows_that_it_has_left(cluster: Path) -> None:
+    edit_spec(cluster, hosts=yaml.safe_load((cluster / "cluster.yaml").read_text())["hosts"][:2])
+    record = json.loads(run(cluster, "build", "cluster.yaml", "--json").stdout)["change"]
+    result = run(cluster, *TEST, "10.0.0.8")
+    assert (result.returncode, "belongs to infra2" in result.stderr) == (2, True)
+    import_fake_receipts(cluster, record["change"], 0, outcome="removed")
+    assert run(cluster, *TEST, "10.0.0.8").returncode == 0
 
 
 @pytest.mark.parametrize(

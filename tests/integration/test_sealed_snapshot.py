@@ -121,10 +121,37 @@ def test_steps_and_rollback_end_by_deleting_a_plain_snapshot_from_the_drive(
     assert not (directory / "snapshot.sealed").exists()
 
 
-def test_sealed_snapshot_is_named_when_it_is_given_in_place_of_a_plain_one(tmp_path: Path) -> None:
+def test_withdrawn_restore_is_built_again_from_the_sealed_snapshot_on_the_drive(tmp_path: Path) -> None:
+    site = start_site(tmp_path)
+    first = json.loads(run(site, *BY_FILE, "--json").stdout)["change"]
+    sealed = (site / CHANGE / "snapshot.sealed").rename(site / "drive.sealed")
+    (site / "night.db").unlink()
+    succeed(site, "withdraw", "cluster.yaml")
+    start_site(site, is_new=True, seal=False)
+    second = json.loads(run(site, *BY_FILE[:3], sealed.name, "--json").stdout)["change"]
+    assert [second[key] for key in ("snapshot", "snapshotSummary")] == [first["snapshot"], first["snapshotSummary"]]
+    assert unseal_as(site, "infra1", "3-restore") == SNAPSHOT
+    succeed(site, *BY_FILE[:3], sealed.name, "--test-on", "10.0.0.50")
+    assert not list(site.glob("out/**/*.db"))
+
+
+@pytest.mark.parametrize("fault", ["another store", "altered", "cut in the header", "cut in the data"])
+def test_sealed_snapshot_that_the_store_cannot_open_intact_is_refused(tmp_path: Path, fault: str) -> None:
     site = start_site(tmp_path)
     succeed(site, *BY_FILE)
-    assert "is a sealed snapshot" in run(site, *BY_FILE[:3], f"{CHANGE}/snapshot.sealed", "--new").stderr
+    content = (site / CHANGE / "snapshot.sealed").read_bytes()
+    damaged = {
+        "altered": content[:-99] + bytes(99),
+        "cut in the header": content[:99],
+        "cut in the data": content[:-99],
+    }
+    if fault == "another store":
+        (site := tmp_path / "far/away").mkdir(parents=True)
+        start_site(site)
+    (site / "drive.sealed").write_bytes(damaged.get(fault, content))
+    result = run(site, *BY_FILE[:3], "drive.sealed", "--new")
+    cause = "not an intact snapshot" if fault in ("altered", "cut in the data") else "is a sealed snapshot"
+    assert (result.returncode, cause in result.stderr) == (2, True)
 
 
 def test_ticket_file_leaves_out_the_sealed_snapshot_and_still_verifies(tmp_path: Path) -> None:
