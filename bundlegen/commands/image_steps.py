@@ -79,7 +79,7 @@ def _is_running(history: History) -> bool:
 
 def _list_baking_steps(directory: Path) -> list[Sequence[str]]:
     """Return the steps that build an image with the qemu builder."""
-    # These options override the variable file, in which the steps of release 0.8 named the directory of a change.
+    # These options override the variable file, which may still name the directory of an earlier change.
     variables = f"-var change_folder=../{layout.BASE_BUNDLE_NAME} -var name_suffix=-$(date +%Y%m%d-%H%M%S)"
     return [
         [

@@ -56,8 +56,7 @@ def list_restore_steps(change: Outline) -> Procedure:
                 "Uninstall the members that are not part of the restored cluster.",
                 f"test ! -e {installer} || bash {installer} uninstall --no-etcd",
                 kind="uninstall",
-                note="If a host is down, make sure that it cannot come back with its old data. If an older installer "
-                "rejects `--no-etcd`, omit that option.",
+                note="If a host is down, make sure that it cannot come back with its old data.",
                 parallel=True,
             ),
             *run_bundles(

@@ -7,7 +7,6 @@ Workstation paths (image archives, binaries and the files of an external CA) are
 from __future__ import annotations
 
 import json
-import textwrap
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
@@ -43,7 +42,7 @@ def spec_to_dict(cluster: Cluster) -> dict[str, Any]:
             for field, value in data["binaries"].items()
             if field in installed or field == "executables"
         }
-    # Earlier releases do not know these two fields, and must still be able to read the history.
+    # Stored histories and bundles lack these two defaults, and their checksums cover this form.
     if not cluster.pki.has_host_keys:
         del data["pki"]["keys"]
     if cluster.control_plane is not None and cluster.control_plane.binaries:
@@ -91,7 +90,7 @@ def serialize_spec(data: Mapping[str, Any]) -> bytes:
 
 
 class CanonicalSpec:
-    """A canonical specification that can be serialized efficiently for each host's bundle.
+    """A specification and its canonical form.
 
     Attributes:
         cluster: The specification.
@@ -104,20 +103,10 @@ class CanonicalSpec:
         self.cluster: Final = cluster
         self.rule_violations: Final = rule_violations
         self.full_spec: Final = spec_to_dict(cluster)
-        self._control_planes = {host.name for host in cluster.control_planes}
-        # Split the text around the top-level host list. No other "hosts" key is indented by exactly two spaces.
-        shared = {**filter_for_host(self.full_spec, ""), "hosts": []}
-        self._before_hosts, _, self._after_hosts = serialize_spec(shared).partition(b'\n  "hosts": []')
-        self._hosts = {host["name"]: host for host in self.full_spec["hosts"]}
-        self._host_summaries = {name: _serialize_host(_summarize_host(host)) for name, host in self._hosts.items()}
 
     def serialize_for_host(self, name: str) -> bytes:
-        """Return ``serialize_spec(filter_for_host(full_spec, name))``, reusing the text that all hosts share."""
-        if name in self._control_planes:
-            return serialize_spec(filter_for_host(self.full_spec, name))
-        own_entry = {name: _serialize_host(self._hosts[name])} if name in self._hosts else {}
-        hosts = b",\n".join((self._host_summaries | own_entry).values())
-        return b'%b\n  "hosts": [\n%b\n  ]%b' % (self._before_hosts, hosts, self._after_hosts)
+        """Return the specification file of the bundle of the host ``name``."""
+        return serialize_spec(filter_for_host(self.full_spec, name))
 
 
 def _summarize_other_hosts(name: str, hosts: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
@@ -128,11 +117,6 @@ def _summarize_other_hosts(name: str, hosts: Iterable[Mapping[str, Any]]) -> lis
 def _summarize_host(host: Mapping[str, Any]) -> dict[str, Any]:
     """Return only the name and address of a host."""
     return {"name": host["name"], "address": host["address"]}
-
-
-def _serialize_host(host: Mapping[str, Any]) -> bytes:
-    """Serialize a host, indented as an item of the ``hosts`` list."""
-    return textwrap.indent(json.dumps(host, indent=2), "    ").encode("ascii")
 
 
 def parse_host_bundle_spec(content: bytes, name: str, *, existing: bool = False) -> tuple[CanonicalSpec, AnyHostSpec]:

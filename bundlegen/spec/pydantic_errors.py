@@ -11,7 +11,6 @@ from bundlegen.addresses import escape_for_message, quote_for_message
 from bundlegen.spec.finding import FieldPath, SpecFinding, find_closest_match, format_field_path
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import field_names_by_alias
-from bundlegen.spec.yaml_typos import diagnose_yaml_typo
 
 _SYNONYMS: Final = {
     "address": ("ip", "advertiseaddress"),
@@ -159,8 +158,6 @@ def _describe_list_error(path: FieldPath, value: Any, raw_text: str) -> tuple[st
 
 def _describe_mapping_error(path: FieldPath, value: Any) -> tuple[str, str]:
     """Return the message and hint for a value that must be a mapping."""
-    if isinstance(value, str) and (typos := diagnose_yaml_typo(value, 1)):
-        return typos[0].message, typos[0].hint
     if path[:1] == ("hosts",):
         return f"must be a mapping with a name and an address, not {_describe_type(value)}", _HOSTS_HINT
     if path == ("etcd", "extraArgs"):

@@ -18,7 +18,6 @@ from bundlegen.addresses import escape_for_message, quote_for_message
 from bundlegen.spec.confusables import find_confusable, find_confusable_up_to_line
 from bundlegen.spec.finding import FieldPath, LineColumn, SpecFinding
 from bundlegen.spec.yaml_indicators import build_unused_anchor_warning, diagnose_indicator_error, find_unused_anchors
-from bundlegen.spec.yaml_typos import diagnose_yaml_typo
 
 MAX_NODES: Final = 20_000
 MAX_DEPTH: Final = 50
@@ -117,7 +116,10 @@ def _diagnose_parse_error(text: str, error: YamlParseError) -> Sequence[SpecFind
     cause = error.__cause__
     if isinstance(cause, yaml.MarkedYAMLError) and (finding := diagnose_indicator_error(text, cause)):
         return [finding]
-    return diagnose_yaml_typo(text, line) or error.findings
+    # The parser says only that it has found a character that cannot start a token.
+    if "".join(text.split("\n")[line - 1 : line]).lstrip(" ").startswith("\t"):
+        return [SpecFinding((), "this line is indented with a tab", "indent with spaces", position=(line, 1))]
+    return error.findings
 
 
 def _compose(text: str) -> yaml.Node | None:
