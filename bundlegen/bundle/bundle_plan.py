@@ -82,7 +82,12 @@ class BundlePlan:
 
 
 def plan_bundle(
-    machine: AnyHostSpec | None, renderer: Renderer, metadata: BundleMetadata, extra_entries: Iterable[BundleEntry] = ()
+    machine: AnyHostSpec | None,
+    renderer: Renderer,
+    metadata: BundleMetadata,
+    extra_entries: Iterable[BundleEntry] = (),
+    *,
+    is_preview: bool = False,
 ) -> BundlePlan:
     """Assemble the contents of one bundle.
 
@@ -94,6 +99,7 @@ def plan_bundle(
         renderer: The renderer of the cluster.
         metadata: The facts to record in bundle.conf.
         extra_entries: The keys, certificates and images.
+        is_preview: Whether to list the installer without assembling it.
 
     Raises:
         FileDeclarationError: A file has no restart effect, or is not on the installer's allow-list.
@@ -111,11 +117,11 @@ def plan_bundle(
         entries.append(make_entry(layout.ITEMS, render_items(metadata.items), layout.MODE_PLAIN, description))
     role = layout.ROLE_MEMBER if machine is None else machine.role
     if machine is None:
-        entries += _build_script_entries(role, with_image_script=True)
+        entries += _build_script_entries(role, with_image_script=True, is_preview=is_preview)
         entries += _build_shared_entries(renderer, role, layout.BASE_DIR)
     else:
         is_new_member = role == layout.ROLE_MEMBER and machine.name not in dict(metadata.position.members_before)
-        entries += _build_script_entries(role, with_image_script=is_new_member)
+        entries += _build_script_entries(role, with_image_script=is_new_member, is_preview=is_preview)
         entries += build_configuration_entries(machine, renderer)
     entries.sort(key=lambda entry: entry.destination)
     _require_installable(entries, renderer.cluster, role)
@@ -136,17 +142,16 @@ def _require_installable(entries: Iterable[BundleEntry], cluster: Cluster, role:
 
 
 @cache
-def _build_script_entries(role: Role, *, with_image_script: bool) -> tuple[BundleEntry, ...]:
+def _build_script_entries(role: Role, *, with_image_script: bool, is_preview: bool) -> tuple[BundleEntry, ...]:
     """Return the installer for ``role`` and, if requested, the script that prepares golden images."""
+    scripts = [(layout.INSTALLER, build_install_script, layout.MODE_EXECUTABLE, "installer, identical in every bundle")]
     if role == layout.ROLE_CONTROL_PLANE:
         description = "installer, identical for every control plane"
-        return (make_entry(layout.INSTALLER, build_control_plane_script(), layout.MODE_EXECUTABLE, description),)
-    description = "installer, identical in every bundle"
-    entries = [make_entry(layout.INSTALLER, build_install_script(), layout.MODE_EXECUTABLE, description)]
-    if with_image_script:
+        scripts = [(layout.INSTALLER, build_control_plane_script, layout.MODE_EXECUTABLE, description)]
+    elif with_image_script:
         description = "installer functions for golden images"
-        entries.append(make_entry(layout.IMAGE_SCRIPT, build_image_script(), layout.MODE_PLAIN, description))
-    return tuple(entries)
+        scripts.append((layout.IMAGE_SCRIPT, build_image_script, layout.MODE_PLAIN, description))
+    return tuple(make_entry(name, b"" if is_preview else build(), mode, text) for name, build, mode, text in scripts)
 
 
 def build_configuration_entries(host: AnyHostSpec, renderer: Renderer) -> list[BundleEntry]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Container, Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
@@ -230,3 +231,9 @@ def _deep_merge(base: dict[str, Any], extra: Mapping[str, Any]) -> dict[str, Any
         old = result.get(key)
         result[key] = _deep_merge(old, value) if isinstance(old, dict) and isinstance(value, Mapping) else value
     return result
+
+
+def compute_member_ids(initial_cluster: str, token: str) -> list[bytes]:
+    """Return the sorted IDs that etcd gives to the members of a new cluster (etcd api/membership, computeMemberID)."""
+    urls = (member.partition("=")[2] for member in initial_cluster.split(","))
+    return sorted(hashlib.sha1(f"{url}{token}".encode(), usedforsecurity=False).digest()[:8] for url in urls)

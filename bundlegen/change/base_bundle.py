@@ -16,7 +16,7 @@ from bundlegen.bundle.payload import build_carrier_entries
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.render import Renderer
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
-from bundlegen.change.contents import ProgressCallback
+from bundlegen.change.model import ProgressCallback
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
 from bundlegen.output.ownership import take_inventory

@@ -14,10 +14,10 @@ from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.change import ca_keys, correction, messages, regeneration, saved_stub, sealed_snapshot, sealing
 from bundlegen.change.certificates import obtain_certificates
-from bundlegen.change.contents import ProgressCallback, write_change_files
+from bundlegen.change.contents import write_change_files
 from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.inputs import BuildSettings, Inputs, read_inputs
-from bundlegen.change.model import BuildPlan
+from bundlegen.change.model import BuildPlan, ProgressCallback
 from bundlegen.change.planning import plan_build
 from bundlegen.change.publication import publish_change
 from bundlegen.change.rejection import describe_rejection, require_accepted_signature, warn_about_outdated_signers

@@ -133,7 +133,7 @@ def _render_bundle(
         )
     is_sealed = bool(unlock_code) or extras.counts_as_sealed
     metadata, entries = _add_payload(BundleMetadata(position, dates, sealed=is_sealed), extras.payload, host)
-    return plan_bundle(host, renderer, metadata, [*pki_entries, *entries])
+    return plan_bundle(host, renderer, metadata, [*pki_entries, *entries], is_preview=issued is None)
 
 
 def _add_payload(

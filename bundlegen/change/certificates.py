@@ -5,8 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from bundlegen.change import ca_keys
-from bundlegen.change.contents import ProgressCallback
-from bundlegen.change.model import BuildPlan
+from bundlegen.change.model import BuildPlan, ProgressCallback
 from bundlegen.errors import StoreError
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates

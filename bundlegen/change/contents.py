@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import sys
 import zlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from bundlegen import __version__, layout
 from bundlegen.bundle import install_script
@@ -20,7 +20,7 @@ from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bu
 from bundlegen.change.earlier_secrets import find_earlier_secrets
 from bundlegen.change.history_comparison import describe_previous_change
 from bundlegen.change.identity import Identity, describe_identity, identify_change, trace_lineages
-from bundlegen.change.model import BuildPlan
+from bundlegen.change.model import BuildPlan, ProgressCallback
 from bundlegen.change.sealed_snapshot import write_sealed_snapshot
 from bundlegen.diff.baseline import Baseline
 from bundlegen.diff.compare import compare_with_previous_change
@@ -55,9 +55,6 @@ from bundlegen.system.threads import map_ahead, open_thread_pool
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_directory import check_change_directory
 from bundlegen.verify.result import CheckOptions
-
-ProgressCallback: TypeAlias = Callable[[str, int, int], None]
-"""Progress callback: ``(label, done, total)``."""
 
 
 class _WrittenBundles(NamedTuple):

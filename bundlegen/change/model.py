@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeAlias
 
 from bundlegen.change.amendment import Amendment
 from bundlegen.change.inputs import BuildSettings, Inputs
@@ -12,6 +14,9 @@ from bundlegen.change.sealed_snapshot import SnapshotSource
 from bundlegen.payload.change_payload import ChangePayload
 from bundlegen.plan.model import Plan
 from bundlegen.store.history import History
+
+ProgressCallback: TypeAlias = Callable[[str, int, int], None]
+"""Progress callback: ``(label, done, total)``."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,7 +1,4 @@
-"""The protections of a cluster, which last until someone turns them off.
-
-A withdrawn change counts too, so that its correction keeps what it had.
-"""
+"""The refusals and warnings for a build that would lose a protection of its cluster."""
 
 from __future__ import annotations
 
@@ -15,19 +12,14 @@ from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.plan.procedure import get_signing_trust
+from bundlegen.plan.protections import find_image_signer_build, find_signed_build
 from bundlegen.store import generated_ca
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.prose import mark_command
-
-
-def find_image_signer_build(history: History) -> HistoryEntry | None:
-    """Return the build whose ``--require-signer`` still applies to base bundles, if any."""
-    last_image = next((change for change in reversed(history.changes) if change.request.base), None)
-    return next((build for build in _list_builds_since(history, last_image) if build.request.signer), None)
 
 
 def complete_request(plan: Plan, history: History, settings: BuildSettings, *, is_signed: bool) -> Request:
@@ -42,19 +34,6 @@ def complete_request(plan: Plan, history: History, settings: BuildSettings, *, i
     if build is None:
         return request
     return request.model_copy(update={"signer": build.request.signer, "signers": build.request.signers})
-
-
-def find_signed_build(history: History, existing: HistoryEntry | None = None) -> HistoryEntry | None:
-    """Return the build that obliges the next one, or a repetition of ``existing``, to be signed, if any.
-
-    A signature that ``trust`` required ends with that section.
-    """
-    for build in [existing] if existing is not None else _list_builds_since(history, history.latest):
-        if build.request.signed and not build.spec.get("trust"):
-            previous = history.before_change(build.number).latest
-            if previous is None or not previous.spec.get("trust"):
-                return build
-    return None
 
 
 def require_signature(plan: BuildPlan) -> None:
@@ -109,9 +88,3 @@ def warn_about_unsealed_keys(plan: Plan, history: History) -> Iterator[UrgentWar
         yield UrgentWarning(
             f"the keys of {plan.name} are not sealed, as in its first build; {format_correction_hint(plan.name)}"
         )
-
-
-def _list_builds_since(history: History, change: HistoryEntry | None) -> Iterator[HistoryEntry]:
-    """Yield the last build of ``change`` and of each later one, even if it was withdrawn, newest first."""
-    numbers = range(0 if change is None else change.number, history.next_number)
-    return filter(None, map(history.find_by_number, reversed(numbers)))

@@ -21,7 +21,7 @@ from bundlegen.change.amendment import Amendment
 from bundlegen.change.build import BuildResult
 from bundlegen.change.certificates import obtain_certificates
 from bundlegen.change.inputs import BuildSettings, Inputs
-from bundlegen.change.model import BuildPlan
+from bundlegen.change.model import BuildPlan, ProgressCallback
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.sealed_snapshot import SnapshotSource, seals_snapshot
 from bundlegen.errors import ConflictError, UsageError, VerificationError
@@ -48,7 +48,7 @@ from bundlegen.system import clock
 
 
 def build_restore_test(
-    spec: Path, address: str, request: Request, settings: BuildSettings, progress: contents.ProgressCallback
+    spec: Path, address: str, request: Request, settings: BuildSettings, progress: ProgressCallback
 ) -> BuildResult:
     """Write the directory of a restore test, in place of any earlier one.
 

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen.addresses import parse_ip
+from bundlegen.bundle.member import compute_member_ids
 from bundlegen.change.inputs import BuildSettings
 from bundlegen.errors import ConflictError, VerificationError
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import snapshot_section
-from bundlegen.recovery.inputs.site import compute_member_ids
 from bundlegen.snapshot.contents import open_snapshot
 from bundlegen.store import store_json
 from bundlegen.store.history import History

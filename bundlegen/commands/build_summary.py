@@ -19,6 +19,7 @@ from bundlegen.plan.hints import (
     make_withdraw_command,
 )
 from bundlegen.record.bundle_commands import get_signer
+from bundlegen.record.formatting import format_ca_round
 from bundlegen.record.private_keys import describe_earlier_secrets
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
@@ -170,12 +171,6 @@ def _describe_change(result: BuildResult) -> list[str]:
         reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
         lines.append(Remark(f"  no bundle for {', '.join(skipped)}: {reason}"))
     return lines
-
-
-def format_ca_round(ca_round: str) -> str:
-    """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
-    suffixes = {"": "", "now": ", in a single round", "renewal": ", renewing the CA certificate in a single round"}
-    return suffixes.get(ca_round, f", round {ca_round} of 2")
 
 
 def _list_bundles(record: ChangeRecord) -> list[str]:

@@ -7,12 +7,12 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change.protections import find_signed_build
 from bundlegen.change.restored_snapshot import is_foreign_snapshot
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.diagnosis_output import DiagnoseOutput, convert_to_json, format_recovery, summarize_recovery
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.host_files import report_files
+from bundlegen.plan.protections import find_signed_build
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.recovery.inputs.site import Site
 from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery

@@ -13,10 +13,10 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.signing_key import KEY_PATH
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.build_summary import format_ca_round
 from bundlegen.commands.dispatch import run_and_report, run_command
 from bundlegen.commands.images import format_download_commands
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
+from bundlegen.record.formatting import format_ca_round
 from bundlegen.spec.load import read_cluster_name
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import workers

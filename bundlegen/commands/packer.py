@@ -11,7 +11,6 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
 from bundlegen.change.base_bundle import write_base_bundle
-from bundlegen.change.protections import find_image_signer_build
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands import image_steps
 from bundlegen.commands.arguments import Arguments
@@ -19,6 +18,7 @@ from bundlegen.errors import EXIT_OK, ConflictError, StoreError
 from bundlegen.output.directory import require_output_outside_store, staging_directory
 from bundlegen.output.ownership import Inventory, take_inventory
 from bundlegen.payload.downloads import Downloads, read_downloads
+from bundlegen.plan.protections import find_image_signer_build
 from bundlegen.spec.load import load_existing_spec, load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust

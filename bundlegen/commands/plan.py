@@ -13,7 +13,7 @@ from bundlegen.change.inputs import read_inputs
 from bundlegen.change.planning import plan_build
 from bundlegen.change.preview import ChangePreview, preview_change
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.build import NothingDueOutput, build_request, build_settings, report_nothing_due
+from bundlegen.commands.build_request import NothingDueOutput, build_request, build_settings, report_nothing_due
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.plan_report import format_plan, preview_procedure
 from bundlegen.durations import format_duration

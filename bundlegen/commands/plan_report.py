@@ -11,10 +11,10 @@ from bundlegen.bundle import member
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change.preview import ChangePreview
-from bundlegen.commands.build_summary import format_ca_round
 from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.plan.model import Plan
 from bundlegen.plan.procedure import plan_procedure
+from bundlegen.record.formatting import format_ca_round
 from bundlegen.record.procedure import Procedure
 from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_table, pluralize, truncate_line, truncate_list

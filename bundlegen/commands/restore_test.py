@@ -10,7 +10,8 @@ from bundlegen import layout
 from bundlegen.change.build import BuildResult
 from bundlegen.change.restore_test import build_restore_test
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.build import build_json_output, build_request, build_settings
+from bundlegen.commands.build import build_json_output
+from bundlegen.commands.build_request import build_request, build_settings
 from bundlegen.commands.drive import list_copy_lines
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.request import DIGEST_PREFIX

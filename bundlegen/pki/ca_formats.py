@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.decrepit.ciphers.algorithms import RC2
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.ciphers import Cipher, modes
-from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key, pkcs7, pkcs12
+from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key, pkcs12
 
 from bundlegen.system.file_types import decode_text
 
@@ -114,6 +114,8 @@ def _parse_der_certificates(content: bytes) -> tuple[x509.Certificate, ...]:
     with suppress(Exception):
         return (x509.load_der_x509_certificate(content),)
     # This module is slow to import, and most CAs do not need it.
+    from cryptography.hazmat.primitives.serialization import pkcs7
+
     with suppress(Exception):
         return tuple(pkcs7.load_der_pkcs7_certificates(content))
     return ()

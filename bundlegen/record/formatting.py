@@ -24,3 +24,9 @@ def make_verbatim(text: str) -> VerbatimText:
     The result must be an entire cell, list item or paragraph, because concatenation turns it into an ordinary string.
     """
     return VerbatimText(clean_free_text(text))
+
+
+def format_ca_round(ca_round: str) -> str:
+    """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
+    suffixes = {"": "", "now": ", in a single round", "renewal": ", renewing the CA certificate in a single round"}
+    return suffixes.get(ca_round, f", round {ca_round} of 2")

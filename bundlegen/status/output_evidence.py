@@ -6,10 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.bundle.conf import parse_lineage
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since
-from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
@@ -55,6 +53,10 @@ def _is_of_replaced_store(history: History, directory: Path) -> bool:
     is_rebuilt = history.superseded_number or history.may_have_unrecorded_predecessor
     if not is_rebuilt or not any(map(history.hosts_that_completed, history.changes)):
         return False
+    # Only a rebuilt store needs the reader, so status does not load it otherwise.
+    from bundlegen.bundle.conf import parse_lineage
+    from bundlegen.reader.bundle_file import read_bundle
+
     try:
         host = files.load_change_record(directory).hosts[0]
         lineage = parse_lineage(read_bundle(directory / host.bundle).conf)

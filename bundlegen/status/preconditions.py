@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from bundlegen.plan.planner import plan_change
 from bundlegen.plan.preconditions import describe_unmet_preconditions
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.store.entries import HistoryEntry, Request
@@ -25,6 +24,10 @@ def list_unmet_preconditions(history: History) -> tuple[str, ...]:
         return not all(history.has_reached(host, change) for host in hosts)
 
     pending = [change for change in history.changes[1:][-_MAX_CHANGES:] if is_pending(change)]
+    if not pending:
+        return ()
+    from bundlegen.plan.planner import plan_change  # status needs the planner only during a rollout.
+
     plans = (
         plan_change(
             parse_recorded_spec(change),

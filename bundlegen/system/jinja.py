@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import re
 from functools import cache, lru_cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import yaml
-from jinja2 import Environment, FunctionLoader, StrictUndefined
 
 from bundlegen import durations
 from bundlegen.system import resources
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
 
 _PLAIN_SCALAR: Final = re.compile(r"[A-Za-z/\-][A-Za-z0-9 _./:@=,?&+-]*", re.ASCII)
 _SHORT_BOOLEANS: Final = ("y", "Y", "n", "N")
@@ -111,6 +113,8 @@ def format_yaml_block(tree: Any) -> str:
 @cache
 def get_jinja_environment() -> Environment:
     """Return the Jinja2 environment for all templates. It is created once, so each template is compiled only once."""
+    from jinja2 import Environment, FunctionLoader, StrictUndefined  # Many commands, such as status, render nothing.
+
     environment = Environment(
         loader=FunctionLoader(resources.read_template),
         undefined=StrictUndefined,

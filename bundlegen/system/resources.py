@@ -6,6 +6,7 @@ No other module knows where they are stored. A template name is a slash-separate
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
 from functools import cache
@@ -44,9 +45,9 @@ def templates_dir() -> Path:
 def list_templates() -> tuple[str, ...]:
     """Return the sorted names of all templates."""
     directory = templates_dir()
+    paths = (f"{parent}/{name}" for parent, _, names in os.walk(directory) for name in names)
     # Python creates __pycache__ if somebody imports a module from templates/.
-    files = (path for path in directory.rglob("*") if path.is_file() and "__pycache__" not in path.parts)
-    return tuple(sorted(path.relative_to(directory).as_posix() for path in files))
+    return tuple(sorted(path.removeprefix(f"{directory}/") for path in paths if "/__pycache__/" not in path))
 
 
 def read_template(name: str) -> str:

@@ -9,7 +9,6 @@ from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.bundle.restart_effects import RestartEffect
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.plan.facts import StoreFacts
-from bundlegen.plan.operations.narrative import render_operation_narrative
 from bundlegen.plan.recorded_spec import drop_removed_control_planes
 from bundlegen.plan.transition import Transition
 from bundlegen.record.narrative import Narrative
@@ -206,6 +205,8 @@ class Operation:
 
     def render_narrative(self, change: ChangeRecord) -> Narrative:
         """Render the operation-specific text of the change record."""
+        from bundlegen.plan.operations.narrative import render_operation_narrative  # plan and status need no record.
+
         return render_operation_narrative(change)
 
 

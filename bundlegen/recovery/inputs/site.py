@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
+from bundlegen.bundle.member import compute_member_ids
 from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.spec.model import Cluster
@@ -238,12 +239,6 @@ class Site:
 def get_etcd_version(cluster: Cluster) -> tuple[int, int]:
     """Return the major and minor version of a specification's etcd, or zeros if the image tag does not show them."""
     return (parse_etcd_version(cluster.etcd_tag) or (0, 0, 0))[:2]
-
-
-def compute_member_ids(initial_cluster: str, token: str) -> list[bytes]:
-    """Return the sorted IDs that etcd gives to the members of a new cluster (etcd api/membership, computeMemberID)."""
-    urls = (member.partition("=")[2] for member in initial_cluster.split(","))
-    return sorted(hashlib.sha1(f"{url}{token}".encode(), usedforsecurity=False).digest()[:8] for url in urls)
 
 
 def compute_cluster_id(initial_cluster: str, token: str) -> str:
