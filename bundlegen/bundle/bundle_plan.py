@@ -15,7 +15,8 @@ from bundlegen.bundle.install_script import build_control_plane_script, build_im
 from bundlegen.bundle.items import PayloadItem, render_items
 from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
 from bundlegen.layout import Role
-from bundlegen.pki import catalog, sealing
+from bundlegen.pki import catalog
+from bundlegen.sealing import sealed_keys
 
 if TYPE_CHECKING:
     from bundlegen.bundle.render import Renderer
@@ -226,7 +227,7 @@ def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> li
     for entry in entries:
         if entry.private and entry.content is not None:
             result.append(replace(entry, content=None))
-            sealed = sealing.seal(entry.content, unlock_code, entry.destination)
+            sealed = sealed_keys.seal(entry.content, unlock_code, entry.destination)
             path = layout.sealed_path(entry.destination)
             result.append(make_entry(path, sealed, layout.MODE_SECRET, entry.description + SEALED_SUFFIX))
         else:

@@ -14,7 +14,7 @@ from bundlegen import layout
 Place: TypeAlias = Literal["bundle", "file", "host"]
 """Where the build expects the host to find an item: embedded, in a shared file, or from an earlier change."""
 
-_NO_SUPPLIER: Final = "-"
+_NO_EARLIER_CHANGE: Final = "-"
 _LINE: Final = re.compile(
     rf"([0-9a-f]{{64}}) (0|[1-9][0-9]{{0,14}}) (bundle|file|host) ([a-z0-9-]{{1,80}}) "
     rf"((?:{layout.BINARIES_DIR}|{layout.IMAGES_DIR})/[A-Za-z0-9._+@-]+)"
@@ -32,7 +32,7 @@ class PayloadItem(NamedTuple):
         size: The size of the uncompressed content in bytes.
         images: The ID and the name of each image in an archive.
         place: Where the host is expected to find it.
-        supplier: The latest earlier change whose bundle for this host embeds it, or an empty string.
+        earlier_change: The latest earlier change whose bundle for this host embeds it, or an empty string.
     """
 
     path: str
@@ -40,7 +40,7 @@ class PayloadItem(NamedTuple):
     size: int
     images: tuple[tuple[str, str], ...] = ()
     place: Place = "host"
-    supplier: str = ""
+    earlier_change: str = ""
 
     @property
     def name(self) -> str:
@@ -54,9 +54,16 @@ class PayloadItem(NamedTuple):
 
 
 def render_items(items: Iterable[PayloadItem]) -> bytes:
-    """Return the content of ITEMS: for each item, its checksum, size, place, supplier, path and images."""
+    """Return the content of ITEMS: for each item, its checksum, size, place, earlier change, path and images."""
     rows = (
-        (item.sha256, str(item.size), item.place, item.supplier or _NO_SUPPLIER, item.path, *map(" ".join, item.images))
+        (
+            item.sha256,
+            str(item.size),
+            item.place,
+            item.earlier_change or _NO_EARLIER_CHANGE,
+            item.path,
+            *map(" ".join, item.images),
+        )
         for item in items
     )
     return "".join(" ".join(row) + "\n" for row in rows).encode("ascii")
@@ -69,9 +76,9 @@ def parse_items(content: bytes) -> tuple[PayloadItem, ...]:
         match = _LINE.fullmatch(line)
         if match is None or match[5] in items:
             raise ValueError(f"{layout.ITEMS} contains an invalid line (expected: SHA-256, size, place, change, path)")
-        checksum, size, place, supplier, path, image_list = match.groups()
+        checksum, size, place, earlier_change, path, image_list = match.groups()
         words = image_list.split()
         images = tuple(zip(words[::2], words[1::2], strict=True))
-        supplier = "" if supplier == _NO_SUPPLIER else supplier
-        items[path] = PayloadItem(path, checksum, int(size), images, cast("Place", place), supplier)
+        earlier_change = "" if earlier_change == _NO_EARLIER_CHANGE else earlier_change
+        items[path] = PayloadItem(path, checksum, int(size), images, cast("Place", place), earlier_change)
     return tuple(items.values())

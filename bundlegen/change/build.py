@@ -12,7 +12,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change import ca_keys, correction, messages, regeneration, saved_stub, sealed_snapshot, sealing
+from bundlegen.change import ca_keys, correction, messages, regeneration, saved_stub
 from bundlegen.change.certificates import obtain_certificates
 from bundlegen.change.contents import write_change_files
 from bundlegen.change.history_entry import make_history_entry
@@ -30,6 +30,7 @@ from bundlegen.plan.hints import list_cancellation_warnings
 from bundlegen.plan.planner import require_snapshot
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.sealing import change_codes, sealed_snapshot
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store
@@ -147,7 +148,7 @@ def _write_change(
     """Stage, verify and sign the change, and then record and publish it."""
     ca_keys.record_cas(plan, issued, store.path, plan.history)
     saved_stub.save_stub(store.path, stub)
-    codes = sealing.obtain_codes(plan, store.path)
+    codes = change_codes.obtain_codes(plan, store.path)
     had_signature = (plan.directory / layout.SIGNATURE_FILE).exists()
     with staging_directory(plan.directory) as staging:
         record, checksums, payload, identity = write_change_files(staging, plan, issued, codes, store, stub, progress)

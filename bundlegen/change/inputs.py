@@ -12,6 +12,7 @@ from bundlegen import layout
 from bundlegen.change import correction
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError
+from bundlegen.forks.contradictions import find_divergence
 from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.plan.defaults import apply_first_release_defaults
@@ -19,7 +20,6 @@ from bundlegen.plan.operations.registry import get_operation
 from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
-from bundlegen.status.contradictions import find_divergence
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History

@@ -5,19 +5,20 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from bundlegen import layout
-from bundlegen.change import protections, regeneration, sealing
+from bundlegen.change import protections, regeneration
 from bundlegen.change.exposed_ca import get_bundled_ca_key_host
 from bundlegen.change.model import BuildPlan
 from bundlegen.change.pending_defaults import list_pending_default_notes
 from bundlegen.change.store_location import list_new_store_warnings
+from bundlegen.forks.contradictions import list_clock_warnings
+from bundlegen.forks.store_evidence import list_ledger_warnings
 from bundlegen.payload.change_payload import list_payload_warnings
 from bundlegen.plan.binaries import list_downgrade_warnings
 from bundlegen.plan.host_keys import list_key_warnings
 from bundlegen.plan.preconditions import list_precondition_warnings
 from bundlegen.record.bundle_commands import format_installed_command
+from bundlegen.sealing import change_codes
 from bundlegen.spec.advisories import list_version_warnings
-from bundlegen.status.contradictions import list_clock_warnings
-from bundlegen.status.store_evidence import list_ledger_warnings
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
@@ -36,7 +37,7 @@ def list_warnings(plan: BuildPlan) -> Iterator[str]:
             yield UrgentWarning(f"{error.message}; {error.hint}")
         if plan.cluster.pki.has_host_keys:
             yield from list_key_warnings(plan, history)
-        yield from sealing.warn_about_new_codes(plan, plan.store)
+        yield from change_codes.warn_about_new_codes(plan, plan.store)
         if existing is not None and plan.outcome.name == "regenerate":
             yield regeneration.format_regeneration_warning(existing)
         yield from list_clock_warnings(history, plan.inputs.now if plan.outcome.may_issue else clock.now())

@@ -6,17 +6,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change import ca_keys, correction, exposed_ca, leftovers, protections, regeneration, repetition, sealing
+from bundlegen.change import ca_keys, correction, exposed_ca, leftovers, protections, regeneration, repetition
 from bundlegen.change.amendment import Amendment, plan_amendment
 from bundlegen.change.inputs import Inputs
 from bundlegen.change.model import BuildPlan
 from bundlegen.change.rejection import require_accepted_signature
 from bundlegen.change.restored_snapshot import review_snapshot
-from bundlegen.change.sealed_snapshot import find_snapshot_source, seals_snapshot
 from bundlegen.change.signing_key import find_accepted_key
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.workstation_keys import load_workstation_keys
 from bundlegen.errors import Problem, SpecError, UsageError, VerificationError
+from bundlegen.forks import contradictions
 from bundlegen.output.directory import list_changes_since
 from bundlegen.output.ownership import list_builds
 from bundlegen.output.ticket_archive import choose_archive_path
@@ -32,8 +32,9 @@ from bundlegen.plan.planner import plan_change
 from bundlegen.plan.preconditions import require_preconditions
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.record import files
+from bundlegen.sealing import change_codes
+from bundlegen.sealing.sealed_snapshot import find_snapshot_source, seals_snapshot
 from bundlegen.spec.load import LoadedSpec
-from bundlegen.status import contradictions
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.verify import signature
@@ -63,7 +64,7 @@ def plan_build(inputs: Inputs) -> BuildPlan:
     change = replace(
         change,
         outcome=_settle_outcome(change, inputs, amendment, key),
-        hosts_with_lost_code=sealing.find_hosts_with_lost_code(change, store),
+        hosts_with_lost_code=change_codes.find_hosts_with_lost_code(change, store),
     )
     archive = None
     if change.outcome.name != "keep":
@@ -148,7 +149,7 @@ def _check_plan(plan: BuildPlan) -> None:
         protections.require_signature(plan)
         protections.require_encrypted_ca_key(plan)
         repetition.require_same_options(plan)
-        sealing.require_original_codes(plan, plan.history, plan.store)
+        change_codes.require_original_codes(plan, plan.history, plan.store)
         repetition.require_replaceable_directory(plan)
 
 

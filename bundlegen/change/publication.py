@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from bundlegen.change import regeneration, repetition
 from bundlegen.change.model import BuildPlan
+from bundlegen.forks.contradictions import find_output_contradiction
 from bundlegen.output import ticket_archive
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.output.ownership import list_builds, make_obstacle_error, take_inventory
-from bundlegen.status.contradictions import find_output_contradiction
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.store import Store
 from bundlegen.system.text import truncate_list

@@ -16,14 +16,13 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.addresses import InvalidValueError, canonical_member_address
 from bundlegen.bundle.metadata import TestedKeys
-from bundlegen.change import contents, saved_stub, sealed_snapshot, sealing
+from bundlegen.change import contents, saved_stub
 from bundlegen.change.amendment import Amendment
 from bundlegen.change.build import BuildResult
 from bundlegen.change.certificates import obtain_certificates
 from bundlegen.change.inputs import BuildSettings, Inputs
 from bundlegen.change.model import BuildPlan, ProgressCallback
 from bundlegen.change.restored_snapshot import review_snapshot
-from bundlegen.change.sealed_snapshot import SnapshotSource, seals_snapshot
 from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
 from bundlegen.output.ownership import take_inventory, warn_about_foreign_files
@@ -33,7 +32,9 @@ from bundlegen.pki import entropy
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import plan_change
 from bundlegen.record.files import load_change_record
-from bundlegen.snapshot.sealed_file import read_plain_snapshot
+from bundlegen.sealing import change_codes, sealed_snapshot
+from bundlegen.sealing.sealed_file import read_plain_snapshot
+from bundlegen.sealing.sealed_snapshot import SnapshotSource, seals_snapshot
 from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.spec.model import Cluster
@@ -69,7 +70,7 @@ def build_restore_test(
     stub = saved_stub.obtain_stub(settings.pki / cluster.name)
     with _open_test_store(settings.pki, plan.cluster.name) as test_store:
         # Every test has the same code, so that an earlier one on a drive still opens.
-        codes = sealing.obtain_codes(plan, test_store.path)
+        codes = change_codes.obtain_codes(plan, test_store.path)
         # The next test removes what a killed one has left in this place.
         temporary = test_store.path / StagedFiles.STAGING_DIR / "pki"
         with Store.open(temporary, plan.cluster.name) as store, staging_directory(plan.directory) as staging:

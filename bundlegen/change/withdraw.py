@@ -12,6 +12,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
+from bundlegen.forks.contradictions import find_divergence
 from bundlegen.output import ticket_archive
 from bundlegen.output.directory import remove_unfinished_changes, remove_written_files
 from bundlegen.output.ownership import list_builds, take_inventory, warn_about_foreign_files
@@ -19,7 +20,6 @@ from bundlegen.plan.hints import format_correction_hint, format_first_change_hin
 from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
 from bundlegen.record.visit import format_visit, name_drive_directory
 from bundlegen.spec.load import load_spec
-from bundlegen.status.contradictions import find_divergence
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history

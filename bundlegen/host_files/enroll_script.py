@@ -23,10 +23,10 @@ from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
 from bundlegen.output.ownership import take_inventory
-from bundlegen.plan.payload import index_images, list_items
+from bundlegen.payload.placement import index_images, list_items
+from bundlegen.payload.stored import StoredArchive
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
-from bundlegen.store.payload import StoredArchive
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
 

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError
+from bundlegen.forks.last_runs import UnknownReceipt, find_last_runs, keep_unknown_receipt, load_unknown_receipts
 from bundlegen.host_files.next_keys import check_next_keys
 from bundlegen.plan.hints import make_rebuild_command
 from bundlegen.record.bundle_commands import format_bundle_command
@@ -18,8 +19,7 @@ from bundlegen.record.receipts import HostReceipt, ReceiptFile
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import History
-from bundlegen.store.lineage import ChangeGraph, TracedChange, Witness
-from bundlegen.store.runs import UnknownReceipt, find_last_runs, keep_unknown_receipt, load_unknown_receipts
+from bundlegen.store.lineage import ChangeGraph, ObservedChange, TracedChange
 from bundlegen.store.store import Store
 
 _Entry = TypeVar("_Entry", bound=ReceiptEntry)
@@ -41,9 +41,9 @@ class ImportResult(NamedTuple):
     notes: tuple[str, ...] = ()
 
 
-def make_receipt_witness(receipt: HostReceipt) -> Witness:
+def make_receipt_witness(receipt: HostReceipt) -> ObservedChange:
     """Return the change that a receipt shows."""
-    return Witness(receipt.change, receipt.change_id, (receipt.payload_digest,))
+    return ObservedChange(receipt.change, receipt.change_id, (receipt.payload_digest,))
 
 
 def import_receipts(

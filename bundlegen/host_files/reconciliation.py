@@ -14,6 +14,8 @@ from functools import cached_property
 from pathlib import Path
 
 from bundlegen.errors import ConflictError, StoreError
+from bundlegen.forks import contradictions
+from bundlegen.forks.output_evidence import observe_change_record
 from bundlegen.host_files.receipt_import import (
     import_receipts,
     keep_receipts,
@@ -34,9 +36,7 @@ from bundlegen.record.receipts import (
     sort_receipt_files,
 )
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.status import contradictions
 from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.status.output_evidence import make_record_witness
 from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, Ticket, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.history_file import load_history
@@ -216,7 +216,9 @@ def _keep_contrary_receipts(store: Store, graph: ChangeGraph, evidence: Evidence
     superseded = find_superseded_receipts(graph, evidence.runs)
     runs = [file for file in evidence.runs if file.file_digest not in superseded]
     keep_receipts(store, (file for file in runs if is_merged or _find_change(graph, file) is None))
-    lacks_change = not evidence.covers_cluster and graph.compare(make_record_witness(evidence.records[-1])).is_contrary
+    lacks_change = (
+        not evidence.covers_cluster and graph.compare(observe_change_record(evidence.records[-1])).is_contrary
+    )
     if is_merged or lacks_change:
         contradiction = contradictions.find_divergence(store.path, graph.history)
         if contradiction is not None:
@@ -230,7 +232,7 @@ def _check_and_import(
     """Import the receipts of the history's changes. Those of a bundle that a record describes must agree with it."""
     runs = evidence.runs
     changes = {file.file_digest: change for file in runs if (change := _find_change(graph, file))}
-    recorded = {digest for record in evidence.records for digest in make_record_witness(record).payload_digests}
+    recorded = {digest for record in evidence.records for digest in observe_change_record(record).payload_digests}
     unrecorded = [file for file in runs if file.receipt.payload_digest not in recorded]
     # A host that still has another bundle of the same name as a record's is reported with a rejected receipt.
     suspects = {
@@ -287,7 +289,7 @@ def _describe_latest_change(
     if evidence.records:
         outcomes[evidence.records[-1].change] = result.hosts
     own_outcomes = outcomes.pop(change.entry.name, ())
-    record = next((item for item in evidence.records if change.is_shown_by(make_record_witness(item))), None)
+    record = next((item for item in evidence.records if change.is_shown_by(observe_change_record(item))), None)
     expiries = _list_expiries(record) if record else load_bundle_expiries(store, graph.history, change.entry)
     provided = {outcome.host: outcome for outcome in own_outcomes if outcome.receipt and record}
     accepted = {file.receipt.receipt_digest for file in result.accepted}

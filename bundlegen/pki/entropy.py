@@ -7,8 +7,8 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from bundlegen.pki import sealing
 from bundlegen.pki.issuance import CURVES, RSA_BITS, PrivateKey
+from bundlegen.sealing import sealed_keys
 
 _SERIAL_BITS: Final = 63
 _TOKEN_BYTES: Final = 8
@@ -31,7 +31,7 @@ def generate_serial() -> int:
 
 def generate_unlock_secret() -> int:
     """Generate the 130 random bits of an unlock code."""
-    return secrets.randbits(sealing.UNLOCK_CODE_BITS)
+    return secrets.randbits(sealed_keys.UNLOCK_CODE_BITS)
 
 
 def generate_nonce() -> bytes:

@@ -11,12 +11,12 @@ from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.render import Renderer
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import HostPlan, Plan
-from bundlegen.plan.unlock_codes import list_asking_hosts
 from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline, OutlineHost
 from bundlegen.procedure.registry import build_procedure
 from bundlegen.record.builder import list_host_images
 from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.record.procedure import Procedure
+from bundlegen.sealing.code_choice import list_asking_hosts
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust
 
@@ -76,7 +76,10 @@ def get_signing_trust(plan: Plan) -> Trust | None:
 
 
 def has_enrolled_verifier(plan: Plan, host: str) -> bool:
-    """Return whether the change is the first to use an enrollment that shows that ``host`` can verify the change."""
+    """Return whether ``host`` got its verifier, bundlegen-apply, when it enrolled the keys that this change certifies.
+
+    The steps can then use that command, although the host has not run any bundle yet.
+    """
     trust, history = get_signing_trust(plan), plan.prior_history
     keys = plan.required_certificates.public_keys.get(host)
     if trust is None or classify_key_reuse(host, keys, history):

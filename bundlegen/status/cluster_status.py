@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from bundlegen.errors import NewerStoreError, StoreError
+from bundlegen.forks import contradictions
+from bundlegen.forks.store_evidence import list_ledger_warnings
 from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.pki.issuance import request_digest
@@ -23,11 +25,9 @@ from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.status import contradictions
 from bundlegen.status.missing_files import MissingFiles, find_missing_files, list_plain_key_warnings
 from bundlegen.status.open_steps import find_open_cluster_steps
 from bundlegen.status.preconditions import list_unmet_preconditions
-from bundlegen.status.store_evidence import list_ledger_warnings
 from bundlegen.status.unsafe_installer import list_unsafe_installer_warnings
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store

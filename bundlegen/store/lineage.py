@@ -1,4 +1,4 @@
-"""The identity of a change, and the comparison of a history with any other witness of the cluster's changes.
+"""The identity of a change, and the comparison of a history with the changes that are observed elsewhere.
 
 Two copies of a store can each hold a change 2, so a number identifies nothing. As in Git, the ID of a change covers its
 content and its parent. Every rebuild keeps it.
@@ -21,7 +21,7 @@ from bundlegen.system.text import format_timestamp
 
 
 class Relation(Enum):
-    """The result of comparing a witness with a history."""
+    """The result of comparing an observed change with a history."""
 
     AGREES = auto()
     """It shows the latest change."""
@@ -40,11 +40,11 @@ class Relation(Enum):
         return self in (Relation.AHEAD, Relation.FORKED)
 
 
-class Witness(NamedTuple):
+class ObservedChange(NamedTuple):
     """A change as a change directory, a receipt or a report shows it.
 
     Attributes:
-        name: The name of the change. It decides only if the witness has neither an ID nor a digest.
+        name: The name of the change. It decides only if there is neither an ID nor a digest.
         id: Its ID, or an empty string if the bundles have none.
         payload_digests: The payload digests of any of its bundles.
     """
@@ -81,12 +81,12 @@ class TracedChange:
         """The latest build."""
         return self.builds[-1]
 
-    def is_shown_by(self, witness: Witness) -> bool:
-        """Return whether ``witness`` shows this change, in any of its builds."""
-        if not witness.id and not witness.payload_digests:
-            return witness.name == self.entry.name
-        has_same_id = bool(witness.id) and witness.id == self.id
-        return has_same_id or not self.payload_digests.isdisjoint(witness.payload_digests)
+    def is_shown_by(self, observed: ObservedChange) -> bool:
+        """Return whether ``observed`` shows this change, in any of its builds."""
+        if not observed.id and not observed.payload_digests:
+            return observed.name == self.entry.name
+        has_same_id = bool(observed.id) and observed.id == self.id
+        return has_same_id or not self.payload_digests.isdisjoint(observed.payload_digests)
 
     def __str__(self) -> str:
         return f"{self.entry.name} (ID {self.id}, built {format_timestamp(self.builds[0].time)})"
@@ -133,22 +133,22 @@ class ChangeGraph:
         """Return the changes with this number. Only a history that merges a fork has several."""
         return self._by_number.get(number, [])
 
-    def find_change(self, witness: Witness) -> TracedChange | None:
-        """Return the change that ``witness`` shows, or None if the history lacks it."""
-        return next((change for change in self.list_by_number(witness.number) if change.is_shown_by(witness)), None)
+    def find_change(self, observed: ObservedChange) -> TracedChange | None:
+        """Return the change that ``observed`` shows, or None if the history lacks it."""
+        return next((change for change in self.list_by_number(observed.number) if change.is_shown_by(observed)), None)
 
     def find_change_of(self, receipt: ReceiptEntry) -> TracedChange | None:
         """Return the change that a stored receipt shows, or None if the history lacks it."""
-        witness = Witness("", receipt.change_id, (receipt.payload_digest,))
-        return next((change for change in self.list_by_number(receipt.number) if change.is_shown_by(witness)), None)
+        observed = ObservedChange("", receipt.change_id, (receipt.payload_digest,))
+        return next((change for change in self.list_by_number(receipt.number) if change.is_shown_by(observed)), None)
 
-    def compare(self, witness: Witness) -> Relation:
-        """Return how ``witness`` relates to the history."""
-        if change := self.find_change(witness):
+    def compare(self, observed: ObservedChange) -> Relation:
+        """Return how ``observed`` relates to the history."""
+        if change := self.find_change(observed):
             return Relation.AGREES if change in self.active[-1:] else Relation.BEHIND
-        if 0 < witness.number <= self.history.superseded_number:
+        if 0 < observed.number <= self.history.superseded_number:
             return Relation.SUPERSEDED
-        return Relation.AHEAD if witness.number >= self.history.next_number else Relation.FORKED
+        return Relation.AHEAD if observed.number >= self.history.next_number else Relation.FORKED
 
     def find_fork(self) -> tuple[TracedChange, TracedChange] | None:
         """Return two changes that one store cannot have both built and kept, which shows a merge of two copies."""
@@ -184,19 +184,19 @@ class ChangeGraph:
 
     def check_installed_change(self, host: str, name: str, change_id: str = "", payload_digest: str = "") -> str:
         """Return how a host's report contradicts the history, worded to follow the store's path, or an empty string."""
-        witness = Witness(name, change_id, tuple(filter(None, [payload_digest])))
-        if witness.may_predate_history:
+        observed = ObservedChange(name, change_id, tuple(filter(None, [payload_digest])))
+        if observed.may_predate_history:
             # The CA shows whether a first change is from another store.
-            witness = Witness(name)
-        relation = self.compare(witness)
+            observed = ObservedChange(name)
+        relation = self.compare(observed)
         if relation is Relation.SUPERSEDED:
             return (
-                f"was rebuilt, but {host} still has the earlier store's change {witness} instead of its newest bundle"
+                f"was rebuilt, but {host} still has the earlier store's change {observed} instead of its newest bundle"
             )
         if not relation.is_contrary:
             return ""
-        rivals = "".join(f", but has {change} in its place" for change in self.list_by_number(witness.number)[:1])
-        return f"does not have the change {witness}, which {host} has run{rivals}"
+        rivals = "".join(f", but has {change} in its place" for change in self.list_by_number(observed.number)[:1])
+        return f"does not have the change {observed}, which {host} has run{rivals}"
 
 
 def compute_change_id(parent: str, name: str, content: object) -> str:

@@ -11,11 +11,12 @@ from bundlegen import __version__, layout, releases
 from bundlegen.bundle import conf
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.pki import catalog, pkcs8, sealing
+from bundlegen.pki import catalog, pkcs8
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
 from bundlegen.reader import certs, known_scripts
 from bundlegen.reader.bundle_file import Bundle, ManifestLine, parse_bundle_conf
+from bundlegen.sealing import sealed_keys
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.text import format_timestamp, pluralize
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH, CA_KEY_PATH, reconstruct_bundle_plan
@@ -270,7 +271,7 @@ def _check_sealed_key(bundle: Bundle, path: str, certificate: certs.ParsedCertif
         for name, salt_size in ((sealed_path, 8), (layout.sealed_path(f"/fips{path}"), 16)):
             if name in bundle.files and not _has_legacy_sealed_format(bundle.files[name], salt_size):
                 yield f"{name} is not a valid sealed key"
-    elif not sealing.can_be_sealed_key(content, certificate.x509.public_key()):
+    elif not sealed_keys.can_be_sealed_key(content, certificate.x509.public_key()):
         yield f"{sealed_path} is not a valid sealed key for its certificate"
 
 

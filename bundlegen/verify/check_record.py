@@ -17,7 +17,6 @@ from pydantic import ValidationError
 from bundlegen import __version__, layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.member import BootstrapConfig
-from bundlegen.pki import sealing
 from bundlegen.plan.operations import registry
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.reader import certs, known_scripts
@@ -26,6 +25,7 @@ from bundlegen.reader.change_files import ChangeFiles, UnreadableFileError, Veri
 from bundlegen.record import builder, render, schema
 from bundlegen.record.files import describe_invalid_record
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.sealing import sealed_keys
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_bundle import BundleCheckResult
@@ -306,7 +306,7 @@ def _infer_plaintext_size(bundle: Bundle, destination: str, recorded_sizes: Mapp
     """
     recorded_size = recorded_sizes.get(destination, 0)
     try:
-        sizes = sealing.list_possible_key_sizes(bundle.files[layout.sealed_path(destination)])
+        sizes = sealed_keys.list_possible_key_sizes(bundle.files[layout.sealed_path(destination)])
     except ValueError:
         return recorded_size  # The check of the bundle reports the key.
     return recorded_size if recorded_size in sizes else sizes[-1]

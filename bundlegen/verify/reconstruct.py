@@ -24,11 +24,11 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.member import BootstrapConfig, peer_url
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition, TestedKeys
-from bundlegen.bundle.payload import build_carrier_entries
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.bundle.render import Renderer
 from bundlegen.images import contents
 from bundlegen.images.contents import Image
+from bundlegen.payload.entries import build_carrier_entries
 from bundlegen.pki import catalog
 from bundlegen.pki.validation import issue_time
 from bundlegen.plan.operations import registry
@@ -253,7 +253,7 @@ def _reconstruct_items(bundle: Bundle, cluster: Cluster, role: layout.Role) -> t
     for file in () if is_leaving else cluster.list_executables(role):
         item = PayloadItem(layout.binary_path(file.name), file.sha256, file.size)
         claim = named.get(item.path, item)
-        binaries.append(item._replace(place=claim.place, supplier=claim.supplier))
+        binaries.append(item._replace(place=claim.place, earlier_change=claim.earlier_change))
     return (*archives, *binaries)
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.images.archive import read_archive, read_tar_blocks
-from bundlegen.store.unlock_codes import load_unlock_codes
+from bundlegen.sealing.unlock_codes import load_unlock_codes
 from tests.e2e.rig import cache, images
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from bundlegen.store.unlock_codes import find_unlock_code
+from bundlegen.sealing.unlock_codes import find_unlock_code
 from tests.support import builds
 
 FIRST_BOOT = "sudo systemctl start bundlegen-firstboot"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.store.unlock_codes import load_unlock_codes
+from bundlegen.sealing.unlock_codes import load_unlock_codes
 from bundlegen.system.files import file_sha256
 from tests.support.builds import (
     BUNDLEGEN_ARGV,

@@ -87,7 +87,9 @@ def test_bundle_embeds_only_what_its_change_alters_but_names_everything(site: Pa
         assert list_embedded(renewal, host) == set()
         assert (renewal / f"{host}.run").stat().st_size < 512 << 10
     items = read_bundle(renewal / "infra0.run").items
-    assert {item.name: item.supplier for item in items} == dict.fromkeys(MEMBER_ITEMS, "create") | {"next-etcd.tar": ""}
+    assert {item.name: item.earlier_change for item in items} == dict.fromkeys(MEMBER_ITEMS, "create") | {
+        "next-etcd.tar": ""
+    }
 
     edit_spec(site, etcd={"imageTag": NEXT_ETCD})
     (site / "downloads/runc").write_bytes(make_executable("runc", "1.3.5"))

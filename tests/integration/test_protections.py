@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 
 from bundlegen import layout
-from bundlegen.pki import sealing
+from bundlegen.sealing import sealed_keys
 from tests.support.builds import read_tree
 from tests.support.etcd_database import make_snapshot
 from tests.support.hints import write_external_ca
@@ -46,7 +46,7 @@ def test_sealing_survives_replace_until_the_specification_turns_it_off(mine):
 
 
 def test_later_change_seals_each_key_once_although_it_is_compared_with_the_previous_one(mine):
-    with mock.patch.object(sealing, "seal", wraps=sealing.seal) as seal:
+    with mock.patch.object(sealed_keys, "seal", wraps=sealed_keys.seal) as seal:
         mine.run("renew")
     names = [call.args[2] for call in seal.call_args_list]
     assert (len(names), bool(mine.read_record("2-renew")["comparedWith"])) == (len(set(names)), True)

@@ -18,10 +18,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from bundlegen import layout
 from bundlegen.errors import StoreError
-from bundlegen.pki import sealing
 from bundlegen.pki.issuance import key_pem
 from bundlegen.reader.bundle_file import read_bundle
-from bundlegen.store import unlock_codes
+from bundlegen.sealing import sealed_keys, unlock_codes
 from tests.support.builds import STANDALONE_BINARY, call_main, make_spec_data, run_cli_in_process, write_spec
 from tests.support.bundle_tampering import plant_file
 from tests.support.bundle_verification import SPEC, build_first_change, fatal_findings, repack_bundle
@@ -112,7 +111,7 @@ def test_verify_rejects_a_file_that_is_not_this_sealed_key(workdir: Path, tmp_pa
     other_key = key_pem(ec.derive_private_key(1, ec.SECP256R1()))
     content = {
         "plain": read_bundle(workdir / "open/prod/create/infra0.run").content(SERVER_KEY) or b"",
-        "of another algorithm": sealing.seal(other_key, sealing.format_unlock_code(1), SERVER_KEY),
+        "of another algorithm": sealed_keys.seal(other_key, sealed_keys.format_unlock_code(1), SERVER_KEY),
         "of release 0.10": b"Salted__" + bytes(8 + 1680),
     }[form]
     edit = plant_file(layout.sealed_path(SERVER_KEY), content, layout.MODE_SECRET)
@@ -124,8 +123,8 @@ def test_verify_rejects_a_file_that_is_not_this_sealed_key(workdir: Path, tmp_pa
 def test_later_change_seals_only_its_own_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write_spec(tmp_path, make_spec_data(1))
     assert run_cli_in_process(tmp_path, "build").returncode == 0
-    spy = Mock(wraps=sealing.seal)
-    monkeypatch.setattr(sealing, "seal", spy)
+    spy = Mock(wraps=sealed_keys.seal)
+    monkeypatch.setattr(sealed_keys, "seal", spy)
     assert run_cli_in_process(tmp_path, "renew").returncode == 0
     assert spy.call_count == len(read_bundle(tmp_path / "out/prod/2-renew/infra0.run").sealed)
     assert "keys sealed" not in (tmp_path / "out/prod/2-renew/CHANGE.md").read_text()
@@ -140,7 +139,7 @@ def test_documented_openssl_command_decrypts_a_sealed_key(workdir: Path) -> None
     sealed_file.write_bytes(bundle.content(layout.sealed_path(SERVER_KEY)) or b"")
     decrypted = subprocess.run(
         [*arguments, sealed_file],
-        input=f"{sealing.parse_unlock_code(code)}\n".encode(),
+        input=f"{sealed_keys.parse_unlock_code(code)}\n".encode(),
         capture_output=True,
         check=True,
     )

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from bundlegen.pki import sealing
 from bundlegen.pki.issuance import PrivateKey, key_pem
-from bundlegen.snapshot.sealed_file import read_plain_snapshot, seal_snapshot
+from bundlegen.sealing import sealed_keys
+from bundlegen.sealing.sealed_file import read_plain_snapshot, seal_snapshot
 from tests.e2e.rig import conda_forge
 from tests.support.sealed_snapshots import unseal
 
 UNSEAL_SCRIPT = Path(__file__).parents[2] / "templates/shared/scratch/unseal.sh"
-CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
+CODE = sealed_keys.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
 DOWNLOADED = pytest.mark.long("it downloads OpenSSL; the variant with the system's version runs in CI")
 
 
@@ -65,11 +65,11 @@ def test_openssl_restores_the_exact_bytes_of_every_kind_of_key(
     environment: dict[str, str], keys: list[PrivateKey]
 ) -> None:
     for key in keys:
-        sealed = sealing.seal(key_pem(key), CODE, "server.key")
-        result = run_shell(f"decrypt_sealed_key {sealing.parse_unlock_code(CODE)}", environment, sealed)
+        sealed = sealed_keys.seal(key_pem(key), CODE, "server.key")
+        result = run_shell(f"decrypt_sealed_key {sealed_keys.parse_unlock_code(CODE)}", environment, sealed)
         assert (result.returncode, result.stderr, result.stdout == key_pem(key)) == (0, b"", True)
-        assert sealing.can_be_sealed_key(sealed, key.public_key())
-        assert len(result.stdout) in sealing.list_possible_key_sizes(sealed)
+        assert sealed_keys.can_be_sealed_key(sealed, key.public_key())
+        assert len(result.stdout) in sealed_keys.list_possible_key_sizes(sealed)
 
 
 def test_openssl_unseals_a_snapshot(environment: dict[str, str], tmp_path: Path) -> None:
@@ -80,11 +80,11 @@ def test_openssl_unseals_a_snapshot(environment: dict[str, str], tmp_path: Path)
     (tmp_path / "snapshot.sealed").write_bytes(b"".join(blocks))
     (tmp_path / "change.json").write_text(json.dumps({"snapshot": checksum, "members": [{"name": "db1"}]}))
     assert unseal(tmp_path, "db1", CODE, environment) == content
-    assert unseal(tmp_path, "db1", sealing.format_unlock_code(1), environment) is None
+    assert unseal(tmp_path, "db1", sealed_keys.format_unlock_code(1), environment) is None
 
 
 def test_wrong_code_is_not_blamed_on_openssl(environment: dict[str, str], keys: list[PrivateKey]) -> None:
-    sealed = sealing.seal(key_pem(keys[0]), CODE, "server.key")
+    sealed = sealed_keys.seal(key_pem(keys[0]), CODE, "server.key")
     result = run_shell(f"decrypt_sealed_key {'A' * 26}", environment, sealed)
     assert (result.returncode, result.stdout) == (1, b"")
     assert run_shell("require_capable_openssl", environment).returncode == 0

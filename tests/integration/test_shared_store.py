@@ -10,7 +10,7 @@ import time
 import pytest
 
 from bundlegen.output.directory import _make_temporary_sibling
-from bundlegen.store.unlock_codes import load_unlock_codes
+from bundlegen.sealing.unlock_codes import load_unlock_codes
 from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support.builds import read_tree
 from tests.support.spec_changes import HEARTBEAT_150, HEARTBEAT_200

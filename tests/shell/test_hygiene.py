@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle import stub
-from bundlegen.pki import sealing
+from bundlegen.sealing import sealed_keys
 from tests.support.parametrization import LONG, mark_long_except_sample
 from tests.support.shell.image_baking import make_root_tree, run_bake, snapshot_tree
 from tests.support.shell.image_hygiene import PRIVATE_KEY_PEM, baked, baked_once, run_hygiene
@@ -30,7 +30,7 @@ CHECKS = [
     "identity", "authorized-keys", "identities", "network", "cloud-init", "signature",
 ]  # fmt: skip
 CLEAN_VERDICTS = dict.fromkeys(CHECKS, "ok") | {"signature": "warning"}  # This image accepts unsigned bundles.
-UNLOCK_CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
+UNLOCK_CODE = sealed_keys.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
 BUNDLE_HEADER = f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "infra0")}"\n'
 OPENSSH_KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n-----END OPENSSH PRIVATE KEY-----\n"
 MACHINE_ID = "0123456789abcdef0123456789abcdef"

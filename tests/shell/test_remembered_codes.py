@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from bundlegen.pki import sealing
+from bundlegen.sealing import sealed_keys
 from tests.support.fault_injection import interrupt_run
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import renew_payload, restore_payload
@@ -18,7 +18,7 @@ from tests.support.shell.sandbox import Sandbox
 from tests.support.shell.sealed_keys import CODE, seal_keys
 
 MEMORY = f"{CLUSTER_STATE_DIR}/unlock-codes"
-NEW_CODE = sealing.format_unlock_code(987654321 << 90)
+NEW_CODE = sealed_keys.format_unlock_code(987654321 << 90)
 UNLOCK = ("--unlock-file", "/root/code")
 
 
@@ -30,7 +30,7 @@ def seal(host: Sandbox, payload: Payload, code: str = CODE) -> Payload:
 
 def list_files_with_code(host: Sandbox) -> list[str]:
     """Return the files outside /root that contain the code, in any spelling."""
-    secret = sealing.parse_unlock_code(CODE).encode()
+    secret = sealed_keys.parse_unlock_code(CODE).encode()
     files = (path for top in ("/etc", "/var", "/run", "/media") for path in host.path(top).rglob("*") if path.is_file())
     return [f"/{path.relative_to(host.root)}" for path in files if secret in path.read_bytes().replace(b"-", b"")]
 

@@ -17,10 +17,10 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle.install_script import CALL, build_install_script
-from bundlegen.pki import sealing
+from bundlegen.sealing import sealed_keys
 
 _RANDOM = random.Random(0)
-OTHERS = [sealing.format_unlock_code(_RANDOM.getrandbits(sealing.UNLOCK_CODE_BITS)) for _ in range(3000)]
+OTHERS = [sealed_keys.format_unlock_code(_RANDOM.getrandbits(sealed_keys.UNLOCK_CODE_BITS)) for _ in range(3000)]
 OWN = next(code for code in OTHERS if {*"V01"} <= {*code})
 OTHERS.remove(OWN)
 OTHER = OTHERS[0]
@@ -30,7 +30,7 @@ SCRIPT = f"""
 export LC_ALL=C
 install_traps
 CONF[HOST]=db1 CONF[CLUSTER]=shop HOST_STATE_DIR=${{0%/*}} UNLOCK_FILE=$1 attempts=0
-open_box() {{ attempts=$((attempts + 1)); [[ $1 == {sealing.parse_unlock_code(OWN)} ]]; }}
+open_box() {{ attempts=$((attempts + 1)); [[ $1 == {sealed_keys.parse_unlock_code(OWN)} ]]; }}
 with_unlock_code open_box "the box is sealed"
 echo "opened at attempt ${{attempts}}"
 """

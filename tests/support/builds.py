@@ -19,10 +19,10 @@ from cryptography.hazmat.primitives.serialization import load_der_private_key
 
 from bundlegen import cli, layout
 from bundlegen.pki.issuance import key_pem
-from bundlegen.pki.sealing import parse_unlock_code
 from bundlegen.reader import bundle_file
+from bundlegen.sealing.sealed_keys import parse_unlock_code
+from bundlegen.sealing.unlock_codes import find_unlock_code
 from bundlegen.store import history_file
-from bundlegen.store.unlock_codes import find_unlock_code
 from tests.support import unlock_codes
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 

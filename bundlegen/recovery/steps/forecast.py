@@ -21,8 +21,8 @@ from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import plan_change
 from bundlegen.plan.recorded_spec import drop_removed_control_planes, load_recorded_cluster
-from bundlegen.plan.unlock_codes import choose_code_numbers, list_hosts_with_code
 from bundlegen.recovery.result import NoPlanError
+from bundlegen.sealing.code_choice import choose_code_numbers, list_hosts_with_code
 from bundlegen.spec import canonical, rules_hosts
 from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store.entries import (

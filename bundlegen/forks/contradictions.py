@@ -12,15 +12,15 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.errors import StoreError
+from bundlegen.forks.last_runs import UNKNOWN_RECEIPTS_DIR, Run, UnknownReceipt, find_last_runs, load_unknown_receipts
+from bundlegen.forks.output_evidence import find_unknown_directories
+from bundlegen.forks.store_evidence import list_unexplained_directories
 from bundlegen.plan.hints import make_withdraw_command
-from bundlegen.status.output_evidence import find_unknown_directories
-from bundlegen.status.store_evidence import list_unexplained_directories
 from bundlegen.store import generated_ca, history_copies, history_file, ways_out
 from bundlegen.store.entries import HistoryEntry, HistoryLine, HistoryNote, ReceiptEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
-from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, Witness, list_payload_digests
+from bundlegen.store.lineage import ChangeGraph, ObservedChange, Relation, TracedChange, list_payload_digests
 from bundlegen.store.migration import migrate_entries
-from bundlegen.store.runs import UNKNOWN_RECEIPTS_DIR, Run, UnknownReceipt, find_last_runs, load_unknown_receipts
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, get_invocation, quote_path
 from bundlegen.system.prose import mark_command
@@ -76,11 +76,11 @@ def find_divergence(store: Path, history: History) -> Contradiction | None:
             return _describe_dropped_change(store, graph, entry)
     for run in runs.values():
         if run.change is None and isinstance(run.receipt, UnknownReceipt):
-            return _describe_unknown_run(store, graph, run.receipt.witness, runs)
+            return _describe_unknown_run(store, graph, run.receipt.observed_change, runs)
     copies = {
-        path: witness
+        path: observed
         for path, build in history_file.read_conflict_copies(store)
-        if graph.compare(witness := Witness(build.name, build.id, list_payload_digests(build))).is_contrary
+        if graph.compare(observed := ObservedChange(build.name, build.id, list_payload_digests(build))).is_contrary
     }
     if copies:
         return _describe_unknown_files(store, graph, copies, store.parent)
@@ -94,7 +94,7 @@ def find_output_contradiction(
     """Return the conflict if ``cluster_output`` has changes that the history lacks, other than the ``ignored`` ones."""
     graph = ChangeGraph(history)
     directories = find_unknown_directories(graph, cluster_output)
-    unknown = {path: witness for path, witness in directories.items() if path.name not in ignored}
+    unknown = {path: observed for path, observed in directories.items() if path.name not in ignored}
     return _describe_unknown_files(store, graph, unknown, cluster_output) if unknown else None
 
 
@@ -226,7 +226,7 @@ def _guess_output_dir(store: Path) -> Path:
 
 def _name_entry(entry: HistoryLine | HistoryNote) -> str:
     if isinstance(entry, HistoryEntry):
-        return str(Witness(entry.name, entry.id))
+        return str(ObservedChange(entry.name, entry.id))
     if isinstance(entry, WithdrawalEntry):
         return f"the withdrawal of change {entry.number}"
     return "entries about keys"
@@ -248,32 +248,34 @@ def _describe_dropped_change(store: Path, graph: ChangeGraph, receipt: ReceiptEn
     )
 
 
-def _describe_unknown_run(store: Path, graph: ChangeGraph, witness: Witness, runs: Mapping[str, Run]) -> Contradiction:
+def _describe_unknown_run(
+    store: Path, graph: ChangeGraph, observed: ObservedChange, runs: Mapping[str, Run]
+) -> Contradiction:
     hosts = [
         host
         for host, (receipt, change) in runs.items()
-        if change is None and isinstance(receipt, UnknownReceipt) and receipt.witness[:2] == witness[:2]
+        if change is None and isinstance(receipt, UnknownReceipt) and receipt.observed_change[:2] == observed[:2]
     ]
     command = ways_out.format_move([store / UNKNOWN_RECEIPTS_DIR], store.parent)
     ways = ways_out.list_ways_out(
         store,
         set_aside="If those receipts are from another cluster, or from machines that no longer exist, run: "
         + mark_command(command),
-        wanted_copy=f"the copy of the store that built {witness}",
+        wanted_copy=f"the copy of the store that built {observed}",
         roll_back="To discard that change instead",
     )
-    evidence = f"receipts show that {_format_names(hosts)} ran {witness}"
-    return Contradiction(_state_sides(store, graph, witness, evidence, runs), ways, command)
+    evidence = f"receipts show that {_format_names(hosts)} ran {observed}"
+    return Contradiction(_state_sides(store, graph, observed, evidence, runs), ways, command)
 
 
 def _describe_unknown_files(
-    store: Path, graph: ChangeGraph, witnesses: Mapping[Path, Witness], destination: Path
+    store: Path, graph: ChangeGraph, observed_changes: Mapping[Path, ObservedChange], destination: Path
 ) -> Contradiction:
-    path, witness = next(iter(witnesses.items()))
-    message = _state_sides(store, graph, witness, f"{path} contains {witness}", find_last_runs(graph))
-    if others := [str(other) for other in witnesses if other != path]:
+    path, observed = next(iter(observed_changes.items()))
+    message = _state_sides(store, graph, observed, f"{path} contains {observed}", find_last_runs(graph))
+    if others := [str(other) for other in observed_changes if other != path]:
         message += f" The history also lacks {_format_names(others)}."
-    return _offer_to_set_aside(store, message, "If no host has run one, and none will", witnesses, destination)
+    return _offer_to_set_aside(store, message, "If no host has run one, and none will", observed_changes, destination)
 
 
 def _offer_to_set_aside(
@@ -312,9 +314,11 @@ def _describe_withdrawn_run(
     return Contradiction(message, ways, last_way=f"If such a host is lost, run: {Command('diagnose', SPEC)}")
 
 
-def _state_sides(store: Path, graph: ChangeGraph, witness: Witness, evidence: str, runs: Mapping[str, Run]) -> str:
-    rivals = graph.list_by_number(witness.number)
-    if graph.compare(witness) is Relation.AHEAD or not rivals:
+def _state_sides(
+    store: Path, graph: ChangeGraph, observed: ObservedChange, evidence: str, runs: Mapping[str, Run]
+) -> str:
+    rivals = graph.list_by_number(observed.number)
+    if graph.compare(observed) is Relation.AHEAD or not rivals:
         end = f"ends with {graph.changes[-1]}" if graph.changes else "is empty"
         return f"{store} is out of date: {evidence}, but the store's history {end}."
     return (

@@ -11,9 +11,9 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
-from bundlegen.bundle.payload import PAYLOAD_FILE_INDEX
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.images.contents import list_image_references
+from bundlegen.payload.entries import PAYLOAD_FILE_INDEX
 from bundlegen.reader.bundle_file import Bundle
 from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.reader.image_index import parse_pieces_file
@@ -42,7 +42,7 @@ def check_payload_file(directory: Path, bundles: Sequence[Bundle]) -> Iterator[V
     except PayloadError as error:
         yield VerifyFinding(path.name, f"is damaged: it {error}")
     else:
-        items = {item._replace(place="file", supplier="") for bundle in bundles for item in bundle.items}
+        items = {item._replace(place="file", earlier_change="") for bundle in bundles for item in bundle.items}
         yield from (
             VerifyFinding(path.name, problem) for item in sorted(items) if (problem := _find_mismatch(item, contents))
         )

@@ -12,26 +12,26 @@ from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.store.history import History
-from bundlegen.store.lineage import ChangeGraph, Witness
+from bundlegen.store.lineage import ChangeGraph, ObservedChange
 from bundlegen.system.files import file_sha256
 
 
-def make_record_witness(record: ChangeRecord) -> Witness:
+def observe_change_record(record: ChangeRecord) -> ObservedChange:
     """Return the change that a change record shows."""
     digests = {digest for host in record.hosts for digest in (host.payload_digest, *host.earlier_payload_digests)}
-    return Witness(record.change, record.change_id, digests)
+    return ObservedChange(record.change, record.change_id, digests)
 
 
-def find_unknown_directories(graph: ChangeGraph, cluster_output: Path) -> dict[Path, Witness]:
+def find_unknown_directories(graph: ChangeGraph, cluster_output: Path) -> dict[Path, ObservedChange]:
     """Return the change of each directory that is neither in the history nor superseded by it."""
     return {
-        directory: witness
-        for directory, witness in _read_witnesses(graph.history, cluster_output)
-        if graph.compare(witness).is_contrary and not _is_of_replaced_store(graph.history, directory)
+        directory: observed
+        for directory, observed in _observe_directories(graph.history, cluster_output)
+        if graph.compare(observed).is_contrary and not _is_of_replaced_store(graph.history, directory)
     }
 
 
-def _read_witnesses(history: History, cluster_output: Path) -> Iterator[tuple[Path, Witness]]:
+def _observe_directories(history: History, cluster_output: Path) -> Iterator[tuple[Path, ObservedChange]]:
     """Yield the change directories with their changes, except for those whose checksums the history has."""
     known_checksums = {build.sums for build in history.builds if build.sums}
     # An adoption may leave the first change of the lost store in place.
@@ -40,9 +40,9 @@ def _read_witnesses(history: History, cluster_output: Path) -> Iterator[tuple[Pa
         directory = cluster_output / name
         try:
             if file_sha256(directory / layout.CHECKSUMS_FILE) not in known_checksums:
-                yield directory, make_record_witness(files.load_change_record(directory))
+                yield directory, observe_change_record(files.load_change_record(directory))
         except (OSError, UsageError, VerificationError):
-            yield directory, Witness(name)
+            yield directory, ObservedChange(name)
 
 
 def _is_of_replaced_store(history: History, directory: Path) -> bool:

@@ -15,7 +15,7 @@ from pydantic import Field
 
 from bundlegen.errors import StoreError
 from bundlegen.store.entries import ID_LENGTH, ReceiptEntry, is_no_op_run
-from bundlegen.store.lineage import ChangeGraph, TracedChange, Witness
+from bundlegen.store.lineage import ChangeGraph, ObservedChange, TracedChange
 from bundlegen.store.private_files import make_private_dir, read_private_file, replace_private_file
 from bundlegen.store.receipt_order import order_receipts
 
@@ -28,9 +28,9 @@ class UnknownReceipt(ReceiptEntry):
     change: Annotated[str, Field(pattern=r"^[a-z0-9-]{1,80}$")]
 
     @property
-    def witness(self) -> Witness:
+    def observed_change(self) -> ObservedChange:
         """The change that the receipt shows."""
-        return Witness(self.change, self.change_id, (self.payload_digest,))
+        return ObservedChange(self.change, self.change_id, (self.payload_digest,))
 
 
 class Run(NamedTuple):

@@ -13,12 +13,12 @@ from bundlegen.bundle.items import PayloadItem, Place
 from bundlegen.images import required
 from bundlegen.images.contents import Image, list_image_references, normalize_image_name
 from bundlegen.layout import Role
+from bundlegen.payload.stored import StoredArchive, StoredImage, StoredPayload
 from bundlegen.plan.model import Plan
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Quirk, Request
 from bundlegen.store.history import History
-from bundlegen.store.payload import StoredArchive, StoredImage, StoredPayload
 
 
 class PayloadPlan(NamedTuple):
@@ -56,7 +56,7 @@ def plan_payload(plan: Plan, archives: Sequence[StoredArchive]) -> PayloadPlan:
         by_host[name] = tuple(
             item._replace(
                 place=_select_place(request, is_new=_is_new_to_host(item, plan, name, changes)),
-                supplier=_find_supplier(item, name, changes),
+                earlier_change=_find_embedding_change(item, name, changes),
             )
             for item in items
         )
@@ -182,7 +182,7 @@ def _list_checksums(change: HistoryEntry) -> dict[str, str]:
     return {file["name"]: file["sha256"] for file in executables} | {file.name: file.sha256 for file in archives}
 
 
-def _find_supplier(item: PayloadItem, host: str, changes: Sequence[HistoryEntry]) -> str:
+def _find_embedding_change(item: PayloadItem, host: str, changes: Sequence[HistoryEntry]) -> str:
     """Return the name of the first of ``changes`` whose bundle for ``host`` embeds ``item``, or an empty string."""
     for change in changes:
         is_embedded = item.name in _get_original_payload(change).embedded.get(host, ())

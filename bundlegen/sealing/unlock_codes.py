@@ -13,7 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.errors import StoreError
-from bundlegen.pki import entropy, sealing
+from bundlegen.pki import entropy
+from bundlegen.sealing import sealed_keys
 from bundlegen.store.entries import FIRST_CODE
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
@@ -52,7 +53,7 @@ def ensure_unlock_codes(store: Path, numbers: Mapping[str, int]) -> dict[str, st
             path = get_code_path(store, host, numbers[host])
             if os.path.lexists(path):
                 raise StoreError(f"{path} is damaged", hint="restore it from a backup, or move it out of the store")
-            codes[host] = sealing.format_unlock_code(entropy.generate_unlock_secret())
+            codes[host] = sealed_keys.format_unlock_code(entropy.generate_unlock_secret())
             staged.add_file(path, f"{codes[host]}\n".encode())
         staged.commit()
     return codes
@@ -129,7 +130,7 @@ def make_missing_codes_error(store: Path, history: History, hosts: Sequence[str]
 def _read_code_file(path: Path) -> str:
     try:
         text = read_private_file(path).decode("ascii", "replace").strip()
-        sealing.parse_unlock_code(text)
+        sealed_keys.parse_unlock_code(text)
     except (FileNotFoundError, ValueError):
         return ""
     return text
