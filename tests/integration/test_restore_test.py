@@ -143,7 +143,8 @@ def test_address_that_is_invalid_or_belongs_to_the_cluster_is_refused(cluster: P
 
 
 def test_address_of_a_removed_member_is_refused_until_a_receipt_shows_that_it_has_left(cluster: Path) -> None:
-    edit_spec(cluster, hosts=yaml.safe_load((cluster / "cluster.yaml").read_text())["hosts"][:2])
+    spec = yaml.safe_load((cluster / "cluster.yaml").read_text())
+    edit_spec(cluster, hosts=spec["hosts"][:2], etcd=spec["etcd"])
     record = json.loads(run(cluster, "build", "cluster.yaml", "--json").stdout)["change"]
     result = run(cluster, *TEST, "10.0.0.8")
     assert (result.returncode, "belongs to infra2" in result.stderr) == (2, True)
