@@ -309,16 +309,6 @@ def list_image_references(images: Sequence[Image]) -> tuple[tuple[str, str], ...
     return tuple(sorted(pairs))
 
 
-def render_image_list(images_by_archive: Mapping[str, Sequence[Image]]) -> bytes:
-    """Render ``images/LIST``: a sorted line with image ID, archive and name for each image name."""
-    lines = {
-        f"{image_id} {name} {reference}\n"
-        for name, images in images_by_archive.items()
-        for image_id, reference in list_image_references(images)
-    }
-    return "".join(sorted(lines)).encode("ascii")
-
-
 def find_common_architecture(images_by_archive: Mapping[str, Sequence[Image]]) -> str:
     """Return the architecture that all archives share, or an empty string if they share several.
 
