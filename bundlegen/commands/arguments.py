@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -153,14 +154,15 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
         specs=tuple(map(Path, _to_tuple(given.get("SPEC")))),
         operation=given.get("OPERATION", ""),
         hosts=_to_tuple(given.get("HOST")),
-        clusters=tuple(map(_resolve_cluster_name, cluster_words)),
+        clusters=tuple(map(resolve_cluster_name, cluster_words)),
         cluster_specs=tuple(Path(word) for word in cluster_words if is_spec_path(word)),
         pki_given="--pki" in given,
         **fields,
     )
     if arguments.change_dir.suffix in SPEC_SUFFIXES:
-        change_dir = arguments.output / _read_cluster_name(arguments.change_dir)
-        return arguments._replace(change_dir=change_dir, cluster_specs=(arguments.change_dir,))
+        words = (arguments.change_dir, *arguments.receipts)
+        specs = (words[0], *takewhile(lambda word: word.suffix in SPEC_SUFFIXES, words[1:-1]))
+        return arguments._replace(specs=specs, cluster_specs=specs, receipts=words[len(specs) :])
     return arguments
 
 
@@ -178,7 +180,7 @@ def _to_tuple(value: Any) -> tuple[str, ...]:
     return (value,) if isinstance(value, str) else tuple(value or ())
 
 
-def _resolve_cluster_name(word: str) -> str:
+def resolve_cluster_name(word: str) -> str:
     """Return the name of the cluster that ``word`` stands for. Raise UsageError if it cannot name a store."""
     if word in ("", ".", "..") or ("/" in word and not (word.endswith(SPEC_SUFFIXES) or Path(word).is_file())):
         raise UsageError(

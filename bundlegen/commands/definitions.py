@@ -248,7 +248,7 @@ COMMAND_DEFINITIONS: Final = {
             "extract",
             "BUNDLE DIR",
             "unpack a bundle into a new directory without running it",
-            "",
+            "Exits with status 6 if the bundle fails the checks of verify, but unpacks it if it is readable.",
             ("--quiet", "--verbose"),
             operand_help=(
                 ("BUNDLE", "a bundle, such as infra0.run or FILE.zip/infra0.run"),
@@ -263,8 +263,8 @@ COMMAND_DEFINITIONS: Final = {
             "bundlegen generates. For a change or its ZIP file, also prints who signed it, whether any secret is "
             "readable, and the checksum for the approval. Exits with status 6 if a check fails. A change from another "
             "version can be checked only in part, which fails unless a trusted signature or the history in the PKI "
-            "store vouches for it. Given a specification, checks that cluster's latest change in the output directory, "
-            "and compares it with the history in the PKI store if that is available.",
+            "store vouches for it. If that store knows the cluster, it must have the change. Given a specification, "
+            "checks that cluster's latest change in the output directory.",
             ("--at", "--full", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
             paired_options=("--allowed-signers", "--signer"),
         ),
@@ -273,7 +273,7 @@ COMMAND_DEFINITIONS: Final = {
             "DIR [--allowed-signers FILE --signer ID]",
             "list the private keys in bundles, and say if they may be attached",
             "Says for each bundle whether its keys are readable, sealed or absent, and searches the other files for "
-            "keys, unlock codes and snapshots. Exits with status 6 if a bundle fails the checks of verify, hosts "
+            "keys, unlock codes and snapshots. Exits with status 6 if a change fails the checks of verify, hosts "
             "share a key, a file cannot be searched, or there is a secret that no build has written. The readable keys "
             "of an unsealed change do not affect the status.",
             ("--pki", "--json", "--verbose"),
@@ -286,7 +286,8 @@ COMMAND_DEFINITIONS: Final = {
             "compare two bundles, changes or snapshots",
             "Shows what would change on the hosts, and which functions of the installer differ. OLD and NEW can also "
             "be two copies of install.sh. For snapshots, shows which Kubernetes objects a restore of OLD would remove, "
-            "bring back or revert. Exits with status 1 if there are differences, and with status 0 otherwise.",
+            "bring back or revert. Exits with status 1 if there are differences. Otherwise, exits with status 6 "
+            "if a file is altered or does not belong to its change, and with status 0 if not.",
             ("--lines", "--json", "--verbose"),
         ),
         CommandDefinition(
@@ -316,8 +317,9 @@ COMMAND_DEFINITIONS: Final = {
             "no receipt is rejected. Given a specification, also imports the accepted receipts into the store, so "
             "that later commands know which hosts have run the change. With pki.keys: host, this includes the hosts' "
             "next keys. Given a directory or change.json, imports them only if you add --pki. A host that has run a "
-            "withdrawn or unknown change also causes status 6. For a change with a ticket, writes "
-            "CLUSTER-CHANGE.closing.txt, the page that closes the ticket, next to its ZIP file.",
+            "withdrawn or unknown change also causes status 6. For each change with a ticket and newly imported "
+            "receipts, writes CLUSTER-CHANGE.closing.txt, the page that closes the ticket, next to its ZIP file. "
+            "Several specifications can come before the receipts.",
             (*_DIRECTORY_OPTIONS, "--metrics", "--json", "--verbose"),
             grammar="RECEIPT...",
         ),
@@ -327,7 +329,8 @@ COMMAND_DEFINITIONS: Final = {
             "list clusters and their expiry dates, most urgent first",
             "For each cluster, shows the latest change, how many hosts have run it according to the imported "
             "receipts, the earliest certificate expiry and the CA's expiry. If you name clusters, also lists their "
-            "hosts. Does not modify the store. Exits with status 6 if anything expires within 30 days (or the time "
+            "hosts, and their changes for an audit. "
+            "Does not modify the store. Exits with status 6 if anything expires within 30 days (or the time "
             "given with --within), if a store has forked or is out of date, or if a host lacks a change that a built "
             "one needs, and with status 4 if a store cannot be read.",
             ("--pki", "--within", "--metrics", *_REPORTING_OPTIONS),

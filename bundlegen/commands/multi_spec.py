@@ -122,6 +122,8 @@ def _reject_single_spec_arguments(arguments: Arguments) -> None:
     if arguments.hosts:
         command = Command(arguments.command, SPEC, *words, *arguments.hosts)
         raise UsageError("host names can be used only with a single specification", hint=f"for example: {command}")
+    if arguments.metrics is not None:
+        raise UsageError("--metrics can be used only with a single specification", hint="use status --metrics instead")
     if arguments.files:
         command = Command(arguments.command, SPEC, *words, "--files")
         raise UsageError("--files can be used only with a single specification", hint=f"for example: {command}")
@@ -173,7 +175,7 @@ def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, con
         console.info(f"for the steps, name one specification: {Command('report', arguments.spec)}")
         return
     table = format_table(("SPECIFICATION", "CLUSTER", "CHANGE", "RESULT"), [_format_row(result) for result in results])
-    if arguments.command == "plan":
+    if arguments.command in ("plan", "reconcile"):
         console.print_report(table)
     else:
         console.print_summary(table)
@@ -196,6 +198,8 @@ def _format_row(result: SpecResult[Any]) -> tuple[str, ...]:
         return (spec, "-", "-", f"failed, exit code {result['exitCode']}: see above")
     if "nothingDue" in output:
         return (spec, "-", "-", f"nothing to {output['operation']}: {output['nothingDue']}")
+    if "closingPages" in output:
+        return (spec, output["cluster"], output["change"], _summarize_receipts(output))
     if "folder" in output:
         record = output["change"]
         state = "built" if output["written"] else "up to date"
@@ -217,3 +221,16 @@ def _summarize_plan(output: Any) -> str:
     first, *others = output["differences"]
     more = f", and {len(others)} more" if others else ""
     return f"{first['field']}: {first['old'] or '(none)'} -> {first['new'] or '(none)'}{more}"
+
+
+def _summarize_receipts(output: Any) -> str:
+    """Summarize the JSON output of ``reconcile`` in a few words."""
+    completed = sum(host["state"] == "installed" for host in output["hosts"])
+    counts = (
+        f"{'complete' if output['complete'] else 'NOT complete'}: {completed} of {len(output['hosts'])} hosts",
+        output["refused"] and f"{pluralize(len(output['refused']), 'receipt')} rejected",
+        output["missingSteps"] and f"{pluralize(len(output['missingSteps']), 'step')} missing",
+        output["unconfirmedSteps"] and f"{pluralize(len(output['unconfirmedSteps']), 'step')} to confirm by hand",
+        output["closingPages"] and f"attach {', '.join(output['closingPages'])}",
+    )
+    return "; ".join(filter(None, counts))

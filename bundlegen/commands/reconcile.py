@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal
@@ -9,15 +11,18 @@ from typing import Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout
-from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.arguments import Arguments, resolve_cluster_name
 from bundlegen.commands.cluster_spec import use_cluster_spec
-from bundlegen.errors import EXIT_OK, UsageError, VerificationError
-from bundlegen.host_files.closing_page import format_verdict, render_closing_page
+from bundlegen.errors import EXIT_OK, StoreError, UsageError, VerificationError
+from bundlegen.forks.contradictions import find_store_contradiction
+from bundlegen.host_files.closing_page import format_verdict, locate_closing_page, render_closing_page
 from bundlegen.host_files.receipt_files import WRITE_BACK_HINT, FoundReceipts, read_receipts
 from bundlegen.host_files.reconciliation import Evidence, Reconciliation, reconcile_with_records, reconcile_with_store
 from bundlegen.host_files.restore_test_import import ImportedTest, import_restore_test
 from bundlegen.output.directory import list_changes_since
 from bundlegen.output.public_files import replace_public_file, write_metrics
+from bundlegen.reader.attachments import open_attachments
+from bundlegen.reader.change_files import load_change_files
 from bundlegen.record import files, metrics
 from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.receipts import (
@@ -26,10 +31,11 @@ from bundlegen.record.receipts import (
     RejectedReceipt,
 )
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER
+from bundlegen.status.changes import ChangeLog
+from bundlegen.status.cluster_status import load_bundle_expiries
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import quote_path
 from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_table, pluralize, sanitize_line
@@ -43,7 +49,8 @@ class ReconcileOutput(TypedDict):
 
     ``complete`` needs the receipt of every step that leaves one, so ``missingSteps`` must be empty. It says nothing
     about ``unconfirmedSteps``, such as those that are done by hand. ``closingPage`` is the file that closes the ticket,
-    if the change has one.
+    if the change has one and the store has receipts for it. ``closingPages`` lists it with those of the other changes
+    that have got new receipts.
     """
 
     format: Literal[1]
@@ -58,6 +65,7 @@ class ReconcileOutput(TypedDict):
     missingSteps: list[OpenStep]
     unconfirmedSteps: list[OpenStep]
     closingPage: str | None
+    closingPages: list[str]
 
 
 JsonOutput = ReconcileOutput
@@ -69,16 +77,17 @@ def run(arguments: Arguments, console: Console) -> int:
     Returns:
         0 if no receipt is missing, was rejected or contradicts the history, else 6.
     """
+    if arguments.specs:
+        arguments = arguments._replace(change_dir=arguments.output / resolve_cluster_name(str(arguments.specs[0])))
     records = _load_records(arguments)
     cluster = records[-1].cluster if records else arguments.change_dir.name
-    found = read_receipts(arguments.receipts, cluster)
+    found = read_receipts(arguments.receipts, cluster, is_one_of_several=len(arguments.cluster_specs) > 1)
     is_one_change = arguments.change_dir.is_file() or (arguments.change_dir / layout.RECORD_JSON).exists()
     evidence = Evidence(cluster, records, found.receipts, covers_cluster=not is_one_change)
     for file in found.unused:
         console.info(f"skipped {file.name}: it {file.reason}")
-    directory = arguments.change_dir
     if test := _import_restore_test(found, arguments, console):
-        directory, evidence, state = test
+        evidence, state = test.evidence, test.state
         cluster = evidence.cluster
     else:
         with use_cluster_spec(cluster):
@@ -94,15 +103,13 @@ def run(arguments: Arguments, console: Console) -> int:
         write_metrics(
             arguments.metrics, metrics.render_reconcile_metrics(cluster, state.change, state.expiries, result)
         )
-    page = _write_closing_page(evidence, state, directory, console)
+    pages = dict(_write_closing_pages(evidence, state, arguments, console))
     if arguments.json:
         skipped = [*(file.name for file in found.unused), *found.expected]
-        console.print_json(_build_json_output(cluster, state, skipped, page))
+        console.print_json(_build_json_output(cluster, state, skipped, pages))
     else:
         if (found.expected or found.unused) and any(outcome.state == "missing" for outcome in result.hosts):
             console.info(WRITE_BACK_HINT)
-        if page is not None:
-            console.info(f"attach {page} to the ticket {state.ticket.id}")
         console.print_report(_format_report(cluster, state))
     return EXIT_OK if result.is_complete else VerificationError.exit_code
 
@@ -128,23 +135,48 @@ def _import_restore_test(found: FoundReceipts, arguments: Arguments, console: Co
     return test
 
 
-def _write_closing_page(evidence: Evidence, state: Reconciliation, path: Path, console: Console) -> Path | None:
-    """Write the page of a change with a ticket next to its ZIP file. A failure does not affect the verdict."""
-    if not state.ticket.id:
-        return None
-    directory = path / state.change if evidence.covers_cluster else path.parent if path.is_file() else path
-    state = replace(state, sums=state.sums or file_sha256(directory / layout.CHECKSUMS_FILE))
-    # A change elsewhere, such as an unpacked ZIP file, must stay as it is.
-    is_in_output = directory.parts[-2:] == (evidence.cluster, state.change) and directory.parents[1].is_dir()
-    name = f"{evidence.cluster}-{state.change}{layout.CLOSING_PAGE_SUFFIX}"
-    page = directory.parents[1] / name if is_in_output else directory.resolve().parent / name
-    try:
-        with replace_public_file(page) as stream:
-            stream.write(render_closing_page(evidence.cluster, state).encode(errors="backslashreplace"))
-    except OSError as error:
-        console.warn(f"cannot write {page}: {error.strerror}")
-        return None
-    return page
+def _write_closing_pages(
+    evidence: Evidence, state: Reconciliation, arguments: Arguments, console: Console
+) -> Iterator[tuple[str, Path]]:
+    """Write the page of each change with a ticket and new receipts, and yield the change's name and the page.
+
+    The change that is reported also gets its page if that lacks a receipt in the store. A failure to write one does
+    not affect the verdict.
+    """
+    if state.history is None:
+        return
+    cluster, log, store = evidence.cluster, ChangeLog(state.history), arguments.pki / evidence.cluster
+    records = {record.change_id or record.change: record for record in evidence.records}
+    for change in state.history.changes:
+        is_new, runs = change.number in state.updated, log.list_runs(change)
+        if not (change.request.ticket.id and runs and (is_new or change.name == state.change)):
+            continue
+        page = _find_page_directory(cluster, arguments)
+        try:
+            page, existing = locate_closing_page(page, cluster, change.name)
+            if is_new or any(run.receipt_digest[:ID_LENGTH].encode() not in existing for run in runs):
+                expiries = load_bundle_expiries(store, state.history, change)
+                expiry = min(
+                    expiries[host] for host in expiries.keys() & {*change.members_by_name, *change.control_planes}
+                )
+                record = records.get(change.id) or records.get(change.name)
+                contradiction = str(find_store_contradiction(store, state.history) or "")
+                text = render_closing_page(cluster, log, change, expiry, record, contradiction)
+                page.parent.mkdir(exist_ok=True)
+                with replace_public_file(page) as stream:
+                    stream.write(text.encode(errors="backslashreplace"))
+        except (OSError, StoreError) as error:
+            console.warn(f"cannot write {page}: {error.strerror if isinstance(error, OSError) else error.message}")
+            continue
+        if not arguments.json:
+            console.info(f"attach {page} to the ticket {change.request.ticket.id}")
+        yield change.name, page
+
+
+def _find_page_directory(cluster: str, arguments: Arguments) -> Path:
+    """Return the output directory. A change elsewhere, such as on a drive, must stay as it is."""
+    path = arguments.change_dir
+    return next((parent.parent for parent in (path, *path.parents[:2]) if parent.name == cluster), arguments.output)
 
 
 def _load_records(arguments: Arguments) -> list[ChangeRecord]:
@@ -152,8 +184,16 @@ def _load_records(arguments: Arguments) -> list[ChangeRecord]:
     has_store = bool(arguments.cluster_specs) and (arguments.pki / arguments.change_dir.name).is_dir()
     if has_store and not list_changes_since(arguments.change_dir, FIRST_CHANGE_NUMBER):
         return []
-    with use_cluster_spec(arguments.change_dir.parent.name):
-        return files.load_change_records(arguments.change_dir)
+    with use_cluster_spec(arguments.change_dir.parent.name), open_attachments(arguments.change_dir) as attachments:
+        records = files.load_change_records(attachments.path)
+        directory = attachments.path if attachments.path.is_dir() else attachments.path.parent
+        # The receipts are compared only with the record, so the bundles may have been deleted.
+        if not arguments.cluster_specs and os.path.lexists(directory / layout.CHECKSUMS_FILE):
+            listed = load_change_files(directory)
+            for name in listed.checksums:
+                if os.path.lexists(directory / name) and not listed.has_valid_checksum(name):
+                    raise VerificationError(f"{directory / name} {listed.describe_mismatch(name)}")
+    return records
 
 
 def _reconcile(evidence: Evidence, arguments: Arguments) -> Reconciliation:
@@ -211,11 +251,12 @@ def _select_covered_changes(state: Reconciliation) -> dict[str, tuple[HostOutcom
 
 
 def _format_verdict(result: ReconcileResult) -> str:
+    verdict = format_verdict(result.is_complete, result.open_steps, is_contradicted=bool(result.contradictions))
     if result.contradictions:
-        return f"{format_verdict(result)} See the warning above."
+        return f"{verdict} See the warning above."
     if result.is_complete and result.open_steps.unconfirmed:
-        return f"{format_verdict(result)} Make sure that the steps above were done."
-    return format_verdict(result)
+        return f"{verdict} Make sure that the steps above were done."
+    return verdict
 
 
 def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
@@ -223,7 +264,9 @@ def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
     return (outcome.host, outcome.state, finished, str(outcome.days_to_first_expiry), outcome.words)
 
 
-def _build_json_output(cluster: str, state: Reconciliation, skipped: list[str], page: Path | None) -> ReconcileOutput:
+def _build_json_output(
+    cluster: str, state: Reconciliation, skipped: list[str], pages: dict[str, Path]
+) -> ReconcileOutput:
     result = state.result
     return {
         "format": 1,
@@ -239,5 +282,6 @@ def _build_json_output(cluster: str, state: Reconciliation, skipped: list[str], 
         },
         "missingSteps": [step.to_json_data() for step in result.open_steps.missing],
         "unconfirmedSteps": [step.to_json_data() for step in result.open_steps.unconfirmed],
-        "closingPage": None if page is None else str(page),
+        "closingPage": str(pages[state.change]) if state.change in pages else None,
+        "closingPages": [str(page) for page in pages.values()],
     }

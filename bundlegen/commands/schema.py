@@ -120,7 +120,7 @@ def build_output_schema(name: str) -> dict[str, Any]:
             raise UsageError(f"unknown schema {name!r}", hint=did_you_mean(name, names, hint))
         definition = COMMAND_DEFINITIONS[name]
         output_type = import_module(definition.module_name).JsonOutput | FailureOutput
-        if "SPEC..." in definition.operands:
+        if "SPEC..." in definition.operands or name == "reconcile":
             generic_type: Any = MultiSpecOutput  # mypy rejects a type argument that is known only at run time.
             output_type |= generic_type[output_type]
     return {"$schema": _DIALECT, **TypeAdapter(output_type).json_schema()}

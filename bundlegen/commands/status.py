@@ -20,15 +20,19 @@ from bundlegen.record import metrics
 from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.status import cluster_status
+from bundlegen.status.changes import ChangeLog, ChangeStatus
 from bundlegen.store import discovery
 from bundlegen.store.snapshots import RestoreProof
 from bundlegen.system import clock
 from bundlegen.system.console import Console, get_terminal_width
-from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
+from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_line, truncate_list
 
 _DEFAULT_WITHIN: Final = timedelta(days=30)
 _CLUSTER_COLUMNS: Final = ("CLUSTER", "NEWEST", "HOSTS", "RAN", "LEAF", "CA", "DAYS")
 _HOST_COLUMNS: Final = ("HOST", "BUNDLE", "RAN", "ON", "LEAF", "DAYS")
+_CHANGE_COLUMNS: Final = ("CHANGE", "BUILT", "TICKET", "LAST RUN", "RUN BY", "STATE")
+_STATE_WORDS: Final = {"installed": "installed", "failed": "failed", "undone": "rolled back", "missing": "no receipt"}
+_MAX_CHANGES: Final = 15
 _UNKNOWN: Final = "-"
 
 
@@ -45,6 +49,7 @@ class ClusterStatusOutput(TypedDict):
     ``missingFiles`` lists the files that the history needs and the store lacks, relative to the store.
     ``unmetPreconditions`` describes the earlier changes that a host lacks, although a built change needs them.
     ``lastProvenRestore`` is the most recent restore test that has passed, and whose receipt was imported.
+    ``changes`` has every change, oldest first. It is null unless the command line names the cluster.
     """
 
     cluster: str
@@ -64,6 +69,7 @@ class ClusterStatusOutput(TypedDict):
     missingSteps: list[OpenStep]
     unconfirmedSteps: list[OpenStep]
     lastProvenRestore: RestoreProof | None
+    changes: list[ChangeStatus] | None
 
 
 class StatusOutput(TypedDict):
@@ -96,7 +102,9 @@ def run(arguments: Arguments, console: Console) -> int:
         output: StatusOutput = {
             "format": 1,
             "until": format_timestamp(until),
-            "clusters": [_build_cluster_json(cluster, now, until) for cluster in clusters],
+            "clusters": [
+                _build_cluster_json(cluster, now, until, is_named=bool(arguments.clusters)) for cluster in clusters
+            ],
         }
         console.print_json(output)
     else:
@@ -137,7 +145,7 @@ def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datet
         clusters: The clusters, in the order in which to list them.
         now: The current time.
         until: Certificates that expire by this time are due for renewal.
-        hosts: Add a table of hosts for each cluster.
+        hosts: Add the tables of hosts and of changes for each cluster.
         width: The maximum width of the tables, or 0 for no limit.
     """
     lines = [format_table(_CLUSTER_COLUMNS, [_format_cluster_row(cluster, now) for cluster in clusters], width)]
@@ -147,12 +155,45 @@ def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datet
             lines += ["", sanitize_line(f"{cluster.name}:"), format_table(_HOST_COLUMNS, rows, width)]
             if key_rows := [_format_key_row(host) for host in cluster.hosts if host.key_fingerprint]:
                 lines += ["", format_table(("HOST", "KEYS", "NEXT KEYS"), key_rows, width)]
+            lines += _format_changes(_list_changes(cluster))
     advice = [
         sanitize_line(f"{cluster.name}: {action}")
         for cluster in clusters
         for action in (*_describe_restore_proof(cluster.restore_proof), *_recommend_actions(cluster, now, until))
     ]
     return "\n".join([*lines, "", *advice] if advice else lines)
+
+
+def _list_changes(cluster: ClusterStatus) -> list[ChangeStatus]:
+    return ChangeLog(cluster.history).list_changes() if cluster.history else []
+
+
+def _format_changes(changes: Sequence[ChangeStatus]) -> Iterator[str]:
+    """Yield the table of the latest changes. It is never narrowed, because that would cut off a state."""
+    if changes:
+        yield from ("", format_table(_CHANGE_COLUMNS, [*map(_format_change_row, changes[-_MAX_CHANGES:])]))
+    if len(changes) > _MAX_CHANGES:
+        yield f"These are the latest {_MAX_CHANGES} of {len(changes)} changes. To list all of them, add --json."
+
+
+def _format_change_row(change: ChangeStatus) -> tuple[str, ...]:
+    states = ["withdrawn"] if change.withdrawn else []
+    for state, words in _STATE_WORDS.items():
+        names = [host.host for host in change.hosts if host.state == state]
+        if names and not (change.withdrawn and state == "missing"):
+            is_all = len(names) == len(change.hosts) > 1
+            states.append(f"{words}: {f'all {len(names)}' if is_all else ', '.join(truncate_list(names))}")
+    last_run = max((host.ended_at for host in change.hosts if host.ended_at), default=None)
+    operators = ", ".join(truncate_list(sorted({host.operator for host in change.hosts if host.operator})))
+    ticket = truncate_line(change.ticket.id, 24) or _UNKNOWN
+    return (
+        change.change,
+        _format_date(change.built_at),
+        ticket,
+        _format_date(last_run),
+        operators or _UNKNOWN,
+        "; ".join(states),
+    )
 
 
 def _describe_restore_proof(proof: RestoreProof | None) -> Iterator[str]:
@@ -248,7 +289,9 @@ def _format_days_left(expiry: datetime, now: datetime) -> str:
     return "expired" if expiry <= now else str(days_left(expiry, now))
 
 
-def _build_cluster_json(cluster: ClusterStatus, now: datetime, until: datetime) -> ClusterStatusOutput:
+def _build_cluster_json(
+    cluster: ClusterStatus, now: datetime, until: datetime, *, is_named: bool
+) -> ClusterStatusOutput:
     """Convert a cluster's status to its entry in the ``--json`` output."""
     return {
         "cluster": cluster.name,
@@ -271,6 +314,7 @@ def _build_cluster_json(cluster: ClusterStatus, now: datetime, until: datetime) 
         "missingSteps": [step.to_json_data() for step in cluster.open_steps.missing],
         "lastProvenRestore": _convert_restore_proof(cluster.restore_proof),
         "unconfirmedSteps": [step.to_json_data() for step in cluster.open_steps.unconfirmed],
+        "changes": [change.to_json_data() for change in _list_changes(cluster)] if is_named else None,
     }
 
 

@@ -28,13 +28,14 @@ _HIDDEN: Final = "is a hidden file, which is read only if you specify it"
 class _KindInfo(NamedTuple):
     singular: str
     plural: str
-    suffix: str
+    path_pattern: str
 
 
 _KINDS: Final[dict[Kind, _KindInfo]] = {
-    "report": _KindInfo("a report", "reports", layout.REPORT_SUFFIX),
-    "receipt": _KindInfo("a receipt", "receipts", ".json"),
-    "enrollment": _KindInfo("an enrollment file", "enrollment files", layout.ENROLLMENT_SUFFIX),
+    "report": _KindInfo("a report", "reports", rf".*{re.escape(layout.REPORT_SUFFIX)}"),
+    # Any program writes JSON files, so only the directory or the time in the name marks a receipt.
+    "receipt": _KindInfo("a receipt", "receipts", rf".*/({layout.RECEIPTS_DIR}/|\d{{8}}T\d{{6}}Z-)[^/]*\.json"),
+    "enrollment": _KindInfo("an enrollment file", "enrollment files", rf".*{re.escape(layout.ENROLLMENT_SUFFIX)}"),
 }
 
 
@@ -152,14 +153,15 @@ class _Reader:
         self.result.unused.append(_make_unused_file(name, reason))
 
     def _handle_unreadable_directory(self, error: OSError) -> None:
-        # The root of a drive has a lost+found that only root can read.
-        if Path(error.filename).name != "lost+found":
+        # The root of a drive has directories of the operating system that only root can read.
+        if not re.fullmatch(r"lost\+found|\..+|System Volume Information|\$RECYCLE\.BIN", Path(error.filename).name):
             raise error
         self._skip(error.filename, f"cannot be read: {error.strerror}")
 
     def _read_file(self, path: Path, *, is_specified: bool) -> None:
-        suffix = _KINDS[self.kind].suffix
-        is_expected = is_specified or path.name.endswith(suffix)
+        is_expected = is_specified or bool(
+            re.fullmatch(_KINDS[self.kind].path_pattern, str(path.absolute()), re.DOTALL)
+        )
         try:
             content = read_small_file(path, MAX_FILE_BYTES)
         except FileTooLargeError as error:

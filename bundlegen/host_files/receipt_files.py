@@ -34,8 +34,10 @@ class FoundReceipts(NamedTuple):
     test_receipts: list[ReceiptFile]
 
 
-def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
+def read_receipts(paths: Iterable[Path], cluster: str, *, is_one_of_several: bool = False) -> FoundReceipts:
     """Return the receipts in files, archives and directories.
+
+    With ``is_one_of_several``, the command is for other clusters too, so their receipts are expected anywhere.
 
     Raises:
         UsageError: A path cannot be read, or a directory contains no receipt.
@@ -61,7 +63,9 @@ def read_receipts(paths: Iterable[Path], cluster: str) -> FoundReceipts:
         elif receipt.receipt.cluster == layout.name_restore_test(cluster) and document.text not in texts:
             result.test_receipts.append(receipt)
             result.expected.append(document.name)
-        elif document.text in texts or (receipt.receipt.cluster != cluster and is_written_back(document.path.parent)):
+        elif document.text in texts or (
+            receipt.receipt.cluster != cluster and (is_one_of_several or is_written_back(document.path.parent))
+        ):
             result.expected.append(document.name)
         else:
             result.receipts.append(receipt)

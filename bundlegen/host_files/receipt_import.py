@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
-from typing import NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from pydantic import ValidationError
 
@@ -22,6 +22,7 @@ from bundlegen.store.history import History
 from bundlegen.store.lineage import ChangeGraph, ObservedChange, TracedChange
 from bundlegen.store.store import Store
 
+_MAX_TEXT_LENGTH: Final = 100
 _Entry = TypeVar("_Entry", bound=ReceiptEntry)
 
 
@@ -132,6 +133,7 @@ def _make_entry(model: type[_Entry], file: ReceiptFile) -> _Entry:
     undone = tuple(parsed for parsed in map(layout.parse_change_number, receipt.undone) if parsed is not None)
     number = layout.parse_change_number(receipt.change)
     values = {**dict(receipt), "number": number, "undone": undone, "file_digest": file.file_digest}
+    values |= {"operator": receipt.operator[:_MAX_TEXT_LENGTH], "health": receipt.health[:_MAX_TEXT_LENGTH]}
     try:
         return model.model_validate(values)
     except ValidationError as error:

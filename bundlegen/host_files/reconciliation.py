@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
@@ -37,13 +37,12 @@ from bundlegen.record.receipts import (
 )
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, Ticket, is_no_op_run
+from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
 from bundlegen.store.migration import UNRECORDED_STEPS
 from bundlegen.store.private_files import STORE_JSON
-from bundlegen.store.receipt_order import order_receipts
 from bundlegen.store.store import Store
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import pluralize, sanitize_line, truncate_list
@@ -80,20 +79,16 @@ class Reconciliation:
         result: The state of its hosts, and the problems.
         expiries: When the first certificate in the bundle of each host expires.
         notes: What was imported, and what was not.
-        ticket: The ticket details of the change.
-        sums: The checksum of its SHA256SUMS file, if that is known.
-        runs: The runs of its bundles and its rollbacks, in order.
-        record: Its record, unless only the store knows the change.
+        history: The history after the import, or None if no store was used.
+        updated: The numbers of the changes that have got new receipts.
     """
 
     change: str
     result: ReconcileResult
     expiries: Mapping[str, datetime]
     notes: tuple[str, ...] = ()
-    ticket: Ticket = field(default_factory=Ticket)
-    sums: str = ""
-    runs: tuple[ReceiptEntry, ...] = ()
-    record: ChangeRecord | None = None
+    history: History | None = None
+    updated: frozenset[int] = frozenset()
 
 
 def reconcile_with_records(evidence: Evidence, now: datetime) -> Reconciliation:
@@ -115,24 +110,7 @@ def reconcile_with_records(evidence: Evidence, now: datetime) -> Reconciliation:
 def _describe_recorded_change(record: ChangeRecord, result: ReconcileResult) -> Reconciliation:
     """Return the state of a change according to the provided receipts alone."""
     result = result._replace(open_steps=_check_steps_of_record(record, result))
-    runs = _list_provided_runs(record.change, result)
-    return Reconciliation(record.change, result, _list_expiries(record), ticket=record.ticket, runs=runs, record=record)
-
-
-def _list_provided_runs(change: str, result: ReconcileResult) -> tuple[ReceiptEntry, ...]:
-    files = (file for file in result.accepted if change in (file.receipt.change, *file.receipt.undone))
-    return tuple(map(make_receipt_entry, files))
-
-
-def _list_all_runs(history: History, change: HistoryEntry, result: ReconcileResult) -> tuple[ReceiptEntry, ...]:
-    """Return the runs that the store has, and the provided ones that it does not keep, such as refusals."""
-    stored = (
-        entry
-        for entry in history.entries
-        if isinstance(entry, ReceiptEntry) and change.number in (entry.number, *entry.undone)
-    )
-    runs = {run.receipt_digest: run for run in (*stored, *_list_provided_runs(change.name, result))}
-    return tuple(order_receipts(runs.values(), ReceiptEntry.get_chain_link))
+    return Reconciliation(record.change, result, _list_expiries(record))
 
 
 def _check_steps_of_record(record: ChangeRecord, result: ReconcileResult) -> OpenSteps:
@@ -172,6 +150,8 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
         result, notes = _check_and_import(store, graph, evidence, now)
         problems = [*reinstate_changes(store)]
         history = store.load_history()
+    new_runs = [run for run in history.runs if not graph.history.has_receipt(run.receipt_digest)]
+    updated = frozenset(number for run in new_runs for number in (run.number, *run.undone))
     graph = ChangeGraph(history)
     contradiction = contradictions.find_store_contradiction(path, history)
     if contradiction is None and cluster_output is not None:
@@ -180,13 +160,15 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
     notes += [*_describe_stray_receipts(graph, evidence), *list_cancellation_warnings(history)]
     result = result._replace(contradictions=tuple(problems))
     if cluster_output is None:
-        return replace(_describe_recorded_change(evidence.records[-1], result), notes=tuple(notes))
-    if history.latest is None:
+        state = _describe_recorded_change(evidence.records[-1], result)
+    elif history.latest is None:
         raise ConflictError(
             "\n".join(problems) or f"every change in {path} was withdrawn",
             hint="" if problems else format_first_change_hint(),
         )
-    return replace(_describe_latest_change(path, graph, evidence, result, now), notes=tuple(notes))
+    else:
+        state = _describe_latest_change(path, graph, evidence, result, now)
+    return replace(state, notes=tuple(notes), history=history, updated=updated)
 
 
 def _reject_namesakes(graph: ChangeGraph, evidence: Evidence) -> Evidence:
@@ -308,10 +290,7 @@ def _describe_latest_change(
     steps = _list_steps_of_record(record) if record else change.entry.further_steps
     open_steps = check_steps(graph.history, change.entry, steps)
     result = result._replace(hosts=hosts, earlier_hosts=earlier, open_steps=open_steps)
-    entry, runs = change.entry, _list_all_runs(graph.history, change.entry, result)
-    return Reconciliation(
-        entry.name, result, expiries, ticket=entry.request.ticket, sums=entry.sums, runs=runs, record=record
-    )
+    return Reconciliation(change.entry.name, result, expiries)
 
 
 def _add_stored_receipts(history: History, name: str, outcomes: tuple[HostOutcome, ...]) -> tuple[HostOutcome, ...]:

@@ -25,7 +25,6 @@ _MAX_CLOCK_LEAD: Final = timedelta(days=1)
 class ImportedTest(NamedTuple):
     """A restore test, and what its receipts show. The notes of ``state`` say what the store has recorded."""
 
-    directory: Path
     evidence: Evidence
     state: Reconciliation
 
@@ -55,7 +54,7 @@ def import_restore_test(
     note = "the restore test has not passed, so it was not recorded"
     if passed and state.result.is_complete:
         note = _record_proof(record, passed[-1], pki, now)
-    return ImportedTest(directory, evidence, replace(state, notes=(note,)))
+    return ImportedTest(evidence, replace(state, notes=(note,)))
 
 
 def _record_proof(record: ChangeRecord, file: ReceiptFile, pki: Path, now: datetime) -> str:

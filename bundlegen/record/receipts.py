@@ -29,6 +29,7 @@ from bundlegen.system.json_model import JsonModel
 _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
 
 Fault: TypeAlias = Literal["unreadable", "altered", "foreign", "replayed"]
+"""No receipt is called replayed, but the metrics keep that label for the alerts that name it."""
 State: TypeAlias = Literal["installed", "failed", "undone", "missing"]
 
 
@@ -74,6 +75,10 @@ class HostReceipt(JsonModel):
     error: str
     error_code: str = Field(default="", description="the kind of the error, if there is one; absent before 0.7")
     machine_id: str
+    operator: str = Field(default="", description="the user behind sudo, which root could forge; absent before 0.12")
+    health: str = Field(
+        default="", description="what the health check of an install found: cluster, member, waiting or down"
+    )
     undone: tuple[str, ...] = Field(default=(), description="the changes that this run rolled back, newest first")
     changed: tuple[ChangedFile, ...]
     next_keys: NextKeys | None = None
@@ -144,28 +149,18 @@ class ReconcileResult(NamedTuple):
 
 
 @dataclass
-class _SeenReceipts:
-    """Indexes of the receipts processed so far, used to detect replays."""
-
-    names_by_digest: dict[str, str] = field(default_factory=dict)
-    hosts_by_machine_id: dict[str, str] = field(default_factory=dict)
-    names_by_predecessor: dict[tuple[str, str, str | None], str] = field(default_factory=dict)
-
-
-@dataclass
 class _ChangeCheck:
     """One change with its hosts by name, and the receipts that ran it or rolled it back."""
 
     change: ChangeRecord
     hosts: dict[str, RecordHost]
     accepted: list[ReceiptFile] = field(default_factory=list)
-    seen: _SeenReceipts = field(default_factory=_SeenReceipts)
 
     def find_fault(self, file: ReceiptFile) -> tuple[Fault, str] | None:
-        """Return the first reason to reject a receipt. That of a later change can only be checked for duplicates."""
+        """Return the first reason to reject a receipt. That of a later change cannot be checked."""
         if file.receipt.cluster == self.change.cluster and file.receipt.change != self.change.change:
-            return next(_find_duplicate(file, self.seen), None)
-        return next(_find_faults(self.change, self.hosts, file, self.seen), None)
+            return None
+        return next(_find_faults(self.change, self.hosts, file), None)
 
     def determine_outcomes(self, known_digests: Collection[str], now: datetime) -> tuple[HostOutcome, ...]:
         return tuple(_determine_outcome(host, self.accepted, known_digests, now) for host in self.change.hosts)
@@ -260,12 +255,11 @@ def parse_receipt(name: str, text: str) -> ReceiptFile | RejectedReceipt:
     return ReceiptFile(name, receipt, hashlib.sha256(text.encode()).hexdigest())
 
 
-def _find_faults(
-    change: ChangeRecord, hosts: dict[str, RecordHost], file: ReceiptFile, seen: _SeenReceipts
-) -> Iterator[tuple[Fault, str]]:
-    """Yield the reasons to reject a receipt, and add it to ``seen``.
+def _find_faults(change: ChangeRecord, hosts: dict[str, RecordHost], file: ReceiptFile) -> Iterator[tuple[Fault, str]]:
+    """Yield the ways in which a receipt contradicts the record.
 
-    The caller must take only the first reason, because each check assumes that the earlier ones passed.
+    Its times, its machine ID and its predecessor are no such evidence. Clocks are set back, clones share an ID, and a
+    machine that was reverted to a snapshot forgets its receipts.
     """
     receipt, host = file.receipt, hosts.get(file.receipt.host)
     if receipt.cluster != change.cluster:
@@ -277,25 +271,8 @@ def _find_faults(
         yield "foreign", f"is from address {receipt.address}, but the address of {host.name} is {host.address}"
     if receipt.payload_digest not in (host.payload_digest, *host.earlier_payload_digests):
         yield "foreign", f"shows that {host.name} ran a different bundle; payload digest: {receipt.payload_digest}"
-    if receipt.ended_at < receipt.started_at:
-        yield "altered", "has an end time before its start time"
     for path in _find_mismatched_files(receipt, host):
         yield "altered", f"reports a checksum or mode for {path} that does not match the bundle"
-    yield from _find_duplicate(file, seen)
-    # A refused run is not in the host's chain of receipts, and a wrong clock or machine may be its very cause.
-    if receipt.outcome == "refused":
-        return
-    if receipt.ended_at < min(each.not_before for each in host.certificates):
-        yield "replayed", "is dated before this change's certificates became valid"
-    owner = (
-        seen.hosts_by_machine_id.setdefault(receipt.machine_id, receipt.host) if receipt.machine_id else receipt.host
-    )
-    if owner != receipt.host:
-        yield "replayed", f"has the same machine ID as the receipt from {owner}"
-    chain_position = (receipt.host, receipt.machine_id, receipt.previous_receipt_digest)
-    if other := seen.names_by_predecessor.get(chain_position):
-        yield "replayed", f"follows the same earlier receipt as {other}, so they cannot both be from this host"
-    seen.names_by_predecessor[chain_position] = file.name
 
 
 def _find_mismatched_files(receipt: HostReceipt, host: RecordHost) -> Iterator[str]:
@@ -313,13 +290,6 @@ def _find_mismatched_files(receipt: HostReceipt, host: RecordHost) -> Iterator[s
         has_expected_content = changed.path == layout.STATIC_POD_MANIFEST or (file and changed.after == file.sha256)
         if file and (not has_expected_content or changed.mode != file.mode):
             yield changed.path
-
-
-def _find_duplicate(file: ReceiptFile, seen: _SeenReceipts) -> Iterator[tuple[Fault, str]]:
-    """Yield a fault if the same receipt was seen before, and add it to ``seen``."""
-    if file.file_digest in seen.names_by_digest:
-        yield "replayed", f"is a duplicate of {seen.names_by_digest[file.file_digest]}"
-    seen.names_by_digest[file.file_digest] = file.name
 
 
 def _determine_outcome(

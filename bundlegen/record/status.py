@@ -10,6 +10,7 @@ from bundlegen.layout import ROLE_MEMBER, Role
 from bundlegen.record.comparison import RecordModel
 from bundlegen.record.open_steps import OpenSteps
 from bundlegen.record.schema import Timestamp
+from bundlegen.store.history import History
 from bundlegen.store.snapshots import RestoreProof
 
 
@@ -65,6 +66,7 @@ class ClusterStatus(NamedTuple):
         unmet_preconditions: What the receipts show to be lacking for a change that is built, each with its remedy.
         missing_files: The files that the history needs and the store lacks, relative to the store.
         restore_proof: The most recent restore test that has passed, if any.
+        history: The history that all this was read from.
     """
 
     name: str
@@ -86,6 +88,7 @@ class ClusterStatus(NamedTuple):
     unmet_preconditions: tuple[str, ...] = ()
     missing_files: tuple[str, ...] = ()
     restore_proof: RestoreProof | None = None
+    history: History | None = None
 
     @property
     def leaf_expiry(self) -> datetime | None:

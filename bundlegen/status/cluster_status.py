@@ -95,7 +95,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         # Only the changes that both sides share are certain.
         history = history.before_change(min(change.entry.number for change in fork))
     proof, proof_warnings = load_last_restore_proof(store)
-    status = _summarize_history(store, name, info, history)._replace(restore_proof=proof)
+    status = _summarize_history(store, name, info, history)._replace(restore_proof=proof, history=history)
     if contradiction is None:
         status = status._replace(unmet_preconditions=list_unmet_preconditions(history))
     return status._replace(

@@ -292,6 +292,8 @@ class ReceiptEntry(_Line):
         undone: The changes that the run rolled back. Older entries omit this, which means the bundle's own change.
         file_digest: The SHA-256 checksum of the receipt file. The next receipt has it as ``previous_receipt_digest``.
         change_id: The ID of the change, or empty if the bundle had none.
+        operator: The user behind sudo, or empty.
+        health: What the health check of an install found, or empty.
     """
 
     entry: Literal["receipt"] = "receipt"
@@ -307,6 +309,8 @@ class ReceiptEntry(_Line):
     file_digest: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
     previous_receipt_digest: Sha256 | None = None
     change_id: ChangeId = ""
+    operator: str = ""
+    health: str = ""
 
     def get_chain_link(self) -> tuple[float, str, str | None]:
         """Return what ``order_receipts`` sorts by."""

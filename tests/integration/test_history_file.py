@@ -12,6 +12,7 @@ import pytest
 
 from bundlegen.errors import StoreError
 from bundlegen.store import history_file, ledger, private_files
+from bundlegen.store.formats import HISTORY_FORMAT
 from bundlegen.store.history import History
 from bundlegen.store.history_lines import serialize_history_line
 from bundlegen.store.migration import migrate_entries
@@ -48,7 +49,9 @@ def test_begin_history_is_idempotent_and_repairs_partial_header(store: Path) -> 
     (store / history_file.HISTORY_FILE).chmod(0o600)
     for _ in range(2):
         history_file.begin_history(store)
-        assert (store / history_file.HISTORY_FILE).read_bytes() == b'{"entry":"begun","format":10,"inherited":false}\n'
+        assert (
+            store / history_file.HISTORY_FILE
+        ).read_bytes() == b'{"entry":"begun","format":%d,"inherited":false}\n' % HISTORY_FORMAT
     assert history_file.load_history(store) == History()
 
 

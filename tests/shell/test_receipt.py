@@ -33,7 +33,7 @@ def test_receipts_describe_the_run_and_form_a_chain(host, clock):
     previous_digest = None
     for verb in ("install", "uninstall"):
         known = {*host.receipts()}
-        assert host.run(directory, verb).returncode == 0
+        assert host.run(directory, verb, env={"SUDO_USER": 'ann "a"'}).returncode == 0
         (file,) = {*host.receipts()} - known
         assert file.stat().st_mode & 0o7777 == 0o600
         receipt = _load_verified_receipt(file)
@@ -43,6 +43,7 @@ def test_receipts_describe_the_run_and_form_a_chain(host, clock):
             file.rename(file.with_name("20990101T000000Z-infra0-install.json"))
         assert (receipt["verb"], receipt["outcome"], receipt["exitCode"]) == (verb, OUTCOMES[verb], 0)
         assert receipt["payloadDigest"] == digest
+        assert (receipt["operator"], receipt.get("health")) == ('ann "a"', "cluster" if verb == "install" else None)
         assert (receipt["machineId"], receipt["hostname"]) == ("0123456789abcdef0123456789abcdef", "infra0")
         (key,) = (entry for entry in receipt["changed"] if entry["path"] == KEY)
         installed_digest = sha256(payload.files[KEY][1]).hexdigest()

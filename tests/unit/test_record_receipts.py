@@ -93,25 +93,14 @@ def test_receipts_of_other_changes_count_only_if_they_revert_this_one() -> None:
     result = reconcile(*install_receipts, later, uninstall_receipt)
     assert (result.hosts[0].state, result.hosts[0].words) == ("undone", "was reverted by uninstall")
     assert result.rejected == ()
-    result = reconcile(*install_receipts, later, uninstall_receipt, uninstall_receipt)
-    assert list_rejections(result) == [("r5.json", "replayed")]
-    assert len(result.accepted) == 4
 
 
-def test_duplicate_receipt_is_rejected_as_replayed() -> None:
-    result = reconcile(*make_install_receipts(), make_receipt_json(RECORD, 1))
-    assert list_rejections(result) == [("r3.json", "replayed")]
-    assert result.rejected[0].why == "is a duplicate of r1.json"
-    assert not result.is_complete
-
-
-def test_same_machine_id_on_two_hosts_is_rejected_as_replayed() -> None:
+def test_clones_with_one_machine_id_are_accepted() -> None:
     result = reconcile(
         make_receipt_json(RECORD, 0),
         make_receipt_json(RECORD, 1, minutes=70, machineId=records.fake_digest("infra0")[:32]),
     )
-    assert list_rejections(result) == [("r1.json", "replayed")]
-    assert result.rejected[0].why == "has the same machine ID as the receipt from infra0"
+    assert (len(result.accepted), result.rejected) == (2, ())
 
 
 def make_follow_up_receipt(after: bytes, verb: str = "rollback", outcome: str = "rolled-back", **changes: Any) -> bytes:

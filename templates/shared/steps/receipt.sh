@@ -109,6 +109,11 @@ print_receipt_body() {
     json_printf '  "errorCode": %s,\n' "${FAILURE_CODE:-unknown}"
   fi
   json_printf '  "machineId": %s,\n  "hostname": %s,\n' "$(machine_id)" "$(host_name)"
+  json_printf '  "operator": %s,\n' "${SUDO_USER-}"
+  # After any other run, the level may be that of a preflight check, or that of a rollback.
+  if [[ ${outcome} == installed && ${PHASE_TIMINGS} == *'"health":'* ]] && is_live_system; then
+    json_printf '  "health": %s,\n' "${HEALTH_LEVEL-}"
+  fi
   printf '  "undone": ' && json_list "${ROLLED_BACK_CHANGES[@]}"
   printf ',\n  "changed": ' && print_changed_files_json
   printf ',\n  "effects": ' && json_list "${EFFECTS_DONE[@]}"
