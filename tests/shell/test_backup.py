@@ -73,12 +73,14 @@ def test_scheduled_snapshot_keeps_newest_and_health_reports_age(member):
     old = time.time() - 3 * 86400
     os.utime(member.path(f"{BACKUP_DIR}/{snapshots[2]}"), (old, old))
     assert get_backup_verdict(member) == "warning"
+    assert member.execute(HEALTH, "--cluster", "--scheduled").returncode == 14
+    assert member.execute(HEALTH, "--before-reboot", "--accept-downtime").returncode == 0
 
 
-def test_scheduled_snapshots_leave_kubelet_its_share_of_the_disk(member):
-    """Of 400 MiB, kubelet needs 60 and every snapshot leaves another 256."""
+def test_scheduled_snapshots_leave_their_reserve_on_the_disk_of_kubelet(member):
+    """Of 340 MiB, every snapshot leaves 256."""
     member.path(BACKUP_DIR).mkdir()
-    mounts = f"mount -t tmpfs -o size=400m disk {BACKUP_DIR} && mount --mkdir --bind {BACKUP_DIR} /var/lib/kubelet"
+    mounts = f"mount -t tmpfs -o size=340m disk {BACKUP_DIR} && mount --mkdir --bind {BACKUP_DIR} /var/lib/kubelet"
     assert member.execute("/bin/sh", "-c", mounts).returncode == 0
     member.path(f"{BACKUP_DIR}/{snapshot_name(1)}").write_bytes(bytes(90 << 20))
     last_good = member.path(f"{BACKUP_DIR}/{snapshot_name(2)}")

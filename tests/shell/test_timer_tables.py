@@ -46,6 +46,36 @@ def test_snapshot_is_late_only_after_two_runs_of_the_schedule():
     assert_decisions("report_backup_age; get_verdict_label 0 label; show ${label}", HOST_IN_ZONE, table)
 
 
+def test_only_the_timer_fails_and_only_once_the_backups_have_lapsed():
+    late, recent = at("clock", "03T02:01"), at("clock", "03T01:59")
+    setup = f"""{HOST_IN_ZONE}
+    CONF[BACKUP_SCHEDULE]='*-*-* 02:00:00 UTC' SCHEDULED=yes; {at("started", "01T02:03")}; saved=${{started}}
+    failed_run() {{ prints read_scheduled_snapshot_failure 'no space'; }}
+    unmounted() {{ stub survey_backup_dir 'printf "/srv\\n\\n"'; }}
+    blocked() {{ stub survey_backup_dir 'return ${{TIMEOUT_STATUS}}'; }}
+    failed_copy() {{
+      CONF[AFTER_SNAPSHOT]=/copy saved=${{clock}} copied=${{1-}}; stat() {{ echo "${{copied}}"; }}
+      prints describe_after_snapshot_obstacle 'is missing'
+    }}
+    """
+    table = {
+        recent: "ok",
+        f"{recent}; failed_run": "warning",
+        f"{recent}; unmounted": "warning",
+        f"{recent}; failed_copy": "warning",
+        late: "failed",
+        f"{late}; SCHEDULED=no": "warning",
+        f"{late}; saved=": "failed",
+        f"{late}; unmounted": "failed",
+        f"{late}; blocked": "warning",
+        f"{late}; blocked; failed_run": "failed warning",
+        f"{late}; blocked; failed_run; SCHEDULED=no": "warning warning",
+        f"{late}; failed_copy": "failed",
+        f"{late}; failed_copy $((clock - 86400))": "warning",
+    }
+    assert_decisions('report_backup_age; show "${CHECK_VERDICT[@]}"', setup, table)
+
+
 @pytest.mark.parametrize(
     ("config", "mib"),
     [
@@ -56,19 +86,23 @@ def test_snapshot_is_late_only_after_two_runs_of_the_schedule():
         ("evictionHard:\n  nodefs.available: '100%'", 1500),
     ],
 )
-def test_scheduled_snapshot_leaves_kubelets_highest_threshold_besides_the_reserve_of_etcd(config, mib):
+def test_scheduled_snapshot_leaves_etcds_reserve_and_crosses_no_threshold_of_kubelet(config, mib):
     setup = f"""
     stat() {{ echo 10000 1048576; }}; CONF[KUBELET_CONFIG]=config; echo "{config}" > config
-    prints read_quota $((2 << 30))
+    prints read_quota $((2 << 30)); free=
     without is_on_etcd_file_system is_on_kubelet_file_system is_on_file_system_of
     """
+    shared_disk = "given is_on_kubelet_file_system is_on_etcd_file_system"
     table = {
         "": "256",
         "given is_on_file_system_of": "356",
-        "given is_on_kubelet_file_system": f"{256 + mib}",
-        "given is_on_kubelet_file_system is_on_etcd_file_system": f"{256 + 384 + 200 + mib}",
+        "given is_on_kubelet_file_system": f"{mib}",
+        shared_disk: f"{mib}",
+        f"{shared_disk}; free={mib << 10}": f"{mib}",
+        f"{shared_disk}; free={1400 << 10}": "1000",
+        f"{shared_disk}; free={999 << 10}": f"{256 + 384 + 200}",
     }
-    assert_decisions("show $(($(print_scheduled_reserve_kib . 102400) / 1024))", setup, table)
+    assert_decisions("show $(($(print_scheduled_reserve_kib . 102400 ${free}) / 1024))", setup, table)
 
 
 def test_oldest_snapshots_make_room_only_if_that_helps_and_the_last_good_one_stays():
@@ -78,6 +112,7 @@ def test_oldest_snapshots_make_room_only_if_that_helps_and_the_last_good_one_sta
     given is_on_essential_file_system is_snapshot_intact remove_stale_partial_snapshots warn
     without is_on_kubelet_file_system
     """
+    crossed = "stub print_scheduled_reserve_kib 'echo $(($# == 3 ? 500 : 1000))'"
     table = {
         "free_kib 1151": "ok",
         "free_kib 1150": "a",
@@ -90,6 +125,10 @@ def test_oldest_snapshots_make_room_only_if_that_helps_and_the_last_good_one_sta
         "free_kib 1150; given list_own_snapshots": "ok",
         "free_kib 1150; without is_on_essential_file_system": "ok",
         "free_kib 1150; without is_on_essential_file_system; given is_on_kubelet_file_system": "a",
+        # kubelet's threshold of 1000 has been crossed, and the next one is 500.
+        f"{crossed}; free_kib 900": "a b c",
+        f"{crossed}; free_kib 800": "ok",
+        f"{crossed}; free_kib 600": "a",
     }
     assert_decisions("make_room_for_snapshot", setup, table)
 

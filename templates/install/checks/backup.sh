@@ -76,32 +76,48 @@ check_backup() {
 }
 
 # Records the "backup" health verdict, which warns if the backup directory does not respond, if the last scheduled run
-# has failed, if two runs in a row have left no snapshot, or if the newest snapshot was not copied away.
+# has failed, if two runs in a row have left no snapshot, or if the newest snapshot was not copied away. In the daily
+# health service, it fails instead once the snapshots or their copies have lapsed for two runs.
 # Globals: METRIC_VALUES
 report_backup_age() {
-  local problem survey status=0
+  local problem survey copied_at status=0 verdict=warning
   [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
+  survey=$(run_detached "${PATH_READ_TIME_LIMIT}" survey_backup_dir) || status=$?
   if problem=$(read_scheduled_snapshot_failure); then
-    record_verdict backup warning "the last scheduled snapshot failed ${problem}" \
+    # A directory that does not respond hides the time of the last snapshot.
+    if ((status == TIMEOUT_STATUS)); then
+      verdict=$(print_lapse_verdict '')
+    fi
+    record_verdict backup "${verdict}" "the last scheduled snapshot failed ${problem}" \
       "To see its output: ${SUDO}journalctl -u bundlegen-snapshot -n 50"$'\n'"$(print_snapshot_retry_hint)"
   fi
   if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] \
     && problem=$(describe_after_snapshot_obstacle || read_after_snapshot_failure); then
-    record_verdict backup warning "${CONF[AFTER_SNAPSHOT]} ${problem}" \
+    copied_at=$(stat -c %Y -- "${HOST_STATE_DIR}/${ACCEPTED_SNAPSHOT_RECORD}" 2> /dev/null) || true
+    record_verdict backup "$(print_lapse_verdict "${copied_at}")" "${CONF[AFTER_SNAPSHOT]} ${problem}" \
       "$(print_after_snapshot_hint "${problem}")"$'\n'"$(print_snapshot_retry_hint)"
   fi
-  survey=$(run_detached "${PATH_READ_TIME_LIMIT}" survey_backup_dir) || status=$?
   if ((status == TIMEOUT_STATUS)); then
-    report_blocked_backup_dir
+    warn_not_checked backup "${CONF[BACKUP_DIR]} does not respond, so no snapshots can be saved there" \
+      "$(print_blocked_path_hint)"
   else
     report_newest_snapshot "${survey}"
   fi
 }
 
-# Records the "backup" verdict for a backup directory that does not respond.
-report_blocked_backup_dir() {
-  warn_not_checked backup "${CONF[BACKUP_DIR]} does not respond, so no snapshots can be saved there" \
-    "$(print_blocked_path_hint)"
+# Prints the verdict for a problem of the backups. It is a failure only for the timer, whose result no change, reboot or
+# repair waits for, and only once the next backup is late.
+# Arguments: the time of the last success, or nothing if there was none.
+print_lapse_verdict() {
+  local succeeded_at=$1 now deadline
+  get_epoch_seconds now
+  compute_snapshot_deadline "${succeeded_at:-$(print_timer_start_time "${SNAPSHOT_TIMER}")}"
+  parse_number deadline "${METRIC_VALUES[snapshot_deadline_seconds]-}" "${now}" || true
+  if [[ ${SCHEDULED} == yes ]] && ((now > deadline)); then
+    printf failed
+  else
+    printf warning
+  fi
 }
 
 # Prints three lines about the backup directory, of which the first two may be empty: a missing mount, the time of the
@@ -137,19 +153,20 @@ report_newest_snapshot() {
   fi
   parse_number deadline "${METRIC_VALUES[snapshot_deadline_seconds]-}" "${now}" || true
   if [[ -n ${MISSING_MOUNT} ]]; then
-    record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
-      "$(print_missing_mount_hint)"
+    record_verdict backup "$(print_lapse_verdict "${lines[1]-}")" \
+      "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" "$(print_missing_mount_hint)"
   elif ((saved_at == 0 && now <= deadline)); then
     pass_check_by_default backup "there is no scheduled snapshot in ${CONF[BACKUP_DIR]} yet, and none is overdue"
   elif ((saved_at == 0)); then
-    record_verdict backup warning "there is no scheduled snapshot in ${CONF[BACKUP_DIR]}, although one is overdue" \
+    record_verdict backup "$(print_lapse_verdict '')" \
+      "there is no scheduled snapshot in ${CONF[BACKUP_DIR]}, although one is overdue" \
       "Take one now: ${SUDO}/usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age < 0)); then
     record_verdict backup warning "${lines[2]} is dated in the future; the clock was ahead when it was taken" \
       "Take a new snapshot: ${SUDO}/usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((now > deadline)); then
-    record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
-      "Check the snapshot service: ${SUDO}systemctl status bundlegen-snapshot"
+    record_verdict backup "$(print_lapse_verdict "${saved_at}")" "the newest snapshot is $((age / 3600)) h old" \
+      "Check the snapshot service: ${SUDO}systemctl status bundlegen-snapshot"$'\n'"$(print_snapshot_retry_hint)"
   fi
   pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${lines[2]-}"
 }

@@ -3,9 +3,9 @@
 
 readonly WAL_RESERVE_KIB=393216 # etcd keeps five WAL files of 64 MB and preallocates a sixth.
 
-# By default, kubelet deletes images and evicts Pods when less than this share of a file system is available
-# (imageGCHighThresholdPercent, and imagefs.available in pkg/kubelet/eviction/defaults_linux.go).
-readonly KUBELET_RESERVE_PERCENT=15
+# By default, kubelet deletes unused images when less than the first share of a file system is available, and reports
+# disk pressure below the second (imageGCHighThresholdPercent; nodefs.available in pkg/kubelet/eviction).
+readonly IMAGE_GC_PERCENT=15 DISK_PRESSURE_PERCENT=10
 
 # Prints the size of the member's database in KiB.
 print_snapshot_kib() {
@@ -28,10 +28,11 @@ print_available_kib() {
   printf '%s' "${df_lines[1]//[[:space:]]/}"
 }
 
-# Prints how many KiB a scheduled snapshot must leave available in a directory.
-# Arguments: the directory; the size of the database in KiB.
+# Prints how many KiB a scheduled snapshot must leave available in a directory. It must not make the file system cross a
+# threshold of kubelet, but it does no harm below one that has been crossed already.
+# Arguments: the directory; the size of the database in KiB; the available space in KiB, or nothing for all thresholds.
 print_scheduled_reserve_kib() {
-  local dir=$1 size_kib quota growth_kib kubelet_kib=0 reserve_kib=${SNAPSHOT_RESERVE_KIB}
+  local dir=$1 size_kib available_kib quota growth_kib threshold kib reserve_kib=${SNAPSHOT_RESERVE_KIB}
   parse_number size_kib "$2" || true
   if is_on_etcd_file_system "${dir}"; then
     # The database can still double, up to its quota, and a defragmentation can still write its copy.
@@ -44,14 +45,19 @@ print_scheduled_reserve_kib() {
     reserve_kib=$((reserve_kib + size_kib))
   fi
   if is_on_kubelet_file_system "${dir}"; then
-    parse_number kubelet_kib "$(print_kubelet_reserve_kib "${dir}")" || true
+    for threshold in $(list_kubelet_thresholds_kib "${dir}"); do
+      parse_number kib "${threshold}" || continue
+      if ! parse_number available_kib "${3-}" || ((kib <= available_kib)); then
+        reserve_kib=$((kib > reserve_kib ? kib : reserve_kib))
+      fi
+    done
   fi
-  printf '%d' "$((reserve_kib + kubelet_kib))"
+  printf '%d' "${reserve_kib}"
 }
 
-# Prints the highest of kubelet's thresholds for the available space on the file system of the given directory, in KiB.
-print_kubelet_reserve_kib() {
-  local dir=$1 config='' line usage blocks block_bytes total_kib number fraction unit kib highest_kib
+# Prints kubelet's thresholds for the available space on the file system of the given directory in KiB, one per line.
+list_kubelet_thresholds_kib() {
+  local dir=$1 config='' line usage blocks block_bytes total_kib number fraction unit kib
   local threshold_pattern='^ *[a-z]+fs\.available: [^0-9]?([0-9]+)(\.[0-9]+)?(%|[MGT]i?)'
   local -A kib_per_unit=([M]=1024 [G]=1048576 [T]=1073741824)
   usage=$(stat -f -c '%b %S' -- "${dir}") || return 1
@@ -60,7 +66,7 @@ print_kubelet_reserve_kib() {
   if [[ -f ${CONF[KUBELET_CONFIG]} ]]; then
     read_text "${CONF[KUBELET_CONFIG]}" config
   fi
-  highest_kib=$((total_kib * KUBELET_RESERVE_PERCENT / 100))
+  printf '%d\n' "$((total_kib * IMAGE_GC_PERCENT / 100))" "$((total_kib * DISK_PRESSURE_PERCENT / 100))"
   while IFS= read -r line; do
     if [[ ${line} =~ ^imageGCHighThresholdPercent:\ ([0-9]+) ]] && parse_number number "${BASH_REMATCH[1]}"; then
       kib=$((total_kib * (100 - number) / 100))
@@ -80,9 +86,8 @@ print_kubelet_reserve_kib() {
     else
       continue
     fi
-    highest_kib=$((kib > highest_kib ? kib : highest_kib))
+    printf '%d\n' "${kib}"
   done <<< "${config}"
-  printf '%d' "${highest_kib}"
 }
 
 # Tests whether the given directory is on a file system without which the member cannot work.

@@ -162,7 +162,7 @@ require_snapshot_space() {
   fi
   parse_number free_kib "$(print_available_kib "${dir}")" || true
   if [[ ${SCHEDULED} == yes ]]; then
-    parse_number reserve_kib "$(print_scheduled_reserve_kib "${dir}" "${needed_kib}")"
+    parse_number reserve_kib "$(print_scheduled_reserve_kib "${dir}" "${needed_kib}" "${free_kib}")"
   fi
   free_kib=$((free_kib - reserve_kib))
   if ((free_kib <= needed_kib)); then

@@ -71,7 +71,7 @@ Options for health:
   --before-reboot         Require that this host would come back, and that the cluster can spare it.
   --cluster               Require that every member responds and that all members agree.
   --scheduled             With --cluster, only warn about what a reboot or a change on another host
-                          can cause. The timer uses this.
+                          can cause, and fail if the backups have lapsed. The timer uses this.
   --no-hash               With --cluster, do not compare the data of the members.
   --full-hash             Compare the current data even if it exceeds 32 MiB. Implies --cluster.
                           The cluster applies no write while the members scan their databases.
@@ -143,7 +143,7 @@ OPTIONS
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
   --cluster               Require that every member responds and that all members agree.
   --scheduled             With --cluster, only warn about what a reboot or a change on another host
-                          can cause. The timer uses this.
+                          can cause, and fail if the backups have lapsed. The timer uses this.
   --no-hash               With --cluster, do not compare the data of the members.
   --full-hash             Compare the current data even if it exceeds 32 MiB. Implies --cluster.
                           The cluster applies no write while the members scan their databases.

@@ -71,21 +71,23 @@ list_own_snapshots() {
   done < <(list_scheduled_snapshots)
 }
 
-# Deletes the oldest scheduled snapshots on a file system that etcd or kubelet needs, until a new snapshot fits. If none
-# can fit, it deletes only enough to restore the reserve. If that is impossible too, it deletes nothing. The newest
-# intact snapshot is always kept.
+# Deletes the oldest scheduled snapshots on a file system that etcd or kubelet needs, to reach the first of these goals
+# that it can: a new snapshot fits above all of kubelet's thresholds, a new snapshot fits, or the reserve is restored.
+# If it can reach none, it deletes nothing. The newest intact snapshot is always kept.
 make_room_for_snapshot() {
-  local dir=${CONF[BACKUP_DIR]} size_kib reserve_kib free_kib shortage_kib snapshot_kib file last_good
+  local dir=${CONF[BACKUP_DIR]} size_kib full_reserve_kib reserve_kib free_kib shortage_kib snapshot_kib file last_good
   local -a snapshots selection
   is_on_essential_file_system "${dir}" || is_on_kubelet_file_system "${dir}" || return 0
   remove_stale_partial_snapshots "${dir}"
   parse_number size_kib "$(print_snapshot_kib)" || return 0
-  parse_number reserve_kib "$(print_scheduled_reserve_kib "${dir}" "${size_kib}")" || return 0
   parse_number free_kib "$(print_available_kib "${dir}")" || return 0
-  ((free_kib <= reserve_kib + size_kib)) || return 0
+  parse_number full_reserve_kib "$(print_scheduled_reserve_kib "${dir}" "${size_kib}")" || return 0
+  ((free_kib <= full_reserve_kib + size_kib)) || return 0
+  parse_number reserve_kib "$(print_scheduled_reserve_kib "${dir}" "${size_kib}" "${free_kib}")" || return 0
   mapfile -t snapshots < <(list_own_snapshots)
   last_good=$(find_newest_intact_snapshot "${snapshots[@]}") || last_good=''
-  for shortage_kib in "$((reserve_kib + size_kib + 1 - free_kib))" "$((reserve_kib - free_kib))"; do
+  for shortage_kib in "$((full_reserve_kib + size_kib + 1 - free_kib))" "$((reserve_kib + size_kib + 1 - free_kib))" \
+    "$((reserve_kib - free_kib))"; do
     selection=()
     for file in "${snapshots[@]}"; do
       if ((shortage_kib > 0)) && [[ ${file} != "${last_good}" && ${file} != "${snapshots[-1]}" ]]; then
