@@ -75,7 +75,7 @@ WRAPPERS = {
 }
 """Commands that run another command, with the number of words that precede it."""
 
-READ_ONLY_CTR_COMMANDS = {("images", "list"), ("content", "get")}
+READ_ONLY_CTR_COMMANDS = {("plugins", "list"), ("images", "list"), ("content", "get")}
 READ_ONLY_PODMAN_COMMAND = r"\$ (image inspect|images) .*"
 READ_ONLY_ETCD_PATHS = {
     "/health",

@@ -46,7 +46,8 @@ def test_check_table_matches_the_checks_of_the_tasks():
 def test_host_drift_is_reported_as_warnings(member):
     member.path("/proc/swaps").write_text("Filename Type Size Used Priority\n/dev/zram0 partition 1 0 100\n")
     member.write("/etc/systemd/system/kubelet.service.d/99-other.conf", "[Service]\nExecStart=/bin/false\n")
-    member.write("/etc/containerd/config.toml", 'disabled_plugins = ["cri"]\nSystemdCgroup = false\n')
+    member.write("/etc/containerd/config.toml", "SystemdCgroup = false\n")
+    member.set_stub("cri", "disabled")
     member.write("/etc/kubernetes/manifests/etcd.yaml.bak", "metadata:\n  name: etcd\n")
     member.write("/etc/hostname", "etcd_01\n")
     member.write("/etc/fstab", "/dev/sdb /var/lib/etcd ext4 defaults 0 2\n")

@@ -5,8 +5,7 @@ import pytest
 from tests.support.shell.change_payloads import configure_payload
 from tests.support.shell.control_plane import ControlPlanePayload
 from tests.support.shell.health_report import read_health_report
-from tests.support.shell.payload import KUBEADM_CONFIG, KUBELET_CONFIG, Payload
-from tests.support.shell.preflight_results import preflight_verdict
+from tests.support.shell.payload import KUBEADM_CONFIG, Payload
 
 KUBEADM_FIELDS = b"kubernetesVersion: v1.31.4\netcd:\n  local:\n    dataDir: /var/lib/etcd\n"
 API_SERVER_MANIFEST = """spec:
@@ -52,8 +51,8 @@ def test_newer_control_plane_gets_its_certificates_and_no_command_that_downgrade
     [
         ("v1.34.1", "mkdir /dev/null: not a directory", []),
         ("v1.34.1", "unrecognized feature gate: Old", ["kubelet-flags"]),
-        # The sandbox has cgroup v1 and containerd 1.7.
-        ("v1.38.0", "mkdir /dev/null: not a directory", ["kubelet-flags", "cgroup-driver", "cgroup-version"]),
+        # The sandbox has cgroup v1.
+        ("v1.38.0", "mkdir /dev/null: not a directory", ["cgroup-version"]),
     ],
 )
 def test_upgraded_kubelet_that_would_not_start_forbids_a_reboot(host, version, error, checks):
@@ -62,26 +61,3 @@ def test_upgraded_kubelet_that_would_not_start_forbids_a_reboot(host, version, e
     host.set_stub("kubelet-error", error)
     report = read_health_report(host, "--before-reboot", "--accept-downtime")
     assert report.problems == dict.fromkeys(checks, "failed")
-
-
-@pytest.mark.parametrize(
-    ("containerd", "settings", "exit_code"),
-    [
-        ("1.7.24", "", 11),
-        ("2.1.5", "", 0),
-        ("1.7.24", "cgroupDriver: systemd\nfeatureGates:\n  LegacyCgroupDriverFallback: true\n", 0),
-    ],
-)
-def test_kubelet_1_38_needs_containerd_2_or_the_fallback(host, containerd, settings, exit_code):
-    payload = Payload(conf={"KUBERNETES_VERSION": "v1.38.0"})
-    payload.files[KUBELET_CONFIG] = ("0644", f"failCgroupV1: false\n{settings}".encode())
-    host.set_stub("kubelet-version", "Kubernetes v1.38.0")
-    host.set_stub("containerd-version", containerd)
-    assert ("too old to report" in host.expect_exit(exit_code, payload, "preflight")) == bool(exit_code)
-
-
-@pytest.mark.parametrize(("version", "is_refused"), [("1.27.4", True), ("1.28.0", False)])
-def test_kubelet_1_38_needs_cri_o_1_28(host, cri_o, version, is_refused):
-    host.set_stub("crio-version", version)
-    payload = Payload(conf={"KUBERNETES_VERSION": "v1.38.0", "RUNTIME_ENDPOINT": cri_o})
-    assert (preflight_verdict(host, payload, "cgroup-driver") == "failed") == is_refused

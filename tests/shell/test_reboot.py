@@ -27,7 +27,8 @@ def test_reboot_is_allowed_only_while_the_other_members_keep_the_quorum(three):
     three.set_stub("metrics", "".join(f"{name} 9\n" for name in (*metrics, "etcd_mvcc_db_total_size_in_use_in_bytes")))
     three.set_stub("roles", "root")
     result = three.execute(HEALTH, "--before-reboot")
-    assert (result.returncode, result.stdout.splitlines()[-1]) == (0, "This host is ready to reboot."), result.stdout
+    assert result.returncode == 0, result.stdout
+    assert result.stdout.splitlines()[-1].startswith("No check forbids a reboot. ")
     three.execute("/bin/bash", "-c", "kill -9 $(< /var/stub/infra2/pid)")
     report = read_health_report(three, "--before-reboot", "--accept-downtime")
     assert (report.exit_code, report.problems["quorum"]) == (14, "failed")
@@ -55,6 +56,7 @@ def test_only_member_needs_the_downtime_to_be_accepted(member):
                 ("echo '/swap.img none swap sw 0 0' > /etc/fstab", "swap"),
                 ("echo disabled > /var/stub/enabled", "kubelet"),
                 ("rm /etc/resolv.conf", "kubelet-files"),
+                ("echo 2020-01-01 > /var/stub/runtime-started", "cri"),
                 (": > /var/stub/images", "boot"),
             )
         ),

@@ -1,6 +1,7 @@
 """Checks of the host's active configuration: containerd's, the files that kubelet needs, and the OpenSSL policy."""
 
 import json
+import re
 
 import pytest
 
@@ -139,3 +140,54 @@ def test_temporary_containers_use_the_runtime_and_the_snapshotter_of_pods():
         '"${cri}.runtimes.b]" \'runtime_type = "b.v1"\' \'snapshotter = "zfs"\')': "zfs --runtime=b.v1 image",
     }
     assert_decisions("run_containerd_container 5 image", setup, table)
+
+
+def test_cgroup_driver_is_taken_from_a_running_pod_and_otherwise_only_quoted_from_the_file():
+    setup = """
+    CONF+=([RUNTIME_ENDPOINT]=unix:///containerd.sock [CGROUP_DRIVER]=systemd); RUNTIME_CONFIG_FILE=file
+    given find_runtime_command; without has_managed_binaries can_kubelet_detect_cgroup_driver find_untried_runtime_file
+    stub print_running_cgroup_driver 'echo ${running}'; running=
+    stub dump_runtime_config 'printf "%s\\n" "[cri.containerd.runtimes.runc]" "${config[@]}"'
+    sets() { config=("$@"); }; sets 'SystemdCgroup = true'
+    """
+    table = {
+        "": "file sets",
+        "sets 'systemdCgroup = true'": "file sets",
+        "sets 'SystemdCgroup = false'": "refused file sets",
+        "sets": "refused file sets",
+        "sets 'runtime_type = \"io.containerd.kata.v2\"'": "not checked:",
+        "running=systemd": "the runtime",
+        "running=cgroupfs": "refused the runtime",
+        "running=systemd; sets": "the runtime",
+        "running=systemd; sets; given find_untried_runtime_file": "refused file sets",
+        "running=cgroupfs; given can_kubelet_detect_cgroup_driver": "this version",
+    }
+    assert_decisions('check cgroup-driver; read -r a b _ <<< "${CHECK_TEXT[0]}"; show $a $b', setup, table)
+
+
+def test_runtime_file_is_untried_after_any_change_since_the_daemon_started():
+    setup = """
+    real_programs date stat; RUNTIME_CONFIG_FILE=${PWD}/etc/config.toml; files etc/config.toml etc/more/a.toml
+    CONF[RUNTIME_ENDPOINT]=containerd; systemctl() { echo "${started}"; }; started=2020-01-01
+    only() { changed=$1; stat() { [[ ${*: -1} == */${changed} ]] && command -p stat "$@" || echo 0; }; }
+    """
+    table = {
+        "only config.toml; command -p touch -d 2019-01-01 etc/config.toml": "etc/config.toml",
+        "only config.toml; started=tomorrow": "none",
+        "only a.toml": "none",
+        """only a.toml; RUNTIME_SETTINGS[imports]='["/missing", "more/*.toml"]'""": "etc/more/a.toml",
+        """only a.toml; RUNTIME_SETTINGS[imports]="[\\"${PWD}/etc/more/a.toml\\"]" """: "etc/more/a.toml",
+        "only etc": "none",
+        "only etc; RUNTIME_CONFIG_FILE+=.deleted": "etc",
+    }
+    assert_decisions('show "$(find_untried_runtime_file || echo none)"', setup, table)
+
+
+def test_untried_runtime_file_is_refused_until_the_printed_restart(host):
+    host.set_stub("runtime-started", "2020-01-01")
+    output = host.expect_exit(11, Payload(), "preflight")
+    assert (
+        host.execute("/usr/local/sbin/systemctl", *re.search("systemctl (restart .*)", output)[1].split()).returncode
+        == 0
+    )
+    host.expect_exit(0, Payload(), "preflight")

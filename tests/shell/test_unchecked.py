@@ -96,8 +96,8 @@ def test_summary_names_what_could_not_be_checked_and_the_exit_status_stays(host)
     result = host.execute(HEALTH, *BEFORE_REBOOT)
     assert result.returncode == 0, result.stdout
     assert re.search(r"^  unknown  containers ", result.stdout, re.MULTILINE)
-    assert "\nNot checked: containers, boot. Install or repair ctr.\n" in result.stdout
-    assert "could not run: runtime, containers, boot" in result.stdout.splitlines()[-1]
+    assert "\nNot checked: containers, cri, boot. Install or repair ctr.\n" in result.stdout
+    assert "could not run: runtime, containers, cri, boot" in result.stdout.splitlines()[-1]
     assert "is ready" not in result.stdout
 
 

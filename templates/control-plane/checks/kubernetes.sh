@@ -98,7 +98,7 @@ report_missing_images() {
     if ((status == 1)); then
       missing_images+=" ${image}"
     elif ((status != 0)); then
-      record_unknown_runtime_images images
+      record_unlisted_by_runtime images
       return 0
     fi
   done

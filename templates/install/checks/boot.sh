@@ -238,7 +238,7 @@ check_kept_images() {
       record_verdict boot "${NEXT_START_VERDICT}" \
         "the container runtime no longer has the image ${image}, so etcd could not restart" "${hint}"
     elif ((lookup_status != 0)); then
-      record_unknown_runtime_images boot
+      record_unlisted_by_runtime boot
       return 0
     fi
   done

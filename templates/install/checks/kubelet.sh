@@ -41,9 +41,9 @@ is_bare_host_without_binaries() {
 }
 
 # Checks that the installed kubelet accepts the bundle's flags and configuration. If its minor version is not the
-# bundle's, as after a package upgrade, kubelet itself validates them. From 1.38, they must not include cgroupDriver.
+# bundle's, as after a package upgrade, kubelet itself validates them.
 check_kubelet_flags() {
-  local drop_in flags minor driver error is_supported=yes
+  local drop_in flags minor error is_supported=yes
   local hint="Install kubelet ${CONF[KUBERNETES_VERSION]}, or build a change for the installed kubernetesVersion."
   if ! get_kubelet_minor_version minor; then
     record_not_checked kubelet-flags "the kubelet version is unknown" "Install or repair kubelet."
@@ -61,11 +61,8 @@ check_kubelet_flags() {
   elif ((minor < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; then
     is_supported=no
   fi
-  get_kubelet_setting cgroupDriver '' driver
   if [[ ${is_supported} == no ]]; then
     fail_check "kubelet 1.${minor} does not work with the flags generated for ${CONF[KUBERNETES_VERSION]}" "${hint}"
-  elif [[ -n ${driver} ]] && ((minor >= 38)) && needs_cgroup_driver_from_runtime; then
-    fail_check "kubelet 1.${minor} is announced to reject cgroupDriver, which is in ${CONF[KUBELET_CONFIG]}" "${hint}"
   elif [[ ${CONF[KUBERNETES_VERSION]} != "v1.${minor}".* ]] && error=$(find_rejected_setting "${flags}"); then
     fail_check "kubelet 1.${minor} would not start with the settings for ${CONF[KUBERNETES_VERSION]}: ${error}" \
       "${hint}"

@@ -39,17 +39,10 @@ has_unloaded_unit_files() {
 # Tests whether a file of a running service was written after the service started. A reload does not show that it works.
 # Arguments: the unit.
 has_untried_unit_files() {
-  local unit=$1 text started_at written_at now file
-  text=$(systemctl show -p ExecMainStartTimestamp --value "${unit}" 2> /dev/null) || return 1
-  [[ -n ${text} ]] && parse_number started_at "$(date -d "${text}" +%s 2> /dev/null)" || return 1
-  get_epoch_seconds now
-  while IFS= read -r file; do
-    # No restart could clear a date in the future.
-    if parse_number written_at "$(stat -L -c %Y -- "${file}")" && ((written_at > started_at && written_at <= now)); then
-      return 0
-    fi
-  done < <(list_unit_files "${unit}")
-  return 1
+  local unit=$1
+  local -a files
+  mapfile -t files < <(list_unit_files "${unit}")
+  find_file_newer_than_process "${unit}" %Y "${files[@]}" > /dev/null
 }
 
 # Prints when systemd last loaded its units, at boot or in a reload, in UTC and in the format of `stat -c %y`.

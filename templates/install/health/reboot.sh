@@ -57,15 +57,17 @@ report_new_mount_restriction() {
 }
 
 # Records the "units" verdict: whether systemd has loaded the current units of kubelet and the container runtime, their
-# binaries run, and kubelet has started with its current unit. It appears only with --before-reboot.
+# binaries run, and each has started with its current unit. It appears only with --before-reboot.
 report_units() {
-  local CURRENT_CHECK=units FAILURE_VERDICT=failed
+  local CURRENT_CHECK=units FAILURE_VERDICT=failed unit
   report_unit_problems kubelet.service
   report_unit_problems "$(print_runtime_unit)"
-  if ! has_check_problem units && is_kubelet_active && has_untried_unit_files kubelet.service; then
-    fail_check "the files of kubelet.service have changed since it started, so its next start is unproven" \
-      "Try it while etcd keeps running, and then check again: ${SUDO}systemctl restart kubelet"
-  fi
+  for unit in kubelet.service "$(print_runtime_unit)"; do
+    if ! has_check_problem units && has_untried_unit_files "${unit}" && systemctl is-active --quiet "${unit}"; then
+      fail_check "the files of ${unit} have changed since it started, so its next start is unproven" \
+        "Try it while etcd keeps running, and then check again: ${SUDO}systemctl restart ${unit}"
+    fi
+  done
   pass_check_by_default units "the binaries of kubelet and the container runtime run"
 }
 
@@ -126,6 +128,6 @@ print_reboot_result() {
   elif [[ -n ${unchecked} ]]; then
     printf 'No check forbids a reboot, but these could not run: %s' "${unchecked}"
   else
-    printf 'This host is ready to reboot.'
+    printf 'No check forbids a reboot. The boot loader, the kernel and the order of units were not checked.'
   fi
 }

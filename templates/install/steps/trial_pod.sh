@@ -186,7 +186,7 @@ report_trial_pod() {
   fi
   CURRENT_CHECK=disk report_stalled_dir
   if ((FAILED_CHECK_COUNT > 0)) || is_run_in_progress; then
-    record_not_applicable restart "this host is not ready to reboot for another reason"
+    record_not_applicable restart "another check forbids a reboot"
   elif [[ " ${IGNORED_CHECKS[*]-} " == *' restart '* ]]; then
     record_not_checked restart "--ignore skips the trial Pod" "Run the command without --ignore restart."
   elif try_next_pod; then

@@ -68,7 +68,8 @@ Options for install, preflight and plan:
   --no-snapshot           Skip the snapshot that some changes take first (install and maintain).
 
 Options for health:
-  --before-reboot         Require that this host would come back, and that the cluster can spare it.
+  --before-reboot         Look for known obstacles to a reboot, and require that the cluster can
+                          spare this member.
   --cluster               Require that every member responds and that all members agree.
   --scheduled             With --cluster, only warn about what a reboot or a change on another host
                           can cause, and fail if the backups have lapsed. The timer uses this.
@@ -135,9 +136,9 @@ DESCRIPTION
 OPTIONS
   --wait SECONDS          Wait up to this long for etcd to become healthy (default: 0). On a clone,
                           bundlegen-health also waits for the first boot.
-  --before-reboot         Succeed only if this host would come back from a reboot, and the other
-                          members keep the quorum meanwhile. Implies --cluster, and turns the
-                          warnings about the next start into failures.
+  --before-reboot         Fail on a known obstacle to the next start, or unless the other members
+                          keep the quorum meanwhile. Implies --cluster. It cannot prove that
+                          this host will boot.
   --accept-downtime       With --before-reboot, accept that a cluster of one or two members is
                           unavailable during the reboot.
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
@@ -156,7 +157,7 @@ EXIT STATUS
   0   Healthy. Without --cluster, this includes a running member that is waiting for its peers.
   2   Usage error.
   13  The support report could not be written.
-  14  Unhealthy or, with --before-reboot, not ready to reboot.
+  14  Unhealthy or, with --before-reboot, a check forbids a reboot.
 
 FILES
   /var/lib/bundlegen/CLUSTER/bundle/

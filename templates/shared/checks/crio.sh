@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # CRI-O's parts of the checks "cri" and "containers".
 
-# Records the verdict of the cri check for CRI-O. Must run after check_runtime.
+# Records the problems of the cri check for CRI-O. Must run after check_runtime.
 report_crio_configuration() {
   local is_invalid error store setting program hint
   get_runtime_setting dump_failed is_invalid
@@ -26,7 +26,6 @@ report_crio_configuration() {
     hint="Undo that edit of root in /etc/crio. Or import the images there, and then restart CRI-O: $(import_command)"
     fail_check "CRI-O keeps its images in ${CRIO_RUNNING_STORE}, but would use ${store} after a restart" "${hint}"
   fi
-  pass_check_by_default cri "CRI-O loads its configuration, and the programs that it names are present"
 }
 
 # Tests whether a program that CRI-O needs runs. pinns has no option that only prints something.

@@ -15,7 +15,7 @@ check_image_file() {
     fail_check "cannot find these image archives: ${unlocated[*]#images/}$(describe_item_search)" \
       "$(print_payload_hint "${unlocated[@]}")"
   elif [[ -n $(list_unlocated_items "${IMAGE_ARCHIVES[@]}") ]] && ! list_runtime_images > /dev/null; then
-    record_unknown_runtime_images image-file
+    record_unlisted_by_runtime image-file
   fi
   pass_check_by_default image-file "no image archive is missing"
 }

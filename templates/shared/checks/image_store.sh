@@ -153,7 +153,7 @@ report_containers() {
     report_crio_containers
     return 0
   elif ((EUID != 0)) || ! is_runtime containerd || ! has_command ctr; then
-    record_unknown_runtime_images containers
+    record_unlisted_by_runtime containers
     return 0
   fi
   find_runtime_fault
@@ -173,7 +173,7 @@ report_containers() {
   elif [[ -n ${RUNTIME_FAULT} ]]; then
     record_verdict containers "${NEXT_START_VERDICT}" "${RUNTIME_FAULT}" "${hint}"
   elif ! list_runtime_images > /dev/null; then
-    record_unknown_runtime_images containers
+    record_unlisted_by_runtime containers
   elif ! has_runtime_settings; then
     record_unknown_runtime_settings containers
   elif [[ -n ${UNTRIED_IMAGE} ]]; then

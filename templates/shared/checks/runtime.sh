@@ -3,17 +3,6 @@
 
 HAS_RUNTIME_TIMED_OUT=no # whether check_runtime found the container runtime hung
 
-# Tests whether kubelet has no cgroup driver of its own, because it or the bundle is of version 1.38 or later
-# (kubernetes#136731). A temporary feature gate restores the earlier behavior.
-needs_cgroup_driver_from_runtime() {
-  local kubelet_minor=0 bundle_minor has_fallback
-  get_kubelet_minor_version kubelet_minor || true
-  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
-  ((kubelet_minor >= 38 || bundle_minor >= 38)) || return 1
-  get_kubelet_setting LegacyCgroupDriverFallback false has_fallback
-  [[ ${has_fallback} != true ]]
-}
-
 # Checks that the container runtime responds. Before an install, it names another runtime that does.
 # Globals: sets HAS_RUNTIME_TIMED_OUT.
 check_runtime() {
@@ -99,19 +88,19 @@ record_unknown_runtime_settings() {
   fi
 }
 
-# Records that a check could not run because the runtime's images cannot be listed.
-# Arguments: check name.
-record_unknown_runtime_images() {
-  local name=$1 tool
+# Records that a check could not run because the runtime's tool does not list something.
+# Arguments: check name; optionally what it should list, instead of the images.
+record_unlisted_by_runtime() {
+  local name=$1 subject=${2:-images} tool
   tool=$(get_image_tool)
   if has_check_problem runtime; then
     record_blocked_by "${name}" runtime
   elif ((EUID != 0)); then
-    record_needs_root "${name}" "list the container runtime's images"
+    record_needs_root "${name}" "list the container runtime's ${subject}"
   elif is_runtime crio && ! has_runtime_settings; then
     record_unknown_runtime_settings "${name}"
   else
-    record_not_checked "${name}" "${tool} is missing, or cannot list the images" "Install or repair ${tool}."
+    record_not_checked "${name}" "${tool} is missing, or cannot list the ${subject}" "Install or repair ${tool}."
   fi
 }
 
@@ -150,50 +139,72 @@ get_containerd_version() {
   printf -v "${version_var}" '%d' "$((major * 1000 + minor))"
 }
 
-# Checks that the container runtime can load its configuration. containerd must have its CRI plugin enabled, and be
-# recent enough for the installed kubelet. Each runtime must have the programs that it names, and CRI-O must keep its
-# image store.
-# kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
+# Checks that the container runtime has started with its current configuration files, and can load them again.
+# containerd must be running its CRI plugin, and be recent enough for the installed kubelet. Each runtime must have the
+# programs that it names, and CRI-O must keep its image store.
 check_cri() {
-  local disabled_plugins is_invalid kubelet_minor containerd_version program
-  if is_runtime crio; then
-    report_crio_configuration
+  local file unit
+  if has_managed_binaries && [[ ${VERB} != health ]]; then
+    record_not_applicable cri "the bundle provides containerd and its configuration"
     return 0
+  elif is_runtime crio; then
+    report_crio_configuration
+  else
+    report_containerd_configuration
   fi
-  get_runtime_setting disabled_plugins disabled_plugins
-  if [[ ${disabled_plugins} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
-    fail_check "containerd's configuration disables CRI, which kubelet needs" \
-      "Remove the CRI plugin from disabled_plugins in ${RUNTIME_CONFIG_FILE}.
-Then run: ${SUDO}systemctl restart containerd"
-  elif is_runtime containerd && get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
-    if get_containerd_version containerd_version && ((containerd_version < 1006)); then
-      fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
-        "Upgrade containerd."
-    fi
+  # A restart would turn a known fault of the files into an outage of the runtime.
+  if ! has_check_problem cri && ! has_check_problem runtime && file=$(find_untried_runtime_file); then
+    unit=$(print_runtime_unit)
+    fail_check "${file} has changed since ${unit} started, so its next start is unproven" \
+      "Try it while the containers keep running, and then check again: ${SUDO}systemctl restart ${unit}"
   fi
+  if is_runtime crio; then
+    pass_check_by_default cri "CRI-O loads its configuration, and the programs that it names are present"
+  else
+    report_cri_plugin
+  fi
+}
+
+# Fails the running check if containerd is too old for kubelet, or its configuration cannot work.
+# kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
+report_containerd_configuration() {
+  local is_invalid kubelet_minor containerd_version program
+  if is_runtime containerd && get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)) \
+    && get_containerd_version containerd_version && ((containerd_version < 1006)); then
+    fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
+      "Upgrade containerd."
+  fi
+  get_runtime_setting dump_failed is_invalid
   if ((EUID == 0)) && program=$(find_missing_oci_runtime); then
     fail_check "containerd cannot start a Pod without ${program}, which ${RUNTIME_CONFIG_FILE} names" \
       "Install that binary, or change default_runtime_name. Then run: ${SUDO}systemctl restart containerd"
-  fi
-  get_runtime_setting dump_failed is_invalid
-  if [[ ${is_invalid} == true ]]; then
+  elif [[ ${is_invalid} == true ]]; then
     warn_about_next_start "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
       "Correct that file, or copy it from another member. To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
   elif ! has_runtime_settings; then
     record_unknown_runtime_settings cri
   fi
-  pass_check_by_default cri "containerd's CRI plugin is not disabled"
 }
 
-# Checks that kubelet and the container runtime will use the same cgroup driver. From Kubernetes 1.38, the runtime must
-# report its driver, which takes containerd 2.0 or CRI-O 1.28.
-check_cgroup_driver() {
-  local driver kubelet_driver systemd_cgroup runtime_name hint
-  if needs_cgroup_driver_from_runtime && is_runtime_too_old_to_report_driver; then
-    fail_check "the container runtime is too old to report its cgroup driver, which Kubernetes 1.38 and later need" \
-      "Upgrade to containerd 2.0 or CRI-O 1.28 or later, or use an earlier version of Kubernetes."
-    return 0
+# Asks the running containerd whether it has loaded its CRI plugin, and records the answer for the running check.
+report_cri_plugin() {
+  local plugins error
+  if [[ ${HAS_RUNTIME_TIMED_OUT} == yes ]] || ! plugins=$(kube_ctr plugins list 2> /dev/null); then
+    has_verdict cri || record_unlisted_by_runtime cri plugins
+  elif [[ ${plugins} =~ \.grpc\.v1\ +cri\ +[^\ ]+\ +ok ]]; then
+    pass_check_by_default cri "the running containerd has loaded its CRI plugin"
+  else
+    error=$(find_runtime_start_error) || error=''
+    fail_check "containerd is running without its CRI plugin, which kubelet needs${error:+; it has logged: ${error}}" \
+      "Correct ${RUNTIME_CONFIG_FILE}, whose disabled_plugins must not name that plugin.
+Then run: ${SUDO}systemctl restart containerd"
   fi
+}
+
+# Checks that kubelet and the container runtime agree on the cgroup driver. A Pod that the running daemon has started
+# shows its driver. Without one, only what its configuration sets is known.
+check_cgroup_driver() {
+  local kubelet_driver running_driver='' configured_driver hint
   get_kubelet_cgroup_driver kubelet_driver
   hint="The runtime must use the same driver as kubelet (${kubelet_driver})."
   if ! has_runtime_settings && [[ ${VERB} == health ]]; then
@@ -202,49 +213,45 @@ check_cgroup_driver() {
   elif ! has_runtime_settings; then
     warn_not_checked cgroup-driver "cannot determine the container runtime's cgroup driver" "${hint}"
     return 0
-  fi
-  if is_runtime containerd; then
-    get_runtime_setting SystemdCgroup systemd_cgroup
-    get_runtime_setting default_runtime_name runtime_name
-    driver=cgroupfs
-    if [[ ${systemd_cgroup} == true ]]; then
-      driver=systemd
-    fi
-    hint+=" In ${RUNTIME_CONFIG_FILE}, set SystemdCgroup for the runtime ${runtime_name:-runc}"
-    hint+=" (true for systemd, false for cgroupfs), then run: ${SUDO}systemctl restart containerd"
+  elif can_kubelet_detect_cgroup_driver; then
+    pass_check_by_default cgroup-driver "this version of kubelet takes its cgroup driver from the container runtime"
+    return 0
+  elif is_runtime crio; then
+    hint+=" Set cgroup_manager in ${RUNTIME_CONFIG_FILE}, then run: ${SUDO}systemctl restart crio"
   else
-    get_runtime_setting cgroup_manager driver
-    driver=${driver:-systemd}
-    hint+=" Set cgroup_manager in the configuration in /etc/crio, then run: ${SUDO}systemctl restart crio"
+    hint+=" In ${RUNTIME_CONFIG_FILE}, set SystemdCgroup (true for systemd, false for cgroupfs) for the runtime"
+    hint+=" ${RUNTIME_SETTINGS[default_runtime_name]:-runc}, then run: ${SUDO}systemctl restart containerd"
+    hint+=$'\n'"If it is set already, see how containerd reads the file: ${RUNTIME_COMMAND[*]} config dump"
   fi
-  if [[ ${driver} != "${kubelet_driver}" ]] && ! can_kubelet_detect_cgroup_driver; then
-    fail_check "the runtime uses the ${driver} cgroup driver, but kubelet would use ${kubelet_driver}" "${hint}"
+  # A bundle that provides containerd restarts it with the bundle's configuration.
+  if ! has_managed_binaries || [[ ${VERB} == health ]]; then
+    running_driver=$(print_running_cgroup_driver)
   fi
-  pass_check_by_default cgroup-driver "kubelet and the container runtime both use the ${driver} cgroup driver"
+  configured_driver=$(print_configured_cgroup_driver)
+  if [[ -n ${running_driver} && ${running_driver} != "${kubelet_driver}" ]]; then
+    fail_check "the runtime uses the ${running_driver} cgroup driver, but kubelet would use ${kubelet_driver}" "${hint}"
+  elif [[ ${running_driver} == "${kubelet_driver}" ]] && ! find_untried_runtime_file > /dev/null; then
+    pass_check_by_default cgroup-driver "the runtime has started a Pod with kubelet's cgroup driver, ${kubelet_driver}"
+  elif [[ -z ${configured_driver} ]]; then
+    record_not_checked cgroup-driver "${RUNTIME_CONFIG_FILE} sets no cgroup driver" "Check again once a Pod runs."
+  elif [[ ${configured_driver} != "${kubelet_driver}" ]]; then
+    fail_check \
+      "${RUNTIME_CONFIG_FILE} sets the ${configured_driver} cgroup driver, but kubelet would use ${kubelet_driver}" \
+      "${hint}"
+  fi
+  pass_check_by_default cgroup-driver "${RUNTIME_CONFIG_FILE} sets kubelet's cgroup driver, ${kubelet_driver}"
 }
 
 # Succeeds if kubelet takes its cgroup driver from the runtime instead of from its own configuration.
 # That requires kubelet 1.31 or later, and CRI-O 1.28 or containerd 2.0 or later.
 can_kubelet_detect_cgroup_driver() {
-  local kubelet_minor containerd_version
+  local kubelet_minor containerd_version version_line
   get_kubelet_minor_version kubelet_minor || return 1
   ((kubelet_minor >= 31)) || return 1
   if is_runtime crio; then
-    if is_runtime_too_old_to_report_driver; then
-      return 1
-    fi
+    read_tool_version version_line crio --version
+    [[ ! ${version_line} =~ \ v?1\.(1[0-9]|2[0-7])\. ]]
   else
     get_containerd_version containerd_version && ((containerd_version >= 2000))
-  fi
-}
-
-# Tests whether the container runtime is known to be older than containerd 2.0 or CRI-O 1.28.
-is_runtime_too_old_to_report_driver() {
-  local version_line version
-  if is_runtime crio; then
-    read_tool_version version_line crio --version
-    [[ ${version_line} =~ \ v?1\.([0-9]+)\. ]] && parse_number version "${BASH_REMATCH[1]}" && ((version < 28))
-  else
-    is_runtime containerd && get_containerd_version version && ((version < 2000))
   fi
 }

@@ -3,7 +3,7 @@
 # instance, so the installer asks the process that owns the socket.
 
 declare -A RUNTIME_SETTINGS=()                  # by key; `lines` is the length of the whole configuration
-RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the configuration file that containerd was started with
+RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the file that containerd was started with, or CRI-O's directory
 RUNTIME_COMMAND=()                              # the runtime's binary and options; empty if containerd's are unknown
 RUNTIME_PID=''                                  # the process that listens on the runtime's socket, if it is known
 
@@ -54,7 +54,7 @@ load_runtime_settings() {
 load_containerd_settings() {
   local line section='' key value line_count=0
   local oci_keys='SystemdCgroup|BinaryName|NoPivotRoot|runtime_type|runtime_path|snapshotter'
-  local keys="${oci_keys}|default_runtime_name|disabled_plugins|sandbox|sandbox_image|enable_selinux"
+  local keys="${oci_keys}|default_runtime_name|imports|sandbox|sandbox_image|enable_selinux"
   keys+='|dump_failed|dump_missing'
   while IFS= read -r line; do
     line_count=$((line_count + 1))
@@ -62,6 +62,9 @@ load_containerd_settings() {
     key=${key//[[:blank:]]/}
     if [[ ${key} == '['* ]]; then
       section=${line}
+    elif [[ ${key,,} == systemdcgroup ]]; then
+      # containerd accepts other spellings of an option.
+      key=SystemdCgroup line=SystemdCgroup=${line#*=}
     fi
     # Bash compiles a regular expression on every use, so rule out most lines without one.
     [[ "|${keys}|" == *"|${key}|"* ]] || continue
@@ -97,6 +100,85 @@ load_containerd_settings() {
   RUNTIME_SETTINGS[snapshotter]=${RUNTIME_SETTINGS[snapshotter]:-${RUNTIME_SETTINGS[cri_snapshotter]:-overlayfs}}
 }
 
+# Prints the cgroup driver that the runtime's configuration sets, or nothing if that is up to the OCI runtime.
+# Call has_runtime_settings first.
+print_configured_cgroup_driver() {
+  if is_runtime crio; then
+    printf '%s' "${RUNTIME_SETTINGS[cgroup_manager]:-systemd}"
+  elif [[ ${RUNTIME_SETTINGS[SystemdCgroup]} == true ]]; then
+    printf systemd
+  elif [[ -n ${RUNTIME_SETTINGS[SystemdCgroup]} || ${RUNTIME_SETTINGS[runtime_type]} == ?(*.runc.v2) ]]; then
+    printf cgroupfs
+  fi
+}
+
+# Prints the cgroup driver of a Pod's sandbox that the running containerd has started, or nothing if there is none.
+# Globals: overwrites RUNTIME_PID, so call it in a subshell.
+print_running_cgroup_driver() {
+  local file daemon_start sandbox_start
+  find_runtime_pid containerd
+  parse_number daemon_start "$(print_process_start "/proc/${RUNTIME_PID:-0}")" || return 0
+  while IFS= read -r file; do
+    if parse_number sandbox_start "$(print_process_start "${file%/*}")" && ((sandbox_start > daemon_start)); then
+      if grep -q -s -e 'kubepods.*\.scope$' "${file%/*}/cgroup"; then
+        printf systemd
+        return 0
+      elif grep -q -s -e kubepods "${file%/*}/cgroup"; then
+        printf cgroupfs
+        return 0
+      fi
+    fi
+  done < <(grep -l -s -x -e pause /proc/[0-9]*/comm || true)
+}
+
+# Prints when a process whose name has no space started, in clock ticks since the boot (proc_pid_stat(5)).
+# Arguments: its directory in /proc.
+print_process_start() {
+  local -a fields=()
+  read -r -a fields 2> /dev/null < "$1/stat" || true
+  printf '%s' "${fields[21]-}"
+}
+
+# Prints a configuration file or directory of the runtime that has changed since its daemon started.
+# Call has_runtime_settings first.
+# Returns: 1 if there is none.
+find_untried_runtime_file() {
+  local pattern directory=${RUNTIME_CONFIG_FILE%/*}
+  local -a patterns files=(/etc/crio/crio.conf{,.d,.d/*} /etc/containers/storage.conf)
+  if ! is_runtime crio; then
+    # From 2.3.9, containerd imports conf.d unless its file says otherwise. A directory shows a deleted file.
+    files=("${RUNTIME_CONFIG_FILE}" /etc/containerd/conf.d{,/*.toml})
+    [[ -e ${RUNTIME_CONFIG_FILE} ]] || files+=("${directory}")
+    IFS='[]", ' read -r -a patterns <<< "${RUNTIME_SETTINGS[imports]-}"
+    for pattern in "${patterns[@]}"; do
+      if [[ -n ${pattern} ]]; then
+        mapfile -t -O "${#files[@]}" files < <(compgen -G "${pattern}" || compgen -G "${directory}/${pattern}" || true)
+      fi
+    done
+  fi
+  # Packages and `cp -p` keep the modification time, but nothing can set the time of the last status change.
+  find_file_newer_than_process "$(print_runtime_unit)" %Z "${files[@]}"
+}
+
+# Prints the first of some files that has changed since a service started.
+# Arguments: the unit; the format of `stat` for the time that counts; the files, which need not exist.
+# Returns: 1 if there is none.
+find_file_newer_than_process() {
+  local unit=$1 format=$2 text started_at changed_at now file
+  text=$(systemctl show -p ExecMainStartTimestamp --value "${unit}" 2> /dev/null) || return 1
+  [[ -n ${text} ]] && parse_number started_at "$(date -d "${text}" +%s 2> /dev/null)" || return 1
+  get_epoch_seconds now
+  for file in "${@:3}"; do
+    parse_number changed_at "$(stat -L -c "${format}" -- "${file}" 2> /dev/null)" || continue
+    # No restart could clear a date in the future.
+    if ((changed_at > started_at && changed_at <= now)); then
+      printf '%s' "${file}"
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Prints a binary that containerd's configuration names for Pods, and that is missing.
 # Returns: 1 if there is none.
 find_missing_oci_runtime() {
@@ -121,7 +203,7 @@ find_runtime_command() {
     RUNTIME_CONFIG_FILE=${CONTAINERD_CONFIG}
     return 0
   elif is_runtime crio; then
-    name=crio
+    name=crio RUNTIME_CONFIG_FILE=/etc/crio
   elif ! is_runtime containerd; then
     return 0
   fi

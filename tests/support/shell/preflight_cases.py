@@ -167,9 +167,6 @@ def _route_from_second_address(host, payload):
     payload.conf |= {"MEMBERS": "infra0=10.0.0.6 infra1=10.8.0.7"}
 
 
-CRI_DISABLED = 'disabled_plugins = ["cri"]'
-
-
 CASES = [
     Case("tools", "missing or lack required features: sort", _hide_sort_command),
     Case("architecture", "the bundled images are for z80", _set_conf(ARCHITECTURE="z80")),
@@ -207,14 +204,9 @@ CASES = [
         mode="kubeadm",
     ),
     Case("runtime", "does not respond on /run/containerd/containerd.sock", _remove_runtime_socket),
-    Case(
-        "cri", "containerd's configuration disables CRI", _edit_containerd_config("disabled_plugins = []", CRI_DISABLED)
-    ),
-    Case(
-        "cri",
-        "disables CRI",
-        _edit_containerd_config("disabled_plugins = []", "disabled_plugins = [\n  'io.containerd.grpc.v1.cri',\n]"),
-    ),
+    Case("cri", "containerd is running without its CRI plugin", _set_stub("cri", "disabled")),
+    Case("cri", "containerd is running without its CRI plugin", _set_stub("cri", "error")),
+    Case("cri", "config.toml has changed since containerd.service started", _set_stub("runtime-started", "2020-01-01")),
     Case(
         "cri",
         "kubelet 1.31 requires containerd 1.6 or later",
@@ -222,13 +214,13 @@ CASES = [
     ),
     Case(
         "cgroup-driver",
-        "uses the cgroupfs cgroup driver, but kubelet would use systemd",
+        "sets the cgroupfs cgroup driver, but kubelet would use systemd",
         _edit_containerd_config("SystemdCgroup = true", "SystemdCgroup = false"),
     ),
-    Case("cgroup-driver", "uses the cgroupfs cgroup driver", _edit_containerd_config("SystemdCgroup = true", "")),
+    Case("cgroup-driver", "sets the cgroupfs cgroup driver", _edit_containerd_config("SystemdCgroup = true", "")),
     Case(
         "cgroup-driver",
-        "uses the systemd cgroup driver, but kubelet would use cgroupfs",
+        "sets the systemd cgroup driver, but kubelet would use cgroupfs",
         _set_conf(CGROUP_DRIVER="cgroupfs"),
     ),
     Case("cgroup-version", "kubelet 1.35 would refuse to start", _require_cgroup_v2),
