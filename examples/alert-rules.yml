@@ -81,7 +81,7 @@ groups:
         expr: bundlegen_health_certificate_not_after_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "A certificate on {{ $labels.host }} expires within 30 days. Run bundlegen renew."
+          summary: "A certificate on {{ $labels.host }} expires within 30 days. Run bundlegen-health there."
       - alert: EtcdStoreCertificateExpiresSoon
         expr: bundlegen_store_certificate_not_after_seconds - time() < 30 * 86400
         labels: {severity: warning}

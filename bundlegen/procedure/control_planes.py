@@ -49,7 +49,19 @@ def update_control_planes(change: Outline) -> list[Step]:
         # A joining host takes its settings from the ConfigMap, so that must be current.
         *_set_up_new_hosts(change),
         *restart_runtime(change),
+        *_check_kubernetes_certificates(change),
     ]
+
+
+def _check_kubernetes_certificates(change: Outline) -> list[Step]:
+    """Return the step of a renewal that shows the other certificates, which by default expire on the same day."""
+    return do_on_hosts(
+        [host for host in change.control_plane_hosts if host.after and change.operation == "renew"],
+        "Check when the certificates of Kubernetes expire, because this change does not renew them.",
+        "kubeadm certs check-expiration",
+        parallel=True,
+        note="If that is before the next renewal, renew them now, as `bundlegen help control-plane` describes.",
+    )
 
 
 def check_before_removal(change: Outline) -> list[Step]:

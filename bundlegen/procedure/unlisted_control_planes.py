@@ -72,9 +72,10 @@ def renew_credentials(change: Outline) -> list[Step]:
     """Return the steps that give the API servers a renewed client certificate."""
     if change.control_planes:
         return []
+    note = "The API server needs no restart. `kubeadm certs check-expiration` shows if its other certificates are due."
     return [
         *_send_from_member(change),
-        *_install_files([_CLIENT_ARCHIVE], _CLIENT_FILES, note="The API server needs no restart."),
+        *_install_files([_CLIENT_ARCHIVE], _CLIENT_FILES, note=note),
     ]
 
 

@@ -22,7 +22,9 @@ def render_calendar(change: ChangeRecord) -> str:
     certificate = min(host.certificates, key=lambda candidate: (candidate.not_after, candidate.path))
     description = (
         f"The earliest certificate expiry in change {change.change} is {expiry:%Y-%m-%d} (host {host.name}). "
-        "To renew the certificates without a restart, run: bundlegen renew cluster.yaml"
+        "To renew the certificates without a restart, run: bundlegen renew cluster.yaml\n"
+        "That does not renew the certificates of Kubernetes, which often expire at the same time. On each control "
+        "plane, run: kubeadm certs check-expiration"
     )
     lines = [
         "BEGIN:VCALENDAR",
@@ -51,7 +53,7 @@ def render_calendar(change: ChangeRecord) -> str:
 
 
 def _escape_text(text: str) -> str:
-    return text.replace("\\", "\\\\").replace(";", "\\;").replace(",", "\\,")
+    return text.replace("\\", "\\\\").replace(";", "\\;").replace(",", "\\,").replace("\n", "\\n")
 
 
 def _fold_line(line: str) -> str:

@@ -2,9 +2,10 @@
 # The check of the certificates that Kubernetes itself keeps on a control plane.
 
 # Checks that the certificates of the Kubernetes components on this host have not expired, and that clients accept the
-# API server's. Before a move, it also warns about those that may expire before the change window.
+# API server's. It warns 30 days before a certificate expires.
+# Globals: METRIC_VALUES
 check_kubernetes_certs() {
-  local FAILURE_VERDICT=warning name file expiry now
+  local FAILURE_VERDICT=warning name file expiry now earliest=0 etcd_expiry
   if ((EUID != 0)); then
     record_needs_root kubernetes-certs "read the certificates of Kubernetes"
     return 0
@@ -20,21 +21,28 @@ check_kubernetes_certs() {
       fi
       continue
     fi
+    earliest=$((earliest == 0 || expiry < earliest ? expiry : earliest))
     FAILURE_VERDICT=warning
     # No client accepts the API server once its own certificate has expired.
-    if is_stop_ahead || [[ ${VERB} == health && ${name} == apiserver ]]; then
+    if [[ ${VERB} == health && ${name} == @(apiserver|ca) ]] || { is_stop_ahead && [[ ${name} != super-* ]]; }; then
       FAILURE_VERDICT=failed
     fi
     if ((expiry <= now)); then
       fail_check "the Kubernetes certificate in ${file} expired at $(iso_time "${expiry}")" \
         "$(print_kubernetes_renewal_hint "${name}" "${file}")"
-    elif ((expiry - now < EXPIRY_WARNING_DAYS * 86400)) && is_stop_ahead; then
+    elif ((expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
       warn_check "the Kubernetes certificate in ${file} expires at $(iso_time "${expiry}")" \
         "$(print_kubernetes_renewal_hint "${name}" "${file}")"
     fi
   done < <(list_kubernetes_certs)
   report_refused_certificate
-  pass_check_by_default kubernetes-certs "no certificate of the Kubernetes components has expired"
+  if ((earliest == 0)); then
+    record_not_checked kubernetes-certs "no certificate of Kubernetes was found" "Check ${CONF[PKI_DIR]}."
+    return 0
+  fi
+  parse_number etcd_expiry "${METRIC_VALUES[certificate_not_after_seconds]-}" "${earliest}" || true
+  METRIC_VALUES[certificate_not_after_seconds]=$((earliest < etcd_expiry ? earliest : etcd_expiry))
+  pass_check_by_default kubernetes-certs "the earliest expiry of a Kubernetes certificate is $(iso_time "${earliest}")"
 }
 
 # Records a verdict if the administrator or kubelet refuses the certificate of the API server on this host.
@@ -64,9 +72,10 @@ list_kubernetes_certs() {
   for pair in "${pairs[@]}"; do
     printf '%s %s\n' "${pair%=*}" "$(locate_api_server_file "${pair#*=}")"
   done
-  for name in admin controller-manager scheduler kubelet; do
+  for name in admin super-admin controller-manager scheduler kubelet; do
     printf '%s.conf %s/%s.conf\n' "${name}" "${ADMIN_KUBECONFIG%/*}" "${name}"
   done
+  printf '%s %s/%s.crt\n' ca "${CONF[PKI_DIR]}" ca front-proxy-ca "${CONF[PKI_DIR]}" front-proxy-ca
   if [[ -f ${CONF[STATIC_POD_MANIFEST]} ]]; then
     printf 'etcd-%s %s/etcd/%s.crt\n' server "${CONF[PKI_DIR]}" server peer "${CONF[PKI_DIR]}" peer
   fi
@@ -80,14 +89,17 @@ print_kubernetes_renewal_hint() {
   if [[ ${name} == kubelet.conf ]]; then
     printf 'Replace it as the kubeadm troubleshooting guide describes in "Kubelet client certificate rotation fails".'
     return 0
+  elif [[ ${name} == *ca ]]; then
+    printf 'kubeadm cannot renew a CA. Follow "Manual Rotation of CA Certificates" in the Kubernetes documentation.'
+    return 0
   elif [[ ${name} != *.conf && ! ${file} -ef ${CONF[PKI_DIR]}/${name/#etcd-/etcd/}.crt ]]; then
     printf 'kubeadm does not manage that file. Renew it with the tool that issued it.'
     return 0
   fi
   printf 'Renew it: %s' "${SUDO}kubeadm certs renew ${name}"
   case ${name} in
-    controller-manager.conf) printf ' && pkill -x kube-controller' ;;
-    scheduler.conf) printf ' && pkill -x kube-scheduler' ;;
+    controller-manager.conf) printf ' && %s' "${SUDO}pkill -x kube-controller" ;;
+    scheduler.conf) printf ' && %s' "${SUDO}pkill -x kube-scheduler" ;;
     *) ;; # The API server and etcd reload their certificates.
   esac
 }
