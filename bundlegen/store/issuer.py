@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
@@ -29,10 +30,11 @@ from bundlegen.pki.issuance import (
     validity_window,
 )
 from bundlegen.store import authorities, external_ca, generated_ca, key_pairs
+from bundlegen.store.entries import INHERITED_TOKEN_PATTERN, TOKEN_FILE
 from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.key_generation import generate_keys
 from bundlegen.store.ledger import LedgerUpdate
-from bundlegen.store.private_files import STORE_JSON, StagedFiles
+from bundlegen.store.private_files import STORE_JSON, StagedFiles, read_private_file
 from bundlegen.store.store_json import InitialCa, StoreInfo
 from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp
@@ -216,12 +218,23 @@ class CertificateIssuer(NamedTuple):
         return CertKeyPair(certificate, key)
 
     def _create_store_info(self, signer: Authority) -> StoreInfo:
-        """Return the metadata of a new store, with a random initial cluster token."""
+        """Return the metadata of a new store, with the hosts' initial cluster token or else a random one."""
         cluster = self.inventory.required.cluster
         ca = InitialCa(source="external", fingerprint=signer.fingerprint)
         if cluster.pki.ca_files is None:
             seconds = int(cluster.pki.ca_certificate_validity_period.total_seconds())
             ca = InitialCa(source="created", fingerprint=signer.fingerprint, validity=seconds)
-        token = f"{cluster.name}-{entropy.generate_token()}"
+        token = _read_inherited_token(self.path / TOKEN_FILE) or f"{cluster.name}-{entropy.generate_token()}"
         created = format_timestamp(self.now)
         return StoreInfo(cluster=cluster.name, created=created, token=token, ca=ca, has_history=True)
+
+
+def _read_inherited_token(path: Path) -> str:
+    """Return the token that a step of ``diagnose`` has left for a rebuilt store, or an empty string."""
+    try:
+        token = read_private_file(path).decode(errors="replace").strip()
+    except FileNotFoundError:
+        return ""
+    if not re.fullmatch(INHERITED_TOKEN_PATTERN, token):
+        raise StoreError(f"{path} does not contain a cluster token", hint="delete it to get a new token")
+    return token

@@ -150,6 +150,7 @@ def test_newest_data_is_found_beneath_a_mount_and_in_parts_elsewhere(site, sessi
     assert [diagnosis["strategy"] for diagnosis in diagnoses] == ["none", "repair", "none"]
     assert (diagnoses[-1]["outcome"], writer.report.acknowledged > 0, writer.report.lost) == ("healthy", True, [])
     site.on_members("rm -rf /srv/#1?")
+    site.assert_clean()
     site.has_recovered = True
 
 
@@ -175,6 +176,7 @@ def test_no_write_is_lost_after_a_backup_was_unpacked_over_running_members(survi
         diagnoses = recover(site)
         keys_of(site.machines["db1"], credentials)
     assert (diagnoses[-1]["outcome"], writer.report.acknowledged > 0, writer.report.lost) == ("healthy", True, [])
+    site.assert_clean()
     site.has_recovered = True
 
 
@@ -202,6 +204,7 @@ def test_writes_of_a_member_that_a_reverted_majority_has_overtaken_can_be_saved(
     site.follow(diagnosis)
     assert site.on("db1", f"{ETCDCTL} get only-on-db1") == ""
     site.on("db1", f"grep -q only-on-db1 {snapshot}")
+    site.assert_clean()
     site.has_recovered = True
 
 
@@ -210,6 +213,7 @@ def test_member_whose_certificate_directory_was_replaced_is_restarted(site):
     remedy = site.diagnose("")["steps"][0]["description"]
     stop, start = re.findall(r'(?:Stop etcd|Then run): ([^;"]+)', remedy)
     site.on("db1", f"{stop} && {start} && /usr/local/sbin/bundlegen-health --cluster --wait 120")
+    site.assert_clean()
     site.has_recovered = True
 
 
@@ -250,4 +254,5 @@ def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, 
     assert writer.report.lost == [] or claims - {"none"}
     for name in MEMBERS:
         assert site.on(name, f"{ETCDCTL} get the-marker --print-value-only").strip() == str(seed)
+    site.assert_clean()
     site.has_recovered = True

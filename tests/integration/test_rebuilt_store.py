@@ -1,5 +1,6 @@
 """What a store supersedes that ``diagnose`` has rebuilt, whatever the clocks show."""
 
+import json
 import shutil
 import time
 from datetime import timedelta
@@ -46,7 +47,9 @@ def test_rebuilt_store_supersedes_the_earlier_changes_in_spite_of_a_slow_clock(t
     if not has_ca_key:
         shutil.rmtree(bob.store)
         bob.clock_offset = timedelta(days=-3)
+    host.token = "prod-0123456789abcdef-5-0123456789abcdef"
     bob.rebuild_store([host])
+    assert json.loads((bob.store / "store.json").read_text())["initialClusterToken"] == host.token
     change = "4-renew" if has_ca_key else "4-rotate-ca"
     assert "2-renew" in reconcile(bob, host, 6)
     bob.run("status")

@@ -6,8 +6,9 @@ import pytest
 from cryptography import x509
 
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, downgrade_state_to_v0_1, renew_payload
+from tests.support.shell.health_report import read_health_report
 from tests.support.shell.members import LOCAL_MEMBER, member_list_json
-from tests.support.shell.payload import KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
+from tests.support.shell.payload import KUBEADM_CONFIG, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 
 def serial(pem):
@@ -123,3 +124,17 @@ def test_renew_causes_few_key_mismatches_under_constant_connections(member):
         client.kill()
     assert result.returncode == 0
     assert len(member.read_stub("mismatches").splitlines()) < 10
+
+
+@pytest.mark.parametrize("mode", ["kubeadm", pytest.param("rendered", marks=pytest.mark.long("the other manifest"))])
+def test_file_that_a_renewal_renders_differently_is_no_edit_until_someone_changes_it(host, mode):
+    """A rebuilt store does not know the members with which this one first started."""
+    host.ensure_installed(Payload(mode=mode))
+    renewal = renew_payload(mode=mode)
+    path = KUBEADM_CONFIG if mode == "kubeadm" else POD_MANIFEST
+    permissions, text = renewal.files[path]
+    renewal.files[path] = (permissions, text + b"# other\n")
+    host.expect_exit(0, renewal)
+    assert read_health_report(host, "--before-reboot", "--accept-downtime").problems == {}
+    host.write(path, host.path(path).read_text() + "# edited\n")
+    assert read_health_report(host).problems == {"files": "warning"}

@@ -130,6 +130,8 @@ class Installation(NamedTuple):
 class Host:
     """A host that keeps its installed bundles and writes a chain of receipts."""
 
+    token = ""
+
     def __init__(self, path, name="infra0"):
         self.path, self.name = path / name, name
         self.installations, self.receipts, self.clock_offset = [], [], timedelta()
@@ -155,7 +157,7 @@ class Host:
             for number, item in enumerate(record["members"], start=1)
         }
         own = members[self.name]
-        installed = {"host": self.name, "address": own["address"], "change": record["change"]}
+        installed = {"host": self.name, "address": own["address"], "change": record["change"], "token": self.token}
         installed |= {"changeId": record["changeId"], "caFingerprint": record["cas"][0]["sha256Fingerprint"]}
         return describe_blank_machine(self.name, own["address"]) | {
             "installed": installed,

@@ -52,6 +52,7 @@ class Installation(JsonModel):
         version: The version of bundlegen that built the bundle.
         has_same_installer: Whether its copy of the installer is the one that has written the report.
         etcd_image: The etcd image that the bundle was built for, if the report names it.
+        token: The initial cluster token of a member, if the report names it.
     """
 
     host: Name
@@ -69,6 +70,7 @@ class Installation(JsonModel):
     version: Version = ""
     has_same_installer: bool = False
     etcd_image: str = Field(default="", pattern=r"^[A-Za-z0-9._:/@+-]{0,512}$")
+    token: str = Field(default="", pattern=r"^([A-Za-z0-9][A-Za-z0-9._-]{0,255})?$")
 
 
 class ApiServer(JsonModel):

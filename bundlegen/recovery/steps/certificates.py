@@ -16,7 +16,7 @@ from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.steps import builds, payload
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
-from bundlegen.store.entries import MAX_SUPERSEDED_NUMBER, SUPERSEDES_FILE, Request
+from bundlegen.store.entries import INHERITED_TOKEN_PATTERN, MAX_SUPERSEDED_NUMBER, SUPERSEDES_FILE, TOKEN_FILE, Request
 from bundlegen.system.invocation import Command, quote_path
 
 _CA_FILES: Final = ("ca.crt", "ca.key")
@@ -127,12 +127,19 @@ def _start_new_store(runbook: Runbook) -> None:
     changes = [(layout.parse_change_number(name) or 0, name) for name in names]
     number, name = max((change for change in changes if change[0] <= MAX_SUPERSEDED_NUMBER), default=(0, ""))
     runbook.forecast.start_new_store(number)
-    if number:
-        runbook.add_workstation_step(
-            f"Record that the new store supersedes {name}, the latest change that a host has run.",
-            f"(umask 077 && mkdir -p {quote_path(store)} && echo {name} > {quote_path(store / SUPERSEDES_FILE)})",
-            "No output.",
-        )
+    if not number:
+        return
+    files = {SUPERSEDES_FILE: name}
+    # With another token, the next change would restart etcd only to bring a flag that it no longer reads.
+    tokens = {report.installed.token for report in reports if report.installed} - {""}
+    if len(tokens) == 1 and re.fullmatch(INHERITED_TOKEN_PATTERN, token := tokens.pop()):
+        files[TOKEN_FILE] = token
+    writes = " && ".join(f"echo {text} > {quote_path(store / file)}" for file, text in files.items())
+    runbook.add_workstation_step(
+        f"Record that the new store supersedes {name}, the latest change that a host has run.",
+        f"(umask 077 && mkdir -p {quote_path(store)} && {writes})",
+        "No output.",
+    )
 
 
 def _provide_current_ca(runbook: Runbook, machines: Sequence[Machine], old_store: Path) -> bool:

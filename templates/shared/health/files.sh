@@ -9,7 +9,7 @@ readonly EXPIRY_WARNING_DAYS=30
 # deleted.
 report_installed_files() {
   local index path mode checksum hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
-  local is_in_transition=no
+  local is_in_transition=no earlier=''
   local -a broken_binaries=()
   if is_installed_copy_in_transition; then
     is_in_transition=yes
@@ -38,6 +38,8 @@ report_installed_files() {
     elif is_saved_host_key "${path}" && ! is_managed_file "${path%.key}.crt"; then
       # A host key is identified by its certificate, so it cannot be checked if that is missing or modified.
       continue
+    elif is_left_by_earlier_bundle "${path}"; then
+      earlier+=" ${path}"
     elif [[ -L ${path} ]] && is_reissued_key_pair "${path}"; then
       linked+=" ${path}"
     elif is_reissued_key_pair "${path}"; then
@@ -93,7 +95,20 @@ report_installed_files() {
       "these certificates are from this cluster's CA, but not from the bundle:${reissued}" \
       "No action is needed if the member is healthy."
   fi
-  pass_check_by_default files "all of the bundle's files are in place"
+  pass_check_by_default files "the bundle's files are unmodified${earlier:+; an earlier bundle wrote${earlier}}"
+}
+
+# Tests whether a file that a renewal does not install is still as an earlier bundle wrote it. A rebuilt store or
+# another release may render it differently.
+is_left_by_earlier_bundle() {
+  local path=$1
+  if has_restart_effect none "${path}" || [[ ${path} -nt ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
+    return 1
+  elif [[ ${path} == "${POD_MANIFEST}" ]]; then
+    is_managed_manifest
+  else
+    load_installation_history && has_known_content "${path}"
+  fi
 }
 
 # Tests whether a key that this host should have generated is none of those in its key directory.
@@ -138,12 +153,11 @@ has_force_new_cluster_flag() {
 # Records the "expiry" verdict, which fails if an installed certificate has expired, and warns 30 days before that.
 # Globals: METRIC_VALUES
 report_certificate_expiry() {
-  local path line now expires_at earliest_expiry='' earliest_path='' expiry_date
+  local path now expires_at earliest_expiry='' earliest_path='' expiry_date
   get_epoch_seconds now
   for path in "${ENTRY_PATH[@]}"; do
     [[ ${path} == *.crt && -f ${path} ]] || continue
-    if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) \
-      || ! parse_openssl_time "${line#notAfter=}" expires_at; then
+    if ! parse_number expires_at "$(print_certificate_expiry "${path}" 2> /dev/null)"; then
       record_verdict expiry failed "openssl cannot read ${path} as a certificate" \
         "If the file is damaged, run the bundle again: $(print_bundle_command)"
       return 0
@@ -164,5 +178,5 @@ report_certificate_expiry() {
     PROBLEM_CODE=expires-soon record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
       "Renew the certificates before then: bundlegen renew cluster.yaml"
   fi
-  pass_check_by_default expiry "the earliest certificate expiry is ${expiry_date}"
+  pass_check_by_default expiry "the earliest expiry of this bundle's certificates is ${expiry_date}"
 }

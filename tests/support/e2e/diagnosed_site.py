@@ -257,7 +257,13 @@ class DiagnosedSite:
             self.on("cp1", f"{HEALTH} --wait 420")
         final = self.diagnose()
         assert (final["outcome"], final["steps"]) == ("healthy", []), final
+        self.assert_clean()
         self.has_recovered = True
+
+    def assert_clean(self) -> None:
+        """Assert that every member passes its health check, and that nothing forbids its reboot."""
+        for host in self.spec["hosts"]:
+            self.on(host["name"], f"{HEALTH} --before-reboot --accept-downtime --wait 60")
 
     def copy_files(self, source: str, paths: str) -> Callable[[str], None]:
         """Save files of a machine, and return a function that puts them on another one."""
