@@ -125,13 +125,9 @@ class KubernetesRelease(NamedTuple):
         return self.minor >= 35
 
     @property
-    def needs_cgroup_driver_from_runtime(self) -> bool:
-        """Whether the kubelet rejects ``cgroupDriver``, and needs a runtime that reports its driver.
-
-        This was announced for 1.38 (kubernetes#136731). It is harmless to assume it of a release that lacks the change,
-        because the kubelet has preferred the runtime's answer since 1.31.
-        """
-        return self.minor >= 38
+    def verifies_image_pulls(self) -> bool:
+        """Whether the gate ``KubeletEnsureSecretPulledImages`` is on by default (KEP-2535)."""
+        return self.minor >= 35
 
     def supports_algorithm(self, name: str) -> bool:
         """Return whether kubeadm accepts this ``encryptionAlgorithm``. ECDSA-P384 needs 1.34 (kubernetes#131677)."""

@@ -1,6 +1,6 @@
 # Five hosts pinned by machine ID, with a private registry and custom etcd flags.
 name: vault-etcd
-kubernetesVersion: v1.36.7
+kubernetesVersion: v1.36.8
 hosts:
   - name: etcd-1.example.net
     address: 192.168.40.11
@@ -34,7 +34,7 @@ kubelet:
     systemReserved: {cpu: 200m, memory: 256Mi}
 etcd:
   imageRepository: registry.example.net:5000/kubernetes
-  imageTag: 3.6.17-0
+  imageTag: 3.6.18-0
   dataDir: /data/etcd
   extraArgs:
     quota-backend-bytes: "8589934592"

@@ -1,6 +1,6 @@
 # An IPv6-only cluster with custom ports and ECDSA keys. The hosts do not need kubeadm.
 name: lab-etcd
-kubernetesVersion: v1.36.7
+kubernetesVersion: v1.36.8
 hosts:
   - name: node-a
     address: "fd00:10::a"
@@ -18,5 +18,5 @@ ports:
 pki:
   encryptionAlgorithm: ECDSA-P256
 etcd:
-  imageTag: 3.6.17-0
+  imageTag: 3.6.18-0
 manifest: rendered

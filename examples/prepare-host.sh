@@ -17,7 +17,7 @@ set -euo pipefail
 # Take the images from the output of `bundlegen images`.
 readonly KUBERNETES=v1.36
 readonly PAUSE_IMAGE=registry.k8s.io/pause:3.10.2
-readonly ETCD_IMAGE=registry.k8s.io/etcd:3.6.17-0
+readonly ETCD_IMAGE=registry.k8s.io/etcd:3.6.18-0
 
 readonly KUBERNETES_URL=https://pkgs.k8s.io/core:/stable:
 readonly CRI_O_URL=https://download.opensuse.org/repositories/isv:/cri-o:/stable:/${KUBERNETES}

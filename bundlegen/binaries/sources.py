@@ -15,7 +15,6 @@ from typing import IO, Final
 from bundlegen import layout
 from bundlegen.addresses import InvalidValueError, escape_for_message, quote_for_message
 from bundlegen.binaries import elf
-from bundlegen.bundle.member import has_cgroup_driver_setting
 from bundlegen.errors import Problem, SpecError
 from bundlegen.images.archive import BoundedTarInfo
 from bundlegen.images.contents import ImageError
@@ -129,8 +128,6 @@ def _explain_unusable_containerd(version: str, cluster: Cluster) -> str:
     numbers = tuple(map(int, version.removeprefix("v").split("."))) if version else ()
     if numbers and numbers < (1, 6):
         return "bundlegen needs containerd 1.6 or later"
-    if numbers and numbers < (2,) and not has_cgroup_driver_setting(cluster):
-        return f"Kubernetes 1.{cluster.minor} needs containerd 2.0 or later, which reports its cgroup driver"
     if numbers >= (2,) and cluster.minor < 23:
         return "Kubernetes 1.22 needs CRI v1alpha2, which containerd 2 no longer provides"
     return ""

@@ -196,13 +196,6 @@ def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, bootstrap:
     return dict(sorted((defaults | build_kubeadm_extra_args(cluster, host, token, bootstrap)).items()))
 
 
-def has_cgroup_driver_setting(cluster: Cluster) -> bool:
-    """Return whether the kubelet has a cgroup driver of its own, for a runtime that does not report one."""
-    gates = cluster.kubelet.extra_config.get("featureGates")
-    has_fallback = isinstance(gates, dict) and gates.get("LegacyCgroupDriverFallback") is True
-    return has_fallback or not cluster.kubernetes.needs_cgroup_driver_from_runtime
-
-
 def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
     """Return the KubeletConfiguration for a kubelet without an API server, with kubelet.extraConfig merged in."""
     config: dict[str, Any] = {
@@ -214,8 +207,6 @@ def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
         "cgroupDriver": cluster.kubelet.cgroup_driver,
         "address": "127.0.0.1",
     }
-    if not has_cgroup_driver_setting(cluster):
-        del config["cgroupDriver"]
     if cluster.kubernetes.has_runtime_endpoint_field:
         config["containerRuntimeEndpoint"] = cluster.kubelet.container_runtime_endpoint
     config["staticPodPath"] = STATIC_POD_DIR

@@ -15,6 +15,7 @@ from bundlegen.spec.types import NO_HOST
 
 _LOCAL_TIME_SCHEDULE: Final = "*-*-* 02:00:00"
 """The schedule that the history has for a ``backup`` section that was written without one before 0.11."""
+_PULL_POLICY: Final = "imagePullCredentialsVerificationPolicy"
 
 
 def apply_defaults(spec: Cluster) -> Cluster:
@@ -29,7 +30,7 @@ def apply_defaults(spec: Cluster) -> Cluster:
 
 def postpone_defaults(spec: Cluster, previous: Cluster) -> Cluster:
     """Return ``spec`` with its defaults, except for those that the cluster does not have in ``previous``."""
-    cluster = apply_defaults(spec)
+    cluster = with_kubelet_defaults(apply_defaults(spec), previous)
     if previous.backup is None and not _mentions_backup(spec):
         cluster = cluster.model_copy(update={"backup": None})
     has_schedule = spec.backup is not None and "schedule" in spec.backup.model_fields_set
@@ -41,6 +42,28 @@ def postpone_defaults(spec: Cluster, previous: Cluster) -> Cluster:
     if spec.pki.ca_key_host is None and previous.ca_key_host in {host.name for host in spec.hosts}:
         cluster = with_ca_key_host(cluster, previous.ca_key_host)
     return cluster
+
+
+def with_kubelet_defaults(cluster: Cluster, previous: Cluster | None) -> Cluster:
+    """Return ``cluster`` with the setting that keeps an imported image usable without a registry.
+
+    After an interrupted pull, kubelet asks the registry at every start of that image whether the Pod may use it
+    (pkg/kubelet/images/pullmanager). That separates tenants, which a member does not have. An existing cluster gets the
+    setting with its next Kubernetes version, because only then does kubelet restart anyway.
+    """
+    settings = cluster.kubelet.extra_config
+    gates = settings.get("featureGates")
+    is_gate_off = isinstance(gates, dict) and gates.get("KubeletEnsureSecretPulledImages") is False
+    if not cluster.kubernetes.verifies_image_pulls or is_gate_off or _PULL_POLICY in settings:
+        return cluster
+    if (
+        previous is not None
+        and previous.kubernetes_version == cluster.kubernetes_version
+        and _PULL_POLICY not in previous.kubelet.extra_config
+    ):
+        return cluster
+    kubelet = cluster.kubelet.model_copy(update={"extra_config": {**settings, _PULL_POLICY: "NeverVerify"}})
+    return cluster.model_copy(update={"kubelet": kubelet})
 
 
 def adopt_defaults(cluster: Cluster, spec: Cluster) -> Cluster:

@@ -13,6 +13,8 @@ from bundlegen.spec.types import NO_HOST
 SPARE_HOST: Final = "spare"
 _KEPT_FLAGS: Final = ("quota-backend-bytes",)
 """The flags that decide whether etcd can serve a snapshot. Others may name services or files of the real cluster."""
+_KEPT_KUBELET_SETTINGS: Final = ("failCgroupV1", "failSwapOn")
+"""The settings without which kubelet does not start on a machine like the members."""
 
 
 def derive_test_cluster(cluster: Cluster, address: str) -> Cluster:
@@ -20,6 +22,7 @@ def derive_test_cluster(cluster: Cluster, address: str) -> Cluster:
 
     Only the fields that are named here carry over, so that a new field cannot connect the test to the real cluster.
     """
+    settings = {name: value for name, value in cluster.kubelet.extra_config.items() if name in _KEPT_KUBELET_SETTINGS}
     return Cluster.model_construct(
         name=layout.name_restore_test(cluster.name),
         kubernetes_version=cluster.kubernetes_version,
@@ -33,7 +36,7 @@ def derive_test_cluster(cluster: Cluster, address: str) -> Cluster:
             encryption_algorithm=cluster.pki.encryption_algorithm,
             not_before_margin=cluster.pki.not_before_margin,
         ),
-        kubelet=cluster.kubelet.model_copy(update={"extra_config": {}}),
+        kubelet=cluster.kubelet.model_copy(update={"extra_config": settings}),
         etcd=Etcd.model_construct(
             image_repository=cluster.etcd.image_repository,
             image_tag=cluster.etcd.image_tag,

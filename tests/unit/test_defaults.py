@@ -8,10 +8,12 @@ from dataclasses import replace
 import pytest
 
 from bundlegen import upstream
+from bundlegen.bundle.member import build_kubelet_configuration
 from bundlegen.change.pending_defaults import list_pending_default_notes
 from bundlegen.errors import ConflictError, SpecError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR
 from bundlegen.spec.load import load_spec
+from bundlegen.spec.restore_test import derive_test_cluster
 from bundlegen.store.entries import Request
 from bundlegen.store.migration import migrate_entries
 from tests.support.change_planning import HOSTS, make_decision_cluster
@@ -219,3 +221,45 @@ def test_repeated_old_change_announces_the_pending_defaults(ran, condition):
     assert [words for words in (*DEFAULT_FIELDS, condition, "--new") if words not in note] == []
     assert list_fields(site.build("renew", new=True)) >= DEFAULT_FIELDS
     assert not list(list_pending_default_notes(site.plan(), Request(), site.history, spec, None))
+
+
+PULL_POLICY = "imagePullCredentialsVerificationPolicy"
+
+
+@pytest.mark.parametrize(
+    ("version", "settings", "policy"),
+    [
+        ("v1.34.3", {}, None),
+        ("v1.35.0", {}, "NeverVerify"),
+        ("v1.35.0", {PULL_POLICY: "AlwaysVerify"}, "AlwaysVerify"),
+        ("v1.35.0", {"featureGates": {"KubeletEnsureSecretPulledImages": False}}, None),
+    ],
+)
+def test_new_cluster_can_use_an_imported_image_without_a_registry(version, settings, policy):
+    site = PlannedCluster(kubernetesVersion=version, kubelet={"extraConfig": settings})
+    assert build_kubelet_configuration(site.build().cluster).get(PULL_POLICY) == policy
+    assert site.build(operation="renew").differences == ()
+
+
+def test_existing_cluster_gets_the_pull_policy_only_with_its_next_kubernetes_version():
+    site = PlannedCluster(kubernetesVersion="v1.36.7")
+    site.build()
+    [entry] = site.history.entries
+    spec = entry.spec | {"kubelet": entry.spec["kubelet"] | {"extraConfig": {}}}
+    site.history = replace(site.history, entries=(entry.model_copy(update={"spec": spec}),))
+    for plan in (site.plan(), site.plan(operation="renew")):
+        assert (plan.differences, plan.cluster.kubelet.extra_config) == ((), {})
+    site.fields["kubernetesVersion"] = "v1.36.8"
+    plan = site.plan()
+    assert (plan.operation.name, plan.cluster.kubelet.extra_config) == ("upgrade", {PULL_POLICY: "NeverVerify"})
+
+
+def test_restore_test_keeps_only_the_kubelet_settings_that_its_machine_needs():
+    needed = {"failCgroupV1": False, "failSwapOn": False}
+    site = PlannedCluster(kubernetesVersion="v1.36.7", kubelet={"extraConfig": needed | {"maxPods": 9}})
+    assert derive_test_cluster(site.build().cluster, "10.0.0.50").kubelet.extra_config == needed
+
+
+def test_kubelet_1_38_keeps_its_cgroup_driver_for_containerd_1():
+    cluster = PlannedCluster(kubernetesVersion="v1.38.0").build().cluster
+    assert (build_kubelet_configuration(cluster)["cgroupDriver"], cluster.kubernetes.dns_tag) == ("systemd", "v1.15.0")
