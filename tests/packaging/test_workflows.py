@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -13,6 +14,7 @@ import yaml
 
 from bundlegen.images.archive import read_archive
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
+from bundlegen.system.resources import read_template
 from tests.e2e.own_versions import read_version_fields
 from tests.lint.tree import ROOT
 from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
@@ -20,6 +22,7 @@ from tests.support.download_server import serve_downloads
 from tests.support.packaging import run_git
 from tests.support.workflow_jobs import WORKFLOWS, list_scripts
 
+UPSTREAM = "versions/upstream.txt"
 PINS = "alpha==1.0 \\\n    --hash=sha256:aa\nbeta==2.0 \\\n    --hash=sha256:bb\n"
 
 
@@ -87,6 +90,17 @@ def test_failed_download_ends_the_run_before_any_test(tmp_path: Path) -> None:
         result = run_script(tmp_path, ROOT / ".ci/default-versions", "files", **server.environment)
     assert (result.returncode, read_calls(tmp_path)) == (1, "")
     assert "cannot download" in result.stderr
+
+
+@pytest.mark.parametrize(("tag", "status"), [("v1.1.0", 0), ("{minor}.999-rc.1", 0), ("{minor}.999", 1)])
+def test_newer_patch_release_of_a_default_fails_the_weekly_check(tmp_path: Path, tag: str, status: int) -> None:
+    chosen = re.findall(r"\d+\.\d+\.\d+", re.sub(r"(?m)^(?!default|patch|upgrade).*", "", read_template(UPSTREAM)))
+    tags = [*(f"v{version}" for version in chosen), tag.format(minor=KUBERNETES_VERSION.rpartition(".")[0])]
+    write_stub(
+        tmp_path, "git", f'for tag in {" ".join(tags)}; do case $tag in $5) echo "0 refs/tags/$tag" ;; esac; done'
+    )
+    result = run_script(tmp_path, ROOT / ".ci/superseded")
+    assert (result.returncode, "superseded: kubernetes" in result.stderr) == (status, bool(status)), result.stderr
 
 
 @pytest.mark.parametrize(("affected", "status"), [("none.txt", 0), ("dist.txt", 1)])

@@ -126,7 +126,7 @@ print_trial_log_flag() {
     fi
   done
   # The verdict quotes the container's log.
-  if [[ ${has_file} == yes && ,${outputs[*]}, != *,std@(err|out),* ]]; then
+  if [[ ${has_file} == yes && ",${outputs[*]}," != *,std@(err|out),* ]]; then
     outputs+=(stderr)
   fi
   printf ' --log-outputs=%s' "${outputs[*]}"
