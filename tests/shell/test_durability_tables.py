@@ -113,3 +113,10 @@ def test_journal_records_what_a_rerun_or_a_rollback_must_know():
     assert_decisions("", setup, table)
     setup = "isolate switch_api_server; given has_api_server_ended; spy_arguments journal_append; spy write_files"
     assert_decisions("switch_api_server", setup, {"": "switched write_files"}, control_plane=True)
+
+
+def test_directory_is_flushed_after_a_defragmentation():
+    setup = "given require_effect print_database_file_identity forget_unconfirmed_defragmentation etcd_write_json\n"
+    setup += "prints print_defragmentation_note_path /dev/null; spy_arguments flush_paths"
+    table = {"": "data/member/snap yes", "without etcd_write_json": "no"}
+    assert_decisions("ask defragment_database 9", setup, table, real_effects=True)

@@ -1,10 +1,13 @@
-"""Extraction of the error message from the container log of etcd 3.4 to 3.6."""
+"""Extraction of the error message from the container log of etcd 3.4 to 3.7."""
 
 import json
 import subprocess
 from pathlib import Path
 
 import pytest
+
+from bundlegen.system.resources import read_table_rows
+from tests.support.shell.decision_tables import assert_decisions
 
 TEMPLATES = Path(__file__).parents[2] / "templates"
 HELP = ["Usage:", "", "  etcd [OPTIONS]", "    Start an etcd server.", "  etcd gateway"]
@@ -49,6 +52,14 @@ CASES = {
 }
 
 
+# What each minor version logs when it cannot start, from server/etcdmain/etcd.go. From 3.6, no warning comes first.
+FAILED_STARTS = {
+    "3.5": (("warn", "failed to start etcd"), ("fatal", "discovery failed")),
+    "3.6": (("fatal", "discovery failed"),),
+    "3.7": (("fatal", "discovery failed"),),
+}
+
+
 def last_etcd_error(log):
     names = ("shared/facts/json.sh", "shared/facts/pod_logs.sh", "install/facts/etcd_errors.sh")
     sources = "; ".join(f'source "$2/{name}"' for name in names)
@@ -64,6 +75,15 @@ def test_most_relevant_log_line_is_reported(tmp_path, case, prefix):
     log = tmp_path / "1.log"
     log.write_text("".join(f"{prefix}{line}\n" for line in lines))
     assert last_etcd_error(log) == expected
+
+
+@pytest.mark.parametrize("minor", [row[2] for row in read_table_rows("versions/upstream.txt") if row[0] == "patch"])
+def test_rejected_cipher_suite_is_blamed_on_a_flag_in_every_supported_etcd(tmp_path, minor):
+    error = 'unexpected TLS cipher suite "TLS_X"'
+    log = tmp_path / "1.log"
+    log.write_text("".join(f"{PREFIX}{json_line(*line, error)}\n" for line in FAILED_STARTS[minor]))
+    assert last_etcd_error(log) == f"discovery failed: {error}"
+    assert_decisions("", "", {f"show $(classify_etcd_error '{last_etcd_error(log)}')": "flag"})
 
 
 def test_long_unterminated_log_line_is_truncated(tmp_path):

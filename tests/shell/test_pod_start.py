@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from bundlegen.kubernetes import RELEASES_BY_MINOR
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.payload import Payload
 
 # Like kubelet, it has a new error each time. The installer looks once a second.
@@ -31,3 +33,32 @@ def test_first_error_quotes_what_kubelet_has_logged(host, cause, options):
     assert f"First error: {reason}" in output
     assert reason in json.dumps(json.loads(host.receipts()[-1].read_text()))
     assert " 60 s: " not in output
+
+
+POD = 'pod="kube-system/etcd-m1"'
+DENIAL = f'"Pod admission denied" podUID="1" {POD} reason="OutOfcpu" message="no \\"cpu\\""'
+# The forms of kubelet's denial by their first minor version, from pkg/kubelet/lifecycle/predicate.go, kubelet.go and
+# allocation/allocation_manager.go at each release.
+DENIALS = {
+    22: f'"Failed to admit pod, unexpected error while attempting to recover from admission failure" {POD} err="no cpu"',
+    31: DENIAL,
+    36: f'{DENIAL} operation="add"',
+}
+# The fields that follow the error in pkg/kubelet/pod_workers.go. klog quotes a UID only in later versions.
+FAILURES = {22: f"{POD} podUID=1", 28: f'{POD} podUID="1"'}
+
+
+def select_form(forms, minor):
+    return forms[max(first for first in forms if first <= minor)]
+
+
+def test_reason_is_read_from_the_log_of_every_supported_kubelet():
+    error = '"Error syncing pod, skipping" err="failed to \\"StartContainer\\": rpc error: desc = no image"'
+    table = {}
+    for minor in RELEASES_BY_MINOR:
+        table[f"log='I0102 {select_form(DENIALS, minor)}'"] = "the Pod was not admitted: no cpu"
+        table[f"log='E0102 {error} {select_form(FAILURES, minor)}'"] = "no image"
+    table[f"""log='E0102 "Error syncing pod, skipping" {POD} new="x" err="no image" newer="y"'"""] = "no image"
+    table[f"log='I0102 {DENIAL.replace('etcd-m1', 'other-m1')}'"] = "none"
+    setup = """stub kubelet_log 'printf "%s\\n" "${log}"'"""
+    assert_decisions('show "$(find_pod_start_error etcd 9 || echo none)"', setup, table)

@@ -171,7 +171,7 @@ report_components() {
   if ! has_verdict components && ! has_command kubectl; then
     record_not_checked components "the components pass their probes, but their leases cannot be read" "Install kubectl."
   fi
-  pass_check_by_default components "the components that have a manifest on this host work"
+  pass_check_by_default components "found no fault in the processes, probes and leases of the components"
 }
 
 # Records the verdict for a component that does not work beside a ready API server. The others exit when they lose the
@@ -239,7 +239,7 @@ may_runtime_respond() {
 
 # Records the "diagnosis" verdict, which appears if no API server runs and a log shows why.
 report_api_server_error() {
-  local error
+  local error hint="Remove the cause of that error. For its context, run: ${SUDO}journalctl -u kubelet -n 100"
   if ! has_check_problem api-server || has_check_problem runtime || ! has_api_server_ended; then
     return 0
   fi
@@ -250,7 +250,9 @@ report_api_server_error() {
     record_verdict diagnosis warning "the API server has exited with: ${error}" \
       "Remove the cause of that error. The API server's settings are in ${API_SERVER_MANIFEST}."
   elif error=$(find_pod_start_error kube-apiserver 400); then
-    record_verdict diagnosis warning "kubelet has failed to start the API server's Pod: ${error}" \
-      "Remove the cause of that error. For its context, run: ${SUDO}journalctl -u kubelet -n 100"
+    if [[ ${error} == *@(pull|resolve)* ]]; then
+      hint+=$'\n'${PULL_RECORD_HINT}
+    fi
+    record_verdict diagnosis warning "kubelet has failed to start the API server's Pod: ${error}" "${hint}"
   fi
 }

@@ -203,6 +203,8 @@ defragment_database() {
   local REQUEST_TIMEOUT_SECONDS=$1
   print_database_file_identity 2> /dev/null > "$(print_defragmentation_note_path)" || true
   etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/defragment '{}' || return 1
+  # Before 3.5.37, 3.6.18 and 3.7.5, a power cut could bring back the previous file (etcd-io/etcd#23097).
+  flush_paths "${CONF[DATA_DIR]}/member/snap" || warn "cannot flush ${CONF[DATA_DIR]}/member/snap to disk"
   forget_unconfirmed_defragmentation
 }
 

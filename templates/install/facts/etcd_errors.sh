@@ -60,6 +60,7 @@ classify_etcd_error() {
     *'address already in use'*) printf port ;;
     *'file already locked'*) printf lock ;;
     *'flag provided but not defined'* | *'invalid value "'* | *'failed to verify flags'*) printf flag ;;
+    *'unexpected tls cipher suite'*) printf flag ;;
     *'cannot assign requested address'*) printf address ;;
     *'mmap too large'* | *'function not implemented'* | *'operation not supported'*) printf unknown ;;
     *'invalid downgrade'* | *'cannot be downgraded'*) printf unknown ;;

@@ -81,6 +81,7 @@ print_pod_start_remedy() {
     print_admission_remedy
   else
     printf 'Fix that error, then run: %s\n' "${SUDO}systemctl restart kubelet"
+    [[ ${error} != *@(pull|resolve)* ]] || printf '%s\n' "${PULL_RECORD_HINT}"
     print_drop_in_hint "$(print_runtime_unit)"
   fi
 }

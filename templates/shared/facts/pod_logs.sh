@@ -3,6 +3,8 @@
 
 readonly POD_LOGS=/var/log/pods
 readonly MAX_BACK_OFF_SECONDS=360 # kubelet restarts a crashed container within five minutes.
+readonly PULL_RECORD_HINT="If the runtime has the image that kubelet tries to pull, delete the file that names it in \
+/var/lib/kubelet/image_manager/pulled, and restart kubelet."
 
 # Matches kubelet's fatal errors. A healthy kubelet also logs errors, which must not match.
 readonly FATAL_KUBELET_PATTERN='^(F[0-9]{4} |Error: |E[0-9]{4} .*(command failed|ailed to (run|start|load|validate) ))'
@@ -26,23 +28,33 @@ find_pod_start_error() {
   while IFS= read -r line; do
     if [[ ${line} == *'"Started kubelet"'* ]]; then
       error=''
-    elif [[ ${line} == *'"Error syncing pod'*"kube-system/${component}-"* && ${line} != *CrashLoopBackOff* ]]; then
-      error=${line%\" pod=*}
     elif [[ ${line} == *'MountVolume.SetUp failed'*" pod \"${component}-"* ]]; then
       error="cannot mount a volume: ${line##*') : '}"
-    elif [[ ${line} == *@('Failed to admit pod'|'Pod admission denied')*"kube-system/${component}-"* ]]; then
-      error="the Pod was not admitted: ${line##*=\"}"
+    elif [[ ${line} != *" pod=\"kube-system/${component}-"* || ${line} == *CrashLoopBackOff* ]]; then
+      continue
+    elif [[ ${line} == *'"Error syncing pod'* ]]; then
+      error=$(print_kubelet_log_reason "${line}")
+    elif [[ ${line} == *@('Failed to admit pod'|'Pod admission denied')* ]]; then
+      error="the Pod was not admitted: $(print_kubelet_log_reason "${line}")"
     fi
   done < <(kubelet_log "${line_count}")
   [[ -n ${error} ]] || return 1
   # kubelet, gRPC and containerd each prepend their own context, so the root cause is at the end of the message.
-  error=${error#*err=\"}
   error=${error##*desc = }
   error=${error//[\\\"]/}
   while ((${#error} > 300)) && [[ ${error} == *': '* ]]; do
     error=${error#*: }
   done
   print_log_line_message "${error}"
+}
+
+# Prints the field `err` or `message` of a line of kubelet's log, or else the line. Releases add and reorder fields.
+print_kubelet_log_reason() {
+  local line=$1 pattern=' (err|message)="(([^"\\]|\\.)*)"'
+  if [[ ${line} =~ ${pattern} ]]; then
+    line=${BASH_REMATCH[2]}
+  fi
+  printf '%s' "${line}"
 }
 
 # Prints kubelet's fatal error, or else the last error that it or systemd logged before the unit failed.
