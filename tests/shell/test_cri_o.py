@@ -21,9 +21,9 @@ FAULTS = {
     "missing pinns": ("rm /usr/local/sbin/pinns", "cri", "pinns"),
     "stale socket": ("echo refuses > /var/stub/crio-status", "runtime", "does not respond"),
     "moved store": (
-        f"""echo /var/lib/containers/storage > /var/stub/crio-running-root; echo 'root = "/tmp"' > {SITE_CONFIG}""",
+        f"""echo 2020-01-01 > /var/stub/runtime-started; echo 'root = "/tmp"' > {SITE_CONFIG}""",
         "cri",
-        "would use /tmp",
+        "has changed since crio.service started",
     ),
     "damaged layer": ("echo 'etcd: executable file not found' > /var/stub/refuse-container", "containers", "not found"),
 }

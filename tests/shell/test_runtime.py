@@ -186,8 +186,6 @@ def test_runtime_file_is_untried_after_any_change_since_the_daemon_started():
 def test_untried_runtime_file_is_refused_until_the_printed_restart(host):
     host.set_stub("runtime-started", "2020-01-01")
     output = host.expect_exit(11, Payload(), "preflight")
-    assert (
-        host.execute("/usr/local/sbin/systemctl", *re.search("systemctl (restart .*)", output)[1].split()).returncode
-        == 0
-    )
+    arguments = re.search("systemctl (restart .*)", output)[1].split()
+    assert host.execute("/usr/local/sbin/systemctl", *arguments).returncode == 0
     host.expect_exit(0, Payload(), "preflight")

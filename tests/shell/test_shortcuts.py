@@ -2,8 +2,6 @@
 
 import hashlib
 
-import pytest
-
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from tests.support.shell.functions import run_with_functions
 
@@ -79,47 +77,6 @@ def test_prepared_checksum_is_dropped_after_an_edit_that_keeps_size_and_modifica
 
 
 # Each tool logs its calls. The second argument is what happens between `prepare` and the restore.
-PREPARED_ANSWERS = """
-cd "$1"
-for tool in kubelet kubeadm containerd; do
-  printf '#!/bin/sh\\necho %s "$1" >> calls; echo "r/etcd:1"; test ! -e rejects\\n' "${tool}" > "${tool}"
-  chmod +x "${tool}"
-done
-PATH=${PWD}:${PATH} PAYLOAD_DIGEST=first
-CONF=([KUBELET_BINARY]=${PWD}/kubelet [MANIFEST_MODE]=kubeadm [KUBEADM_CONFIG]=/config [SEALED]=no)
-CONF+=([ETCD_IMAGE]=default [ETCD_IMAGE_EXACT]=no)
-has_managed_binaries() { false; }
-eval "${3-}"
-save_prepared_facts
-sleep 0.05
-eval "$2"
-: > calls
-load_prepared_facts
-kubelet_version kubelet && kubeadm_version kubeadm && containerd_version containerd && get_etcd_image image
-validate_kubeadm_config _ && echo "${kubelet} ${kubeadm} ${containerd} ${image}"
-cat calls
-"""
-ALL_CALLS = ["kubelet --version", "kubeadm version", "containerd --version", "kubeadm config", "kubeadm config"]
-
-
-@pytest.mark.parametrize(
-    ("before", "between", "calls"),
-    [
-        ("", "", []),
-        ("", "touch -r kubelet kubeadm", ALL_CALLS),
-        ("", "cp containerd new; mv new containerd", ALL_CALLS),
-        ("", "echo >> kubelet", ALL_CALLS),
-        ("", "PAYLOAD_DIGEST=second", ALL_CALLS),
-        ("", "truncate --size=80 prepared", ALL_CALLS),
-        ("touch rejects", "rm rejects", ["kubeadm config"]),
-    ],
-)
-def test_tools_are_asked_again_unless_prepare_has_a_good_answer_of_the_same_files(tmp_path, before, between, calls):
-    installer = build_install_script().replace(b"=/run/bundlegen-prepared", b"=%b/prepared" % tmp_path)
-    output = run_with_functions(installer, PREPARED_ANSWERS, tmp_path, between, before)
-    assert output == [" ".join(["r/etcd:1"] * 4), *calls]
-
-
 def test_image_is_resolved_once_but_looked_up_every_time():
     script = """
     CONF[RUNTIME_ENDPOINT]=containerd

@@ -81,14 +81,14 @@ def test_only_the_timer_fails_and_only_once_the_backups_have_lapsed():
     [
         ("", 1500),
         ("imageGCHighThresholdPercent: 70", 3000),
-        ("evictionHard:\n  nodefs.available: 24.5%\n  memory.available: 50%", 2500),
+        ("evictionHard:\n  nodefs.available: 24.5%\n  memory.available: 50%", 2450),
         ("evictionSoft:\n  imagefs.available: 2Gi\nevictionSoftGracePeriod:\n  imagefs.available: 90m", 2048),
         ("evictionHard:\n  nodefs.available: '100%'", 1500),
     ],
 )
 def test_scheduled_snapshot_leaves_etcds_reserve_and_crosses_no_threshold_of_kubelet(config, mib):
     setup = f"""
-    stat() {{ echo 10000 1048576; }}; CONF[KUBELET_CONFIG]=config; echo "{config}" > config
+    stat() {{ echo 10000 1048576; }}; CONF[KUBELET_CONFIG]=config; echo "{config}" > config; real_programs awk
     prints read_quota $((2 << 30)); free=
     without is_on_etcd_file_system is_on_kubelet_file_system is_on_file_system_of
     """

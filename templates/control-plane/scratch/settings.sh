@@ -110,7 +110,8 @@ has_written_manifest() {
 # Returns:
 #   1 if it has another version, or on failure.
 generate_written_files() {
-  local live version PATH=${PATH} KUBEADM_VERSION=''
+  local live version PATH=${PATH}
+  local -A TOOL_VERSIONS=()
   # The bundle's own kubeadm may come first, before it is installed.
   if has_managed_binaries; then
     PATH=${BINARY_DIR}:${PATH}

@@ -72,7 +72,7 @@ check_backup() {
       warn_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint "${problem}")"
     fi
   fi
-  pass_check_by_default backup "scheduled snapshots are saved in ${CONF[BACKUP_DIR]} (keeping ${CONF[BACKUP_KEEP]})"
+  pass_check_by_default backup "systemd accepts the schedule of the snapshots in ${CONF[BACKUP_DIR]}"
 }
 
 # Records the "backup" health verdict, which warns if the backup directory does not respond, if the last scheduled run

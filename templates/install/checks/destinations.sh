@@ -60,7 +60,7 @@ check_node() {
         "Use another host. If that cluster no longer exists, move the file elsewhere."
     fi
   done
-  pass_check_by_default node "this host is not a Kubernetes node"
+  pass_check_by_default node "found no sign that this host is a Kubernetes node"
 }
 
 # Checks that this host has no certificates, keys or static Pod manifests that belong to something else.

@@ -198,7 +198,7 @@ check_newcomer() {
       return 0
     fi
   done
-  pass_check_by_default newcomer "${CONF[HOST]} can start without conflicting with any running member"
+  pass_check_by_default newcomer "found no running member that conflicts with ${CONF[HOST]}"
 }
 
 # Fails the current check if another member's response shows that this host's member must not be bootstrapped.

@@ -27,7 +27,7 @@ check_kubeadm() {
   elif ((installed_minor >= 36)) && [[ ${CONF[ETCD_IMAGE_EXACT]} != no && ${CONF[ETCD_IMAGE]##*:} == ?(v)3.5.* ]]; then
     fail_check "kubeadm ${version} always passes --feature-gates, which etcd 3.5 does not support" \
       "Install kubeadm 1.${bundle_minor}, or rebuild the bundle with \`manifest: rendered\`."
-  elif ((installed_minor >= 28)) && ! validate_kubeadm_config output; then
+  elif ((installed_minor >= 28)) && ! output=$(validate_kubeadm_config); then
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
       "Rebuild the bundle for the installed version."
   fi

@@ -106,7 +106,7 @@ check_leaving() {
       fi
     done
   fi
-  pass_check_by_default leaving "all remaining members are healthy, so ${CONF[HOST]} can leave"
+  pass_check_by_default leaving "all remaining members are healthy"
 }
 
 # Loads the member list from the first of the given members that is healthy and returns it.

@@ -16,7 +16,7 @@ check_profile() {
       "Install the passwd or shadow-utils package, or create that system user and group in another way."
   fi
   report_conflicting_kernel_parameters
-  pass_check_by_default profile "profile: cis can be applied to this host"
+  pass_check_by_default profile "found no obstacle to profile: cis"
 }
 
 # Records the "profile" health verdict: whether the host still has the owners and modes that the profile set.

@@ -3,10 +3,6 @@
 
 readonly WAL_RESERVE_KIB=393216 # etcd keeps five WAL files of 64 MB and preallocates a sixth.
 
-# By default, kubelet deletes unused images when less than the first share of a file system is available, and reports
-# disk pressure below the second (imageGCHighThresholdPercent; nodefs.available in pkg/kubelet/eviction).
-readonly IMAGE_GC_PERCENT=15 DISK_PRESSURE_PERCENT=10
-
 # Prints the size of the member's database in KiB.
 print_snapshot_kib() {
   local bytes=0
@@ -57,37 +53,18 @@ print_scheduled_reserve_kib() {
 
 # Prints kubelet's thresholds for the available space on the file system of the given directory in KiB, one per line.
 list_kubelet_thresholds_kib() {
-  local dir=$1 config='' line usage blocks block_bytes total_kib number fraction unit kib
-  local threshold_pattern='^ *[a-z]+fs\.available: [^0-9]?([0-9]+)(\.[0-9]+)?(%|[MGT]i?)'
-  local -A kib_per_unit=([M]=1024 [G]=1048576 [T]=1073741824)
+  local dir=$1 usage
   usage=$(stat -f -c '%b %S' -- "${dir}") || return 1
-  parse_number blocks "${usage% *}" && parse_number block_bytes "${usage#* }" || return 1
-  total_kib=$((blocks * block_bytes / 1024))
-  if [[ -f ${CONF[KUBELET_CONFIG]} ]]; then
-    read_text "${CONF[KUBELET_CONFIG]}" config
-  fi
-  printf '%d\n' "$((total_kib * IMAGE_GC_PERCENT / 100))" "$((total_kib * DISK_PRESSURE_PERCENT / 100))"
-  while IFS= read -r line; do
-    if [[ ${line} =~ ^imageGCHighThresholdPercent:\ ([0-9]+) ]] && parse_number number "${BASH_REMATCH[1]}"; then
-      kib=$((total_kib * (100 - number) / 100))
-    elif [[ ${line} =~ ${threshold_pattern} ]]; then
-      fraction=${BASH_REMATCH[2]} unit=${BASH_REMATCH[3]:0:1}
-      parse_number number "${BASH_REMATCH[1]}" || continue
-      if [[ -n ${fraction} ]]; then
-        number=$((number + 1))
-      fi
-      if [[ ${unit} != % ]]; then
-        parse_number kib "${kib_per_unit[${unit}]}"
-        kib=$((number * kib))
-      else
-        # 100% turns a threshold off.
-        kib=$((number < 100 ? total_kib * number / 100 : 0))
-      fi
-    else
-      continue
-    fi
-    printf '%d\n' "${kib}"
-  done <<< "${config}"
+  { flatten_yaml 2> /dev/null < "${CONF[KUBELET_CONFIG]}" || true; } \
+    | awk -F '\t' -v blocks="${usage% *}" -v block_bytes="${usage#* }" '
+      function print_share(percent) { printf "%.0f\n", blocks * block_bytes / 1024 * percent / 100 }
+      # The defaults at which kubelet deletes unused images, and reports disk pressure (pkg/kubelet/eviction).
+      BEGIN { print_share(15); print_share(10) }
+      $1 == "imageGCHighThresholdPercent" { print_share(100 - $2) }
+      $1 !~ /^eviction(Hard|Soft)\.[a-z]+fs\.available$/ { next }
+      # 100% turns a threshold off.
+      $2 ~ /%$/ && $2 + 0 < 100 { print_share($2 + 0) }
+      match($2, /[MGT]i?$/) { printf "%.0f\n", $2 * 1024 ^ index("MGT", substr($2, RSTART, 1)) }'
 }
 
 # Tests whether the given directory is on a file system without which the member cannot work.

@@ -33,7 +33,7 @@ report_ports() {
   if has_check_problem container || has_check_problem kubelet; then
     check_ports
   fi
-  pass_check_by_default ports "etcd and kubelet are running, so there is no port conflict"
+  pass_check_by_default ports "found no conflict over the ports of etcd and kubelet"
 }
 
 # Records the "data-mount" verdict: whether the Pod manifest keeps etcd's data in the specified directory.

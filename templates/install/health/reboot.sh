@@ -68,7 +68,7 @@ report_units() {
         "Try it while etcd keeps running, and then check again: ${SUDO}systemctl restart ${unit}"
     fi
   done
-  pass_check_by_default units "the binaries of kubelet and the container runtime run"
+  pass_check_by_default units "the binaries of kubelet and the container runtime print their versions"
 }
 
 # Fails the running check unless systemd has loaded a unit's current files, and the binary that it starts runs.

@@ -195,13 +195,11 @@ describe_space_shortage() {
 }
 
 # Fails the current check if one of the binaries that are about to be installed does not run on this host.
-# Globals: those of cache_tool_version.
 report_broken_binaries() {
   local path source output hint
   for path in "${OUTDATED_BINARIES[@]}"; do
     get_binary_source "${path}" source
     if output=$(run_binary_version "${source}" 2>&1); then
-      cache_tool_version "${path##*/}" "${output}"
       continue
     fi
     if report_noexec_mount "${source}"; then

@@ -3,7 +3,7 @@
 
 # Records the problems of the cri check for CRI-O. Must run after check_runtime.
 report_crio_configuration() {
-  local is_invalid error store setting program hint
+  local is_invalid error setting program
   get_runtime_setting dump_failed is_invalid
   if [[ ${is_invalid} == true ]]; then
     get_runtime_setting error error
@@ -21,11 +21,6 @@ report_crio_configuration() {
         "Install its package again, or correct ${setting} in /etc/crio."
     fi
   done < <(list_crio_programs | sort -u)
-  get_runtime_setting root store
-  if [[ -n ${CRIO_RUNNING_STORE} && -n ${store} && ! ${store} -ef ${CRIO_RUNNING_STORE} ]]; then
-    hint="Undo that edit of root in /etc/crio. Or import the images there, and then restart CRI-O: $(import_command)"
-    fail_check "CRI-O keeps its images in ${CRIO_RUNNING_STORE}, but would use ${store} after a restart" "${hint}"
-  fi
 }
 
 # Tests whether a program that CRI-O needs runs. pinns has no option that only prints something.

@@ -34,8 +34,7 @@ check_swap() {
   hint+=$'\n'"To keep swap, set \`failSwapOn: false\` in ${KUBELET_SETTINGS_PLACE}."
   if is_swap_tolerated; then
     pass_check_by_default swap "kubelet is configured to tolerate swap"
-  elif [[ $(< /proc/swaps) == *$'\n'* ]]; then
-    # /proc/swaps has a header line, followed by one line for each active swap area.
+  elif is_swap_active; then
     fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
   elif source=$(find_swap_at_boot); then
     warn_about_next_start "${source} enables swap at the next boot, which would prevent kubelet from starting" \

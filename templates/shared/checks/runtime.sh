@@ -127,12 +127,8 @@ print_other_sandbox_image_hint() {
 # Arguments: the variable that receives the number.
 # Returns: 1 if containerd does not report a version.
 get_containerd_version() {
-  local version_var=$1 binary=${RUNTIME_COMMAND[0]-containerd} version_line major minor
-  if [[ ${binary} == containerd || ${binary} -ef $(type -P containerd) ]]; then
-    containerd_version version_line
-  else
-    read_tool_version version_line "${binary}" --version
-  fi
+  local version_var=$1 version_line major minor
+  read_tool_version version_line "${RUNTIME_COMMAND[0]-containerd}" --version
   [[ ${version_line} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] || return 1
   parse_padded_number major "${BASH_REMATCH[1]}"
   parse_padded_number minor "${BASH_REMATCH[2]}"
@@ -141,7 +137,7 @@ get_containerd_version() {
 
 # Checks that the container runtime has started with its current configuration files, and can load them again.
 # containerd must be running its CRI plugin, and be recent enough for the installed kubelet. Each runtime must have the
-# programs that it names, and CRI-O must keep its image store.
+# programs that it names.
 check_cri() {
   local file unit
   if has_managed_binaries && [[ ${VERB} != health ]]; then
@@ -159,7 +155,7 @@ check_cri() {
       "Try it while the containers keep running, and then check again: ${SUDO}systemctl restart ${unit}"
   fi
   if is_runtime crio; then
-    pass_check_by_default cri "CRI-O loads its configuration, and the programs that it names are present"
+    pass_check_by_default cri "crio accepts its configuration files, and the programs that they name are present"
   else
     report_cri_plugin
   fi

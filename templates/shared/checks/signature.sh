@@ -24,7 +24,7 @@ check_trust() {
   else
     record_not_checked trust "it needs a running system" "Run the preflight on that host, without --root."
   fi
-  pass_check_by_default trust "later bundles must be signed and run with bundlegen-apply"
+  pass_check_by_default trust "ssh-keygen can verify the signatures of later bundles"
 }
 
 # Records the "trust" health verdict: whether bundlegen-apply can still verify a bundle. A host that requires no

@@ -21,7 +21,7 @@ unpack_binaries() {
 }
 
 # Makes the unpacked binaries executable and puts them first on the PATH. Call it only after verifying them.
-# Globals: PATH, and those of forget_tool_versions
+# Globals: PATH, TOOL_VERSIONS
 activate_unpacked_binaries() {
   require_effect unpack
   chmod 0755 -- "${UNPACKED_BINARIES_DIR}"/*
@@ -30,18 +30,18 @@ activate_unpacked_binaries() {
     # Without this option, bash would keep looking for a binary here after it has been installed.
     shopt -s checkhash
   fi
-  forget_tool_versions
+  TOOL_VERSIONS=()
 }
 
 # Deletes the binaries that were unpacked but not installed.
-# Globals: UNPACKED_BINARIES_DIR, and those of forget_tool_versions
+# Globals: UNPACKED_BINARIES_DIR, TOOL_VERSIONS
 remove_unpacked_binaries() {
   require_effect unpack
   if [[ -n ${UNPACKED_BINARIES_DIR} ]]; then
     rm -rf -- "${UNPACKED_BINARIES_DIR}"
   fi
   UNPACKED_BINARIES_DIR=''
-  forget_tool_versions
+  TOOL_VERSIONS=()
 }
 
 # Stops and deletes all of kubelet's containers. They would otherwise outlive containerd. Errors are ignored.

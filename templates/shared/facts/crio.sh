@@ -4,8 +4,7 @@
 # The keys of the table [crio] that locate the image store, each with the podman option of the same meaning.
 readonly CRIO_STORE_KEYS=(root=root runroot=runroot imagestore=imagestore storage_driver=storage-driver)
 
-PODMAN_OPTIONS=()     # the result of load_podman_options
-CRIO_RUNNING_STORE='' # the image store of the running CRI-O, as probe_crio has found it
+PODMAN_OPTIONS=() # the result of load_podman_options
 
 # Reads the settings with which CRI-O would start now. A key of an OCI runtime is stored as KEY.RUNTIME.
 # Call find_runtime_command first.
@@ -93,19 +92,16 @@ list_crio_programs() {
 
 # Asks the running CRI-O for its state, which `crio status` can do since 1.28.
 # Arguments: the socket.
-# Globals: sets CRIO_RUNNING_STORE.
 # Returns: 0 if it answers, 1 if the connection fails, TIMEOUT_STATUS if it hangs, or NOT_ASKED_STATUS.
 probe_crio() {
-  local socket=$1 output exit_status=0 pattern=$'storage graph root: ([^\n]*)'
+  local socket=$1 output exit_status=0
   # The command loads the configuration too, which may be broken while the daemon works.
   output=$(timeout 10 crio --config= --config-dir= status --socket "${socket}" info 2>&1) || exit_status=$?
   if ((exit_status == TIMEOUT_STATUS)); then
     return "${TIMEOUT_STATUS}"
-  elif [[ ${output} =~ ${pattern} ]]; then
-    CRIO_RUNNING_STORE=${BASH_REMATCH[1]}
   elif [[ ${output} == *'dial unix'* ]]; then
     return 1
-  else
+  elif [[ ${output} != *'storage graph root: '* ]]; then
     return "${NOT_ASKED_STATUS}"
   fi
 }

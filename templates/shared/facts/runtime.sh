@@ -112,31 +112,19 @@ print_configured_cgroup_driver() {
   fi
 }
 
-# Prints the cgroup driver of a Pod's sandbox that the running containerd has started, or nothing if there is none.
-# Globals: overwrites RUNTIME_PID, so call it in a subshell.
+# Prints the cgroup driver with which the running containerd has started a Pod's container, or nothing if it has started
+# none. The shim keeps the options that it was given (containerd-shim-runc-v2, WriteOptions).
 print_running_cgroup_driver() {
-  local file daemon_start sandbox_start
-  find_runtime_pid containerd
-  parse_number daemon_start "$(print_process_start "/proc/${RUNTIME_PID:-0}")" || return 0
-  while IFS= read -r file; do
-    if parse_number sandbox_start "$(print_process_start "${file%/*}")" && ((sandbox_start > daemon_start)); then
-      if grep -q -s -e 'kubepods.*\.scope$' "${file%/*}/cgroup"; then
-        printf systemd
-        return 0
-      elif grep -q -s -e kubepods "${file%/*}/cgroup"; then
-        printf cgroupfs
-        return 0
-      fi
-    fi
-  done < <(grep -l -s -x -e pause /proc/[0-9]*/comm || true)
-}
-
-# Prints when a process whose name has no space started, in clock ticks since the boot (proc_pid_stat(5)).
-# Arguments: its directory in /proc.
-print_process_start() {
-  local -a fields=()
-  read -r -a fields 2> /dev/null < "$1/stat" || true
-  printf '%s' "${fields[21]-}"
+  local file
+  is_runtime containerd || return 0
+  # The IDs of kubelet's containers are hexadecimal, unlike those of the installer's.
+  file=$(find_file_newer_than_process containerd.service %Y \
+    /run/containerd/io.containerd.runtime.v2.task/k8s.io/[0-9a-f][0-9a-f]*/options.json) || return 0
+  if grep -q -s -F '"systemd_cgroup":true' -- "${file}"; then
+    printf systemd
+  elif [[ -r ${file} ]]; then
+    printf cgroupfs
+  fi
 }
 
 # Prints a configuration file or directory of the runtime that has changed since its daemon started.

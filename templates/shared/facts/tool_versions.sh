@@ -1,19 +1,17 @@
 # shellcheck shell=bash
 # The versions of kubelet, kubeadm and containerd.
 
-KUBELET_VERSION=''    # the cached result of kubelet_version
-KUBEADM_VERSION=''    # the cached result of kubeadm_version
-CONTAINERD_VERSION='' # the cached result of containerd_version
-
+declare -A TOOL_VERSIONS=()   # the results of read_tool_version by command; clear it when the binaries change
 declare -A TIMED_OUT_TOOLS=() # the file names of the tools that did not print their version in time
 
 # Gets the first line that a version command prints. It is empty if the tool cannot be run, or if it times out twice.
 # Arguments: result variable, the command and its arguments.
-# Globals: adds to TIMED_OUT_TOOLS.
+# Globals: adds to TOOL_VERSIONS and TIMED_OUT_TOOLS.
 read_tool_version() {
-  local _result=$1 _name=${2##*/} _output='' _status _attempt
+  local _result=$1 _name=${2##*/} _command=${*:2} _output _status _attempt
   shift
-  if [[ -z ${TIMED_OUT_TOOLS[${_name}]+x} ]]; then
+  _output=${TOOL_VERSIONS[${_command}]-}
+  if [[ -z ${_output} && -z ${TIMED_OUT_TOOLS[${_name}]+x} ]]; then
     for _attempt in first last; do
       _status=0
       _output=$(run_with_time_limit "${VERSION_TIME_LIMIT}" "$@" 2> /dev/null) || _status=$?
@@ -23,6 +21,7 @@ read_tool_version() {
       fi
     done
   fi
+  TOOL_VERSIONS[${_command}]=${_output}
   printf -v "${_result}" '%s' "${_output%%$'\n'*}"
 }
 
@@ -37,27 +36,6 @@ report_version_timeout() {
 Try again, or check the kernel log: ${SUDO}journalctl -k -n 50"
 }
 
-# Keeps the output of the version command of kubelet, kubeadm or containerd, so that it need not run again. Ignores any
-# other output.
-# Arguments: the tool's name, its output.
-# Globals: sets KUBELET_VERSION, KUBEADM_VERSION or CONTAINERD_VERSION.
-cache_tool_version() {
-  local name=$1 output=$2
-  [[ ${output} != *$'\n'* ]] || return 0
-  case ${name}:${output} in
-    'kubelet:Kubernetes v'*) KUBELET_VERSION=${output} ;;
-    kubeadm:v*) KUBEADM_VERSION=${output} ;;
-    'containerd:containerd '*) CONTAINERD_VERSION=${output} ;;
-    *) ;;
-  esac
-}
-
-# Forgets the cached versions. Call it when the binaries on the PATH change.
-# Globals: clears KUBELET_VERSION, KUBEADM_VERSION and CONTAINERD_VERSION.
-forget_tool_versions() {
-  KUBELET_VERSION='' KUBEADM_VERSION='' CONTAINERD_VERSION=''
-}
-
 # Gets the path of the kubelet that this bundle will run.
 # Arguments: result variable.
 get_kubelet_binary() {
@@ -70,36 +48,16 @@ get_kubelet_binary() {
 
 # Gets the output of `kubelet --version`, which is empty if kubelet cannot be run.
 # Arguments: result variable.
-# Globals: sets KUBELET_VERSION.
 kubelet_version() {
-  local _result=$1 _binary
-  if [[ -z ${KUBELET_VERSION} ]]; then
-    get_kubelet_binary _binary
-    read_tool_version KUBELET_VERSION "${_binary}" --version
-  fi
-  printf -v "${_result}" '%s' "${KUBELET_VERSION}"
+  local _binary
+  get_kubelet_binary _binary
+  read_tool_version "$1" "${_binary}" --version
 }
 
 # Gets the output of `kubeadm version -o short`, which is empty if kubeadm cannot be run.
 # Arguments: result variable.
-# Globals: sets KUBEADM_VERSION.
 kubeadm_version() {
-  local _result=$1
-  if [[ -z ${KUBEADM_VERSION} ]]; then
-    read_tool_version KUBEADM_VERSION kubeadm version -o short
-  fi
-  printf -v "${_result}" '%s' "${KUBEADM_VERSION}"
-}
-
-# Gets the output of `containerd --version` for the containerd on the PATH, which is empty if it cannot be run.
-# Arguments: result variable.
-# Globals: sets CONTAINERD_VERSION.
-containerd_version() {
-  local _result=$1
-  if [[ -z ${CONTAINERD_VERSION} ]]; then
-    read_tool_version CONTAINERD_VERSION containerd --version
-  fi
-  printf -v "${_result}" '%s' "${CONTAINERD_VERSION}"
+  read_tool_version "$1" kubeadm version -o short
 }
 
 # Extracts the Kubernetes minor version from text: the N of the first `v1.N`.

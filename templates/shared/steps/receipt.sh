@@ -72,7 +72,7 @@ print_tool_versions_json() {
   capture_first_line 'tool_versions[openssl]' openssl version
   if is_live_system; then
     capture_first_line 'tool_versions[systemd]' systemctl --version
-    containerd_version 'tool_versions[containerd]'
+    read_tool_version 'tool_versions[containerd]' containerd --version
     kubelet_version 'tool_versions[kubelet]'
     if [[ ${CONF[MANIFEST_MODE]-kubeadm} == kubeadm ]]; then
       kubeadm_version 'tool_versions[kubeadm]'
