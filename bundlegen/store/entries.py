@@ -25,8 +25,8 @@ STEP_VERBS: Final = ("link", "apply-config")
 FIRST_CODE: Final = 0
 """The number of a host's first unlock code. A later code has the number of the change that brought it."""
 MAX_SUPERSEDED_NUMBER: Final = 100_000
-TOKEN_FILE: Final = "token"
-INHERITED_TOKEN_PATTERN: Final = "[A-Za-z0-9][A-Za-z0-9._-]{0,103}"
+TOKEN_FILE: Final = "token"  # noqa: S105
+INHERITED_TOKEN_PATTERN: Final = "[A-Za-z0-9][A-Za-z0-9._-]{0,103}"  # noqa: S105
 """The tokens that a rebuilt store takes from the hosts. They leave room for the suffix of a restore."""
 SUPERSEDES_FILE: Final = "supersedes"
 """The file that names the hosts' latest change in a store that is being rebuilt. The first change records it."""

@@ -176,7 +176,7 @@ def test_timer_does_not_repeat_a_defragmentation_that_did_not_finish(start):
     assert finish(start(script + "defragment_database 1"))[0] == 1
     status, output = finish(start(script + "do_maintain"))
     assert (status, "defragmenting" in output) == (11, False)
-    assert finish(start(script + "etcd_write_json() { :; }; defragment_database 1"))[0] == 0
+    assert finish(start(script + "etcd_write_json() { :; }; CONF[DATA_DIR]=/; defragment_database 1"))[0] == 0
     assert "defragmenting" in finish(start(script + "do_maintain"))[1]
 
 

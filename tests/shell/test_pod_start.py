@@ -40,7 +40,7 @@ DENIAL = f'"Pod admission denied" podUID="1" {POD} reason="OutOfcpu" message="no
 # The forms of kubelet's denial by their first minor version, from pkg/kubelet/lifecycle/predicate.go, kubelet.go and
 # allocation/allocation_manager.go at each release.
 DENIALS = {
-    22: f'"Failed to admit pod, unexpected error while attempting to recover from admission failure" {POD} err="no cpu"',
+    22: f'"Failed to admit pod, unexpected error while attempting to recover" {POD} err="no cpu"',
     31: DENIAL,
     36: f'{DENIAL} operation="add"',
 }

@@ -324,8 +324,9 @@ def test_every_process_of_the_api_server_gets_the_signal():
 def test_certificates_of_kubernetes_get_the_same_warning_and_metric_as_those_of_etcd():
     setup = """
     isolate check_kubernetes_certs; VERB=health; given is_control_plane; prints iso_time date
-    stub get_epoch_seconds 'printf -v $1 0'; stub list_kubernetes_certs 'echo ${certificate} file'; certificate=admin.conf
-    stub print_kubernetes_cert_expiry 'echo $((days * 86400 + 1))'; METRIC_VALUES[certificate_not_after_seconds]=31536000
+    stub get_epoch_seconds 'printf -v $1 0'; stub list_kubernetes_certs 'echo ${certificate} file'
+    certificate=admin.conf METRIC_VALUES[certificate_not_after_seconds]=31536000
+    stub print_kubernetes_cert_expiry 'echo $((days * 86400 + 1))'
     """
     call = "check kubernetes-certs; show $((METRIC_VALUES[certificate_not_after_seconds] / 86400))"
     table = {"days=400": "365", "days=30": "30", "days=29": "warning 29", "days=5 certificate=ca": "warning 5"}

@@ -185,7 +185,7 @@ report_containerd_configuration() {
 # Asks the running containerd whether it has loaded its CRI plugin, and records the answer for the running check.
 report_cri_plugin() {
   local plugins error
-  if [[ ${HAS_RUNTIME_TIMED_OUT} == yes ]] || ! plugins=$(kube_ctr plugins list 2> /dev/null); then
+  if [[ ${HAS_RUNTIME_TIMED_OUT} == yes ]] || ! plugins=$(kube_ctr plugins list 2> /dev/null | grep .); then
     has_verdict cri || record_unlisted_by_runtime cri plugins
   elif [[ ${plugins} =~ \.grpc\.v1\ +cri\ +[^\ ]+\ +ok ]]; then
     pass_check_by_default cri "the running containerd has loaded its CRI plugin"
