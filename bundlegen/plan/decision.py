@@ -213,7 +213,7 @@ def _get_explicit_operation(name: str) -> Operation:
 def _make_first_transition(history: History, spec: Cluster, request: Request) -> Transition:
     return Transition(
         number=history.next_number,
-        cluster=with_kubelet_defaults(apply_defaults(spec), None),
+        cluster=with_kubelet_defaults(apply_defaults(spec)),
         previous_cluster=None,
         prior_history=History(key_offers=history.key_offers, stolen_keys=history.stolen_keys),
         request=request,

@@ -44,23 +44,22 @@ def postpone_defaults(spec: Cluster, previous: Cluster) -> Cluster:
     return cluster
 
 
-def with_kubelet_defaults(cluster: Cluster, previous: Cluster | None) -> Cluster:
+def with_kubelet_defaults(cluster: Cluster, previous: Cluster | None = None) -> Cluster:
     """Return ``cluster`` with the setting that keeps an imported image usable without a registry.
 
     After an interrupted pull, kubelet asks the registry at every start of that image whether the Pod may use it
-    (pkg/kubelet/images/pullmanager). That separates tenants, which a member does not have. An existing cluster gets the
-    setting with its next Kubernetes version, because only then does kubelet restart anyway.
+    (pkg/kubelet/images/pullmanager). That separates tenants, which a member does not have.
+
+    Args:
+        cluster: The specification.
+        previous: The cluster before the change, which must already have the setting. None brings it in any case.
     """
     settings = cluster.kubelet.extra_config
     gates = settings.get("featureGates")
     is_gate_off = isinstance(gates, dict) and gates.get("KubeletEnsureSecretPulledImages") is False
     if not cluster.kubernetes.verifies_image_pulls or is_gate_off or _PULL_POLICY in settings:
         return cluster
-    if (
-        previous is not None
-        and previous.kubernetes_version == cluster.kubernetes_version
-        and _PULL_POLICY not in previous.kubelet.extra_config
-    ):
+    if previous is not None and _PULL_POLICY not in previous.kubelet.extra_config:
         return cluster
     kubelet = cluster.kubelet.model_copy(update={"extra_config": {**settings, _PULL_POLICY: "NeverVerify"}})
     return cluster.model_copy(update={"kubelet": kubelet})

@@ -27,7 +27,7 @@ from bundlegen.plan.decision import (
     require_change,
     require_replaceable,
 )
-from bundlegen.plan.defaults import adopt_defaults, apply_defaults
+from bundlegen.plan.defaults import adopt_defaults, apply_defaults, with_kubelet_defaults
 from bundlegen.plan.facts import NO_FACTS, StoreFacts
 from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint
 from bundlegen.plan.host_selection import list_changed_hosts, select_requested_hosts
@@ -285,6 +285,9 @@ def _add_defaults(
         cluster = adopt_defaults(cluster, spec)
     elif spec.pki.ca_key_host is None and cluster.ca_key_host in scope.hosts:
         cluster = without_ca_key(cluster)
+    # Only a new version restarts kubelet anyway.
+    if any(difference.path == ("kubernetesVersion",) for difference in transition.differences):
+        cluster = with_kubelet_defaults(cluster)
     if transition.previous_cluster is None or cluster == transition.cluster:
         return decision, scope
     differences = list_host_differences(transition.previous_cluster, cluster)

@@ -250,8 +250,10 @@ def test_existing_cluster_gets_the_pull_policy_only_with_its_next_kubernetes_ver
     for plan in (site.plan(), site.plan(operation="renew")):
         assert (plan.differences, plan.cluster.kubelet.extra_config) == ((), {})
     site.fields["kubernetesVersion"] = "v1.36.8"
-    plan = site.plan()
+    plan = site.build()
     assert (plan.operation.name, plan.cluster.kubelet.extra_config) == ("upgrade", {PULL_POLICY: "NeverVerify"})
+    assert site.plan().existing_entry is not None
+    assert site.plan(operation="renew").differences == ()
 
 
 def test_restore_test_keeps_only_the_kubelet_settings_that_its_machine_needs():
