@@ -24,6 +24,10 @@ WAIT_COMMAND: Final = f"{layout.HEALTH_COMMAND} --wait 420"
 BACK_OFF_NOTE: Final = "After repeated crashes, kubelet delays the start by up to five minutes."
 LINK_DESCRIPTION: Final = "Make the API servers and kubeadm use the current members and CA."
 
+_RENEWAL_NOTE: Final = (
+    "They do not renew the certificates of Kubernetes, which by default expire at the same time. Check those with "
+    "`sudo kubeadm certs check-expiration`, and renew them as `bundlegen help control-plane` describes."
+)
 _SETTINGS: Final = "controlPlane.clusterConfiguration."
 _UNAFFECTED_BY_FIELD: Final = {
     "controlPlane.endpoint": "existing kubeconfig files, kube-proxy and the `cluster-info` ConfigMap",
@@ -49,19 +53,7 @@ def update_control_planes(change: Outline) -> list[Step]:
         # A joining host takes its settings from the ConfigMap, so that must be current.
         *_set_up_new_hosts(change),
         *restart_runtime(change),
-        *_check_kubernetes_certificates(change),
     ]
-
-
-def _check_kubernetes_certificates(change: Outline) -> list[Step]:
-    """Return the step of a renewal that shows the other certificates, which by default expire on the same day."""
-    return do_on_hosts(
-        [host for host in change.control_plane_hosts if host.after and change.operation == "renew"],
-        "Check when the certificates of Kubernetes expire, because this change does not renew them.",
-        "kubeadm certs check-expiration",
-        parallel=True,
-        note="If that is before the next renewal, renew them now, as `bundlegen help control-plane` describes.",
-    )
 
 
 def check_before_removal(change: Outline) -> list[Step]:
@@ -72,9 +64,10 @@ def check_before_removal(change: Outline) -> list[Step]:
 
 def install_files(change: Outline) -> list[Step]:
     """Return the step that runs the control planes' bundles, and those by hand on the ones with a new address."""
+    note = _RENEWAL_NOTE if change.operation == "renew" else ""
     return [
         *address_change.set_addresses(change),
-        *run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles."),
+        *run_bundles(change, change.control_plane_hosts, "Run the control planes' bundles.", note=note),
         *address_change.move_kubernetes(change),
     ]
 

@@ -104,8 +104,8 @@ def test_default_version_had_no_warning_at_release(component):
         ("containerd", "v1.6.20", ["end of life", "use containerd 1.7.33 or"]),
         ("containerd", "v3.0.0", []),
         ("containerd", "", []),
-        ("runc", "v1.3.4", ["end of life on 2026-10-31"]),
-        ("runc", "v1.2.7", ["end of life", "CVE-2025-31133"]),
+        ("runc", "v1.3.4", ["end of life on 2026-11-27", "CVE-2026-151720"]),
+        ("runc", "v1.2.7", ["end of life", "CVE-2025-31133", "CVE-2026-151720"]),
     ],
 )
 def test_old_binary_gets_a_warning_for_each_problem(component, version, fragments):
@@ -126,7 +126,7 @@ def test_warning_does_not_suggest_an_unusable_or_outdated_default():
         ("v2.2.1", "v2.3.7", ""),
         ("v2.3.7", "v2.1.9", ""),
         ("", "v2.3.7", ""),
-        ("v1.7.28", "v2.1.5", "upgrade to 2.3.7 instead"),
+        ("v1.7.28", "v2.1.5", "upgrade to 2.3.9 instead"),
         ("v2.1.5", "v2.3.7", "upgrade to 2.2.10 first"),
         ("v2.3.7", "v2.5.0", "upgrade one minor version at a time"),
     ],
