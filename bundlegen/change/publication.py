@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,7 +10,7 @@ from bundlegen.change.model import BuildPlan
 from bundlegen.forks.contradictions import find_output_contradiction
 from bundlegen.output import ticket_archive
 from bundlegen.output.directory import StagingDirectory
-from bundlegen.output.ownership import list_builds, make_obstacle_error, take_inventory
+from bundlegen.output.ownership import list_builds, take_inventory
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.store import Store
 from bundlegen.system.text import truncate_list
@@ -62,8 +61,7 @@ def publish_change(staging: StagingDirectory, plan: BuildPlan, entry: HistoryEnt
             archive = ticket_archive.stage_archive(
                 staging, scratch, plan.archive, plan.request, has_readable_keys=has_readable_keys
             )
-        if obstacles := [path for path in archive if os.path.lexists(path) and path not in earlier_archive]:
-            raise make_obstacle_error(obstacles)
+        ticket_archive.require_free_paths(archive, earlier_archive)
         if new_entry is not None:
             store.append_history(*plan.amendment.withdrawals, new_entry)
         ticket_archive.remove_archive(earlier_archive)

@@ -14,7 +14,7 @@ import stat
 import tempfile
 import zipfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from hashlib import file_digest, sha256
 from pathlib import Path
 from typing import IO, Final
@@ -23,7 +23,7 @@ from bundlegen import layout
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.output.ownership import Build, make_obstacle_error, parse_checksums
 from bundlegen.store.entries import Request
-from bundlegen.system.files import open_regular_file, translate_write_errors
+from bundlegen.system.files import file_sha256, open_regular_file, translate_write_errors
 
 _UNIX: Final = 3
 _BLOCK_SIZE: Final = 1 << 20
@@ -86,9 +86,17 @@ def stage_archive(
     return {path.with_name(f"{file.name}{suffix}"): file for file in files}
 
 
-def publish_archive(files: Mapping[Path, Path]) -> None:
+def require_free_paths(files: Mapping[Path, Path], written: Sequence[Path]) -> None:
+    """Raise ConflictError if a staged archive would replace other bytes than its own or those of ``written``."""
+    taken = [path for path in files if os.path.lexists(path) and path not in written]
+    if obstacles := [path for path in taken if file_sha256(path) != file_sha256(files[path])]:
+        raise make_obstacle_error(obstacles)
+
+
+def publish_archive(files: dict[Path, Path]) -> None:
     """Move a staged archive into place, where every user can read it."""
-    for path, file in files.items():
+    # The first part comes last, so that a killed build leaves nothing that looks like an incomplete archive.
+    for path, file in reversed(files.items()):
         with translate_write_errors(path):
             # FAT has no file modes and rejects some of them.
             with suppress(PermissionError):
@@ -116,10 +124,14 @@ def _list_existing_files(path: Path, request: Request) -> tuple[tuple[Path, ...]
 
 def _identify_archive(files: Sequence[Path]) -> str | None:
     """Return the checksum of the SHA256SUMS in an archive, or None if that does not cover all its files."""
-    with suppress(OSError, KeyError, RuntimeError, zipfile.BadZipFile), tempfile.TemporaryFile() as joined:
-        for path in files:
-            with open_regular_file(path) as stream:
-                shutil.copyfileobj(stream, joined)
+    with suppress(OSError, KeyError, RuntimeError, zipfile.BadZipFile), ExitStack() as stack:
+        if len(files) == 1:
+            joined = stack.enter_context(open_regular_file(files[0]))
+        else:
+            joined = stack.enter_context(tempfile.TemporaryFile(dir=files[0].parent))
+            for path in files:
+                with open_regular_file(path) as stream:
+                    shutil.copyfileobj(stream, joined)
         with zipfile.ZipFile(joined) as archive:
             if archive.comment or any(entry.compress_type != zipfile.ZIP_STORED for entry in archive.infolist()):
                 return None

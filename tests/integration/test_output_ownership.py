@@ -13,8 +13,9 @@ import pytest
 
 from bundlegen.record.visit import name_drive_directory
 from bundlegen.sealing.unlock_codes import read_unlock_codes
-from tests.support.builds import make_spec_data, read_tree, write_spec
+from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
 from tests.support.cli import run_bundlegen
+from tests.support.enrollment import write_receipt
 from tests.support.etcd_database import make_snapshot
 from tests.support.killed_runs import run_until_killed
 
@@ -145,3 +146,18 @@ def test_killed_replacement_next_to_a_foreign_file_can_be_repeated(site: Path, s
     assert planted.items() <= read_tree(site / "out").items()
     (site / "out/prod/create/notes.txt").unlink()
     run_bundlegen(site, "verify", "cluster.yaml")
+
+
+def test_build_that_was_killed_between_two_parts_of_its_archive_can_be_repeated(site: Path) -> None:
+    command = ("renew", *TICKET, "--split", "100K")
+    assert run_until_killed(lambda: run_bundlegen(site, *command), {shutil: ["move"]}, 2)
+    run_bundlegen(site, *command)
+    run_bundlegen(site, "verify", "out/prod-2-renew.zip.001")
+
+
+def test_receipts_in_a_withdrawn_change_are_imported_by_the_suggested_command(site: Path) -> None:
+    run_bundlegen(site, "renew")
+    write_receipt(site / "out/prod/2-renew/receipts/infra0.json", site / "out/prod/2-renew", "infra0")
+    _, _, command = run_bundlegen(site, "withdraw", "cluster.yaml").stderr.partition("import them: bundlegen ")
+    run_cli_in_process(site, *command.splitlines()[0].split())
+    assert "infra0 ran 2-renew, which was withdrawn" in run_bundlegen(site, "renew", expect=4).stderr
