@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import UTC
-from typing import Final, Literal
+from typing import Literal
 
 from typing_extensions import TypedDict
 
+from bundlegen.commands.printed_steps import format_item, format_step
 from bundlegen.commands.recovery_visits import Visit, list_visits
 from bundlegen.commands.shared_findings import is_same_but_for_host, merge_sentences
 from bundlegen.recovery.result import (
@@ -21,14 +23,7 @@ from bundlegen.recovery.result import (
     Recovery,
     Strategy,
 )
-from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_timestamp
-
-_PLACES: Final = {
-    "workstation": "On the workstation",
-    "control-planes": "On every Kubernetes control plane",
-    "nodes": "On every other Kubernetes node",
-}
 
 
 class DiagnosisFinding(TypedDict):
@@ -222,7 +217,8 @@ def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     for number, visit in enumerate(visits, start=1):
         earlier = enumerate(visits[: number - 1], start=1)
         model = next((index for index, other in earlier if _is_repetition(visit, other)), None)
-        yield from ("", *_format_visit(number, visit, model))
+        step = visit if model is None else replace(visit, description=f"Like step {model}.", expected="")
+        yield from ("", *format_step(number, step))
 
 
 def summarize_recovery(cluster: str, recovery: Recovery) -> str:
@@ -246,7 +242,7 @@ def _format_answers(overview: Overview, visits: Sequence[Visit]) -> Iterator[str
         "Change half done:": overview.unfinished_change,
     }
     for question, (value, detail) in answers.items():
-        yield _mark_prose(f"{question:<18}{value}{f' ({detail})' if detail else ''}", "  ")
+        yield format_item(f"{question:<18}{value}{f' ({detail})' if detail else ''}", "  ")
 
 
 def _format_machines(machines: Sequence[MachineRow]) -> Iterator[str]:
@@ -277,19 +273,4 @@ def _describe_loss(loss: Loss) -> str:
 
 def _format_section(heading: str, items: Sequence[str]) -> Iterator[str]:
     if items:
-        yield from ("", heading, *(_mark_prose(item, "* ") for item in items))
-
-
-def _format_visit(number: int, visit: Visit, model: int | None) -> Iterator[str]:
-    """Yield the lines of a step. One that repeats the step number ``model`` has only its own place and commands."""
-    machines = ", ".join(f"{name} ({address})" if name else address for name, address in visit.targets)
-    place = f"On {machines}" if machines else _PLACES[visit.place]
-    yield _mark_prose(visit.description if model is None else f"Like step {model}.", f"{number}. ")
-    yield _mark_prose(f"{place}{':' if visit.lines else '.'}", "  ")
-    yield from (_mark_prose(line, "  ") if isinstance(line, Remark) else f"    {line}" for line in visit.lines)
-    if model is None and visit.expected:
-        yield _mark_prose(f"Expected: {visit.expected}", "  ")
-
-
-def _mark_prose(text: str, prefix: str) -> Remark:
-    return Remark(prefix + text.replace("\n", "\n  "))
+        yield from ("", heading, *(format_item(item, "* ") for item in items))

@@ -5,15 +5,16 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from bundlegen.commands.printed_steps import PrintedStep
 from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit
 from bundlegen.record.visit import MOUNT_POINT as MOUNT_POINT
 from bundlegen.system.invocation import quote_path
+from bundlegen.system.prose import Remark
 
-COPY_DESCRIPTION: Final = "Copy it to a USB drive."
-WITH_VERIFIER: Final = "On a host that has bundlegen-apply:"
-WITHOUT_VERIFIER: Final = "On a new or reinstalled machine, or if bundlegen-apply does not work:"
-CHECKSUM_NOTE: Final = "Take the checksum from this screen, never from the drive. No output means that it is wrong."
+WITH_VERIFIER: Final = Remark("On a host that has bundlegen-apply:")
+WITHOUT_VERIFIER: Final = Remark("On a new or reinstalled machine, or if bundlegen-apply does not work:")
+_CHECKSUM_NOTE: Final = "Take the checksum from this screen, never from the drive. No output means that it is wrong."
 TYPED_DIGITS: Final = 32
 """How much of a SHA-256 checksum the operator types. Forging a file that matches 128 bits is infeasible."""
 
@@ -23,9 +24,9 @@ def format_copy_command(directory: Path, drive_directory: str) -> str:
     return f"cp -rT {quote_path(directory)} {drive_directory}"
 
 
-def list_copy_lines(directory: Path, drive_directory: str) -> list[str]:
-    """Return the lines of the step that copies a directory to the drive, without its heading."""
-    return [DRIVE_NOTE, f"  {format_copy_command(directory, drive_directory)}"]
+def make_copy_step(directory: Path, drive_directory: str, description: str = "Copy it to a USB drive.") -> PrintedStep:
+    """Return the step that copies a directory to the drive."""
+    return PrintedStep(description, [Remark(DRIVE_NOTE), format_copy_command(directory, drive_directory)])
 
 
 def list_checked_visits(script: str, drive_directory: str, checksum: str, arguments: str) -> list[str]:
@@ -63,8 +64,7 @@ def list_script_lines(
         can_be_applied: Whether the script is signed, and some hosts may know the signer.
     """
     if not needs_proof:
-        return [f"  {format_visit(format_bundle_command(script), drive_directory, writes_back=True)}"]
+        return [format_visit(format_bundle_command(script), drive_directory, writes_back=True)]
     visit = format_visit(format_directory_command(), drive_directory)
-    lines = [WITH_VERIFIER, f"  {visit}", WITHOUT_VERIFIER] if can_be_applied else []
-    checked_visits = list_checked_visits(script, drive_directory, checksum, MOUNT_POINT)
-    return [*lines, *(f"  {line}" for line in checked_visits), CHECKSUM_NOTE]
+    lines = [WITH_VERIFIER, visit, WITHOUT_VERIFIER] if can_be_applied else []
+    return [*lines, *list_checked_visits(script, drive_directory, checksum, MOUNT_POINT), Remark(_CHECKSUM_NOTE)]

@@ -14,8 +14,9 @@ from bundlegen.addresses import API_SERVER_PORT
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import list_enrollment_warnings, require_expected_store
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.drive import COPY_DESCRIPTION, list_copy_lines, list_script_lines
+from bundlegen.commands.drive import list_script_lines, make_copy_step
 from bundlegen.commands.options import OPTIONS
+from bundlegen.commands.printed_steps import PrintedStep, format_steps
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.host_files import enrollment_import
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
@@ -35,6 +36,7 @@ from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.files import get_path_variable
 from bundlegen.system.invocation import SPEC, Command, get_invocation
+from bundlegen.system.prose import Remark
 from bundlegen.system.text import format_table, pluralize, truncate_list
 from bundlegen.verify.signature import list_refusal_warnings
 
@@ -205,28 +207,23 @@ def _list_enrollment_steps(
     """Return the steps that enroll ``hosts``. Every indented line is a command."""
     drive = name_drive_directory(cluster.name, layout.ENROLL_DIR)
     targets = "each host that is not enrolled" if hosts else "each host that needs new keys, such as a replaced machine"
-    return [
-        f"Wrote {directory / layout.ENROLL_SCRIPT}. It is the same for all hosts and contains no secrets.",
-        f"SHA-256: {checksum}",
-        "",
-        f"1. {COPY_DESCRIPTION}",
-        *list_copy_lines(directory, drive),
-        "",
-        f"2. Run it on {targets}, and write down the key fingerprint that it prints.",
-        *list_script_lines(
-            layout.ENROLL_SCRIPT,
-            drive,
-            checksum,
-            needs_proof=cluster.trust is not None,
-            can_be_applied=can_be_applied,
+    lines = list_script_lines(
+        layout.ENROLL_SCRIPT, drive, checksum, needs_proof=cluster.trust is not None, can_be_applied=can_be_applied
+    )
+    lines += [Remark(_REPLACEMENT_NOTE)] if history.latest else []
+    lines += map(
+        Remark, ("It also checks the host. Fix any failed check while you are there.", _describe_ports(cluster))
+    )
+    steps = [
+        make_copy_step(directory, drive),
+        PrintedStep(f"Run it on {targets}, and write down the key fingerprint that it prints.", lines),
+        PrintedStep(
+            "Import the public keys from the drive, and compare the fingerprints:",
+            [f"{Command('enroll', SPEC, drive, without=('--sign-key',))}"],
         ),
-        *([_REPLACEMENT_NOTE] if history.latest else []),
-        "It also checks the host. Fix any failed check while you are there.",
-        _describe_ports(cluster),
-        "",
-        "3. Import the public keys from the drive, and compare the fingerprints:",
-        f"  {Command('enroll', SPEC, drive, without=('--sign-key',))}",
     ]
+    heading = f"Wrote {directory / layout.ENROLL_SCRIPT}. It is the same for all hosts and contains no secrets."
+    return [heading, f"SHA-256: {checksum}", *format_steps(steps)]
 
 
 def _describe_ports(cluster: Cluster) -> str:

@@ -1,4 +1,4 @@
-"""The printed steps that bake a golden image and turn its clones into members. Every indented line is a command.
+"""The printed steps that bake a golden image and turn its clones into members.
 
 Each step can be repeated, and none has to follow another within a certain time. With host keys, the operator has to
 visit each clone to enroll it, so a clone is treated like any other machine. Otherwise, it installs at its first boot.
@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout, packer
+from bundlegen.commands.printed_steps import PrintedStep, format_steps
 from bundlegen.plan.hints import list_output_options, make_withdraw_command
 from bundlegen.plan.model import Plan
 from bundlegen.plan.protections import keep_protections
@@ -21,6 +22,7 @@ from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
+from bundlegen.system.prose import Remark
 
 _MANUAL_POINTER: Final = "bundlegen help golden-images"
 _VARIABLES_FILE: Final = "mine.pkrvars.hcl"
@@ -28,6 +30,7 @@ _IMPORT_FIRST: Final = (
     "If hosts have run them, import their receipts and start again, for the steps that move a running cluster."
 )
 _SKIP_DRIVE: Final = "The printed steps with a USB drive do not apply, so continue here."
+_BACK_UP: Final = Remark("Then back up the store.")
 _START_FIRSTBOOT: Final = "sudo systemctl start bundlegen-firstboot"
 _DROP_DIR: Final = "/var/lib/bundlegen-firstboot"
 _DESTINATIONS: Final = f"on a drive labeled BUNDLEGEN, or in {_DROP_DIR}"
@@ -46,9 +49,7 @@ def format_image_steps(cluster: Cluster, history: History, directory: Path, *, h
     """
     is_signed = cluster.trust is not None or (history.latest is not None and history.latest.request.signed)
     key = _list_key_words(is_signed=is_signed)
-    steps: list[Sequence[str]] = []
-    if not has_base:
-        steps.append(["Write the base bundle:", f"  {Command('packer', SPEC, '--base', *key)}"])
+    steps = [] if has_base else [PrintedStep("Write the base bundle:", [f"{Command('packer', SPEC, '--base', *key)}"])]
     first = len(steps) + 1
     if _is_running(history):
         clone_steps = _list_next_image_steps(cluster, history, is_signed=is_signed)
@@ -64,10 +65,7 @@ def format_image_steps(cluster: Cluster, history: History, directory: Path, *, h
         f"The null builder has no plugin, so it also skips step {first + 1}.",
         f"For your own template, replace steps {first} to {first + 2} with the provisioners in: {_MANUAL_POINTER}",
     ]
-    steps += [*_list_baking_steps(directory), *clone_steps]
-    for number, (first_line, *other_lines) in enumerate(steps, start=1):
-        lines += ["", f"{number}. {first_line}", *other_lines]
-    return lines
+    return [*lines, *format_steps([*steps, *_list_baking_steps(directory), *clone_steps])]
 
 
 def _is_running(history: History) -> bool:
@@ -77,37 +75,40 @@ def _is_running(history: History) -> bool:
     )
 
 
-def _list_baking_steps(directory: Path) -> list[Sequence[str]]:
+def _list_baking_steps(directory: Path) -> list[PrintedStep]:
     """Return the steps that build an image with the qemu builder."""
     # These options override the variable file, which may still name the directory of an earlier change.
     variables = f"-var change_folder=../{layout.BASE_BUNDLE_NAME} -var name_suffix=-$(date +%Y%m%d-%H%M%S)"
     return [
-        [
+        PrintedStep(
             "Create an SSH key for the build and a file for your variables, unless they exist:",
-            f"  cd {quote_path(directory / 'qemu')}",
-            "  bash scripts/seed.sh seed",
-            f"  test -e {_VARIABLES_FILE} || cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}",
-        ],
-        ["With Packer 1.7 or later, install the builder's plugin:", "  packer init plugins"],
-        [
+            [
+                f"cd {quote_path(directory / 'qemu')}",
+                "bash scripts/seed.sh seed",
+                f"test -e {_VARIABLES_FILE} || cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}",
+            ],
+        ),
+        PrintedStep("With Packer 1.7 or later, install the builder's plugin:", ["packer init plugins"]),
+        PrintedStep(
             f"Edit {_VARIABLES_FILE}, then build the image. The suffix keeps it apart from earlier images:",
-            f"  packer build -var-file={_VARIABLES_FILE} {variables} .",
-            "  cd -",
-        ],
+            [f"packer build -var-file={_VARIABLES_FILE} {variables} .", "cd -"],
+        ),
     ]
 
 
-def _list_enrollment_steps(history: History) -> list[Sequence[str]]:
+def _list_enrollment_steps(history: History) -> list[PrintedStep]:
     """Return the steps in which clones with host keys form a new cluster. ``enroll`` prints the rest."""
-    boot = ["Boot a clone with each host's address."]
-    if history.latest is not None:
-        boot.append(f"The bundles of {history.latest.name} are already built. {_IMPORT_FIRST}")
-    return [boot, ["Enroll the clones, and continue with the steps that this prints:", f"  {Command('enroll', SPEC)}"]]
+    latest = history.latest
+    remarks = [Remark(f"The bundles of {latest.name} are already built. {_IMPORT_FIRST}")] if latest else []
+    return [
+        PrintedStep("Boot a clone with each host's address.", remarks),
+        PrintedStep("Enroll the clones, and continue with the steps that this prints:", [f"{Command('enroll', SPEC)}"]),
+    ]
 
 
 def _list_first_boot_steps(
     cluster: Cluster, history: History, cluster_output: Path, *, is_signed: bool
-) -> list[Sequence[str]]:
+) -> list[PrintedStep]:
     """Return the steps in which clones form a new cluster at their first boot."""
     key, first = _list_key_words(is_signed=is_signed), history.latest
     is_sealed = _is_sealed(cluster) if first is None else first.request.seal
@@ -115,57 +116,56 @@ def _list_first_boot_steps(
         withdrawn = history.last_withdrawn
         command = "restore" if withdrawn and withdrawn.request.operation == "restore" else "build"
         heading = f"Build the bundles. {_SKIP_DRIVE}" if command == "restore" else "Build the bundles."
-        build = [heading, f"  {Command(command, SPEC, *_list_thin_words(cluster), *key)}"]
+        build = PrintedStep(heading, [f"{Command(command, SPEC, *_list_thin_words(cluster), *key)}"])
     else:
-        build = [f"The bundles are in {cluster_output / first.name}.", _IMPORT_FIRST]
-        if rebuild := _list_thin_rebuild_lines(first.name, first.request, cluster):
-            build += ["Otherwise, leave out the binaries and images, which the clones have:", *rebuild]
+        lines: list[str] = [Remark(_IMPORT_FIRST)]
+        if rebuild := _list_thin_rebuild_commands(first.name, first.request, cluster):
+            lines += [Remark("Otherwise, leave out the binaries and images, which the clones have:"), *rebuild]
+        build = PrintedStep(f"The bundles are in {cluster_output / first.name}.", lines)
     return [
-        ["Boot a clone with each host's address."],
+        PrintedStep("Boot a clone with each host's address."),
         build,
-        *([_format_code_step(cluster, cluster.hosts, "each clone")] if is_sealed else []),
-        _format_delivery_step("each clone", is_signed=is_signed),
-        [*_format_receipt_step(cluster), "Then back up the store."],
+        *([_make_code_step(cluster, cluster.hosts, "each clone")] if is_sealed else []),
+        _make_delivery_step("each clone", is_signed=is_signed),
+        _make_receipt_step(cluster, (), _BACK_UP),
     ]
 
 
-def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: bool) -> list[Sequence[str]]:
+def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: bool) -> list[PrintedStep]:
     """Return the steps that move one member of a running cluster to a clone."""
     key = _list_key_words(is_signed=is_signed)
     has_verifier = history.latest is not None and bool(history.latest.spec.get("trust"))
-    stop = [
+    stop = PrintedStep(
         "Do the remaining steps for one member at a time. Stop the member, and then switch its machine off:",
-        f"  sudo {format_stop_command(cluster.name, has_verifier=has_verifier)}",
-    ]
-    wait = ["On the clone, wait until the cluster is healthy:", f"  sudo {layout.HEALTH_COMMAND} --cluster --wait 300"]
+        [f"sudo {format_stop_command(cluster.name, has_verifier=has_verifier)}"],
+    )
+    health_command = f"sudo {layout.HEALTH_COMMAND} --cluster --wait 300"
+    wait = PrintedStep("On the clone, wait until the cluster is healthy:", [health_command])
     if cluster.pki.has_host_keys:
         return [
             stop,
-            ["Boot a clone with the member's address, and enroll it:", f"  {Command('enroll', SPEC)}"],
-            ["Build its bundle, and follow the printed steps.", *_list_member_builds(cluster, key, thin=())],
+            PrintedStep("Boot a clone with the member's address, and enroll it:", [f"{Command('enroll', SPEC)}"]),
+            PrintedStep("Build its bundle, and follow the printed steps.", _list_member_builds(cluster, key, thin=())),
             wait,
         ]
+    code_step = _make_code_step(cluster, cluster.hosts, "the clone", "Run only the line for its member.")
     return [
         stop,
-        ["Boot a clone with the member's address."],
-        ["Build its bundle.", *_list_member_builds(cluster, key, thin=_list_thin_words(cluster))],
-        *(
-            [_format_code_step(cluster, cluster.hosts, "the clone, with the line for its member,")]
-            if _is_sealed(cluster)
-            else []
-        ),
-        _format_delivery_step("the clone", is_signed=is_signed),
+        PrintedStep("Boot a clone with the member's address."),
+        PrintedStep("Build its bundle.", _list_member_builds(cluster, key, thin=_list_thin_words(cluster))),
+        *([code_step] if _is_sealed(cluster) else []),
+        _make_delivery_step("the clone", is_signed=is_signed),
         wait,
-        [*_format_receipt_step(cluster), "Then back up the store."],
+        _make_receipt_step(cluster, (), _BACK_UP),
     ]
 
 
 def _list_member_builds(cluster: Cluster, key: Sequence[str], *, thin: Sequence[str]) -> list[str]:
     """Return the commands that build the bundle of a clone with the member's data, and of one without it."""
-    lines = ["If the clone has taken over the member's data disk:", f"  {Command('renew', SPEC, 'HOST', *key)}"]
+    lines = [Remark("If the clone has taken over the member's data disk:"), f"{Command('renew', SPEC, 'HOST', *key)}"]
     if len(cluster.hosts) > 2:
-        return [*lines, "Otherwise:", f"  {Command('replace', SPEC, 'HOST', *thin, *key)}"]
-    return [*lines, "With fewer than three members, there is no way to do without that disk. Expect downtime."]
+        return [*lines, Remark("Otherwise:"), f"{Command('replace', SPEC, 'HOST', *thin, *key)}"]
+    return [*lines, Remark("With fewer than three members, there is no way to do without that disk. Expect downtime.")]
 
 
 def _is_sealed(cluster: Cluster) -> bool:
@@ -173,44 +173,45 @@ def _is_sealed(cluster: Cluster) -> bool:
     return keep_protections(Request(), None, cluster).seal
 
 
-def _format_code_step(cluster: Cluster, hosts: Sequence[HostSpec], clones: str) -> list[str]:
+def _make_code_step(cluster: Cluster, hosts: Sequence[HostSpec], clones: str, note: str = "") -> PrintedStep:
     """Return the step with one complete command for each host, so that no code can go to another host."""
-    return [
-        f"Give {clones} its unlock code, for example over SSH. Keep the code off the bundle's drive.",
-        f"  {Command('unlock-codes', cluster.name, '--file', _CODES_FILE)}",
-        *(
-            f"  grep '^{host.name} ' {_CODES_FILE} | ssh {host.address} sudo dd status=none of={_UNLOCK_FILE}"
-            for host in hosts
-        ),
-        f"  rm {_CODES_FILE}",
-    ]
+    deliveries = (
+        f"grep '^{host.name} ' {_CODES_FILE} | ssh {host.address} sudo dd status=none of={_UNLOCK_FILE}"
+        for host in hosts
+    )
+    return PrintedStep(
+        f"Give {clones} its unlock code, for example over SSH. Keep the code off the bundle's drive. {note}".rstrip(),
+        [f"{Command('unlock-codes', cluster.name, '--file', _CODES_FILE)}", *deliveries, f"rm {_CODES_FILE}"],
+    )
 
 
-def _format_delivery_step(clones: str, host: str = "HOST", *, is_signed: bool) -> list[str]:
+def _make_delivery_step(clones: str, host: str = "HOST", *, is_signed: bool) -> PrintedStep:
     signature = f", along with {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if is_signed else ""
-    return [
+    return PrintedStep(
         f"Give {clones} its bundle, {layout.bundle_name(host)} in the change directory{signature}.",
-        f"Put it {_DESTINATIONS}.",
-        f"For the commands, and for cloud-init, see: {_MANUAL_POINTER}",
-        "A clone looks for its bundle for five minutes. Run this on it, which works at any time:",
-        f"  {_START_FIRSTBOOT}",
-    ]
+        [
+            Remark(f"Put it {_DESTINATIONS}."),
+            Remark(f"For the commands, and for cloud-init, see: {_MANUAL_POINTER}"),
+            Remark("A clone looks for its bundle for five minutes. Run this on it, which works at any time:"),
+            _START_FIRSTBOOT,
+        ],
+    )
 
 
-def _format_receipt_step(cluster: Cluster, *drives: str) -> list[str]:
-    return [
+def _make_receipt_step(cluster: Cluster, drives: Sequence[str], *remarks: Remark) -> PrintedStep:
+    return PrintedStep(
         f"Copy the files in {layout.state_dir(cluster.name)}/receipts from each clone to receipts/, and import them.",
-        f"  {Command('reconcile', SPEC, 'receipts', *drives)}",
-    ]
+        [f"{Command('reconcile', SPEC, 'receipts', *drives)}", *remarks],
+    )
 
 
-def _list_thin_rebuild_lines(change: str, request: Request, cluster: Cluster) -> list[str]:
+def _list_thin_rebuild_commands(change: str, request: Request, cluster: Cluster) -> list[str]:
     """Return the commands that build a change again without the payload of base.run, if it has one to drop."""
     if not _list_thin_words(cluster) or request.thin or request.embed_payload:
         return []
     options = list_output_options(request.model_copy(update={"thin": True}))
     build = Command("build", SPEC, *options, *_list_key_words(is_signed=request.signed))
-    return [f"  {make_withdraw_command(change)}", f"  {build}"]
+    return [f"{make_withdraw_command(change)}", f"{build}"]
 
 
 def _list_thin_words(cluster: Cluster) -> tuple[str, ...]:
@@ -239,7 +240,7 @@ def list_clones(plan: Plan, change_directory: Path) -> list[str]:
     return [host.name for host in plan.cluster.hosts if host.name not in kept]
 
 
-def format_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequence[str]) -> list[str]:
+def make_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequence[str]) -> PrintedStep | None:
     """Return what takes the place of a kind of step for ``clones``, or nothing if they do not need it.
 
     ``drives`` has the directory with the receipts of the other hosts, if there are any.
@@ -248,12 +249,12 @@ def format_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequ
     subject = names if len(clones) == 1 else f"each of {names}"
     if kind == "prepare-hosts":
         ports = describe_member_ports(cluster.ports.client, cluster.ports.peer)
-        return [f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}."]
+        return PrintedStep(f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}.")
     if kind == "unlock-codes" and plan.request.seal:
-        return _format_code_step(cluster, [host for host in cluster.hosts if host.name in clones], subject)
+        return _make_code_step(cluster, [host for host in cluster.hosts if host.name in clones], subject)
     if kind == "bundle":
-        return _format_delivery_step(subject, clones[0] if len(clones) == 1 else "HOST", is_signed=plan.request.signed)
-    return _format_receipt_step(cluster, *drives) if kind == "import-receipts" else []
+        return _make_delivery_step(subject, clones[0] if len(clones) == 1 else "HOST", is_signed=plan.request.signed)
+    return _make_receipt_step(cluster, drives) if kind == "import-receipts" else None
 
 
 def list_image_notes(plan: Plan) -> list[str]:
@@ -267,9 +268,9 @@ def list_image_notes(plan: Plan) -> list[str]:
     ]
     if plan.prior_history.latest is not None or plan.cluster.pki.has_host_keys:
         return lines
-    if rebuild := _list_thin_rebuild_lines(plan.name, plan.request, plan.cluster):
+    if rebuild := _list_thin_rebuild_commands(plan.name, plan.request, plan.cluster):
         lines += [
             "Clones have the binaries and images. If no host has run a bundle yet, leave them out of the bundles:",
-            *rebuild,
+            *(f"  {command}" for command in rebuild),
         ]
     return lines

@@ -1,8 +1,4 @@
-"""The procedure of a change, as the terminal shows it after a build.
-
-Every indented line is one complete command that can be pasted into bash or zsh. Explanations go on unindented lines,
-because interactive zsh does not recognize ``#`` comments.
-"""
+"""The procedure of a change, as the terminal shows it after a build."""
 
 from __future__ import annotations
 
@@ -13,8 +9,9 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
-from bundlegen.commands.drive import list_copy_lines
-from bundlegen.commands.image_steps import format_clone_step, list_clones
+from bundlegen.commands.drive import make_copy_step
+from bundlegen.commands.image_steps import list_clones, make_clone_step
+from bundlegen.commands.printed_steps import PrintedStep, format_step
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.procedure.preparation import describe_code_step
@@ -28,6 +25,7 @@ from bundlegen.record.visit import (
 )
 from bundlegen.spec.load import find_allowed_signers_file
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
+from bundlegen.system.prose import Remark
 
 _KINDS_OF_AN_INSTALL: Final = ("prepare-hosts", "join-parts", "trust-signers", "write-verifier", "bundle")
 """The steps that are done on a host once it has run its bundle."""
@@ -50,27 +48,27 @@ def format_next_steps(result: BuildResult, snapshot: str | None, finished_hosts:
         for host in result.record.hosts
         if host.unlock_code == "needed" and host.name not in (*clones, *finished_hosts)
     ]
-    steps: list[tuple[int, list[str]]] = []
+    steps: list[tuple[int, PrintedStep]] = []
     for number, step in enumerate(procedure.required_steps, start=1):
         hosts = [host for host in clones if step.place == "workstation" or host in step.hosts]
-        if hosts and (clone_step := format_clone_step(step.kind, result.plan, hosts, [drive] * uses_drive)):
+        if hosts and (clone_step := make_clone_step(step.kind, result.plan, hosts, [drive] * uses_drive)):
             steps.append((number, clone_step))
         if step.kind == "unlock-codes":
             if asking_hosts:
-                steps.append((number, [describe_code_step(asking_hosts), f"  {make_codes_command(result)}"]))
+                steps.append((number, PrintedStep(describe_code_step(asking_hosts), [f"{make_codes_command(result)}"])))
             continue
         if clones and (step.kind == "import-receipts" or (step.kind == "copy-files" and not uses_drive)):
             continue
         done = (*clones, *finished_hosts) if step.kind in _KINDS_OF_AN_INSTALL else ()
         if actions := tuple(action for action in step.actions if action.host not in done):
             commands = _format_actions(step.model_copy(update={"actions": actions}), result, drive, snapshot)
-            steps.append((number, [f"{step.description} {step.note}".rstrip(), *commands]))
+            steps.append((number, PrintedStep(f"{step.description} {step.note}".rstrip(), [*commands])))
     lines = [""]
     if clones:
         lines += [f"These steps are for clones of the golden image. For other machines, follow {record}.", ""]
     # Without clones, the steps have the numbers that they have in the record.
-    for position, (number, (heading, *details)) in enumerate(steps, start=1):
-        lines += [f"{position if clones else number}. {heading}", *details]
+    for position, (number, printed_step) in enumerate(steps, start=1):
+        lines += format_step(position if clones else number, printed_step)
     contents = "A rehearsal, optional checks" if procedure.rehearsal else "Optional checks"
     return [*lines, "", f"{contents} and the rollback plan: {record}"]
 
@@ -79,24 +77,24 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
     """Yield the commands of a step, including those that depend on the workstation's paths."""
     action = step.actions[0]
     if action.copy_files:
-        yield from list_copy_lines(result.directory, drive)
+        yield from make_copy_step(result.directory, drive).lines
     elif action.copy_snapshot and snapshot and not snapshot.startswith(DIGEST_PREFIX):
-        yield f"  cp {quote_path(snapshot)} {drive}/{action.copy_snapshot}"
+        yield f"cp {quote_path(snapshot)} {drive}/{action.copy_snapshot}"
     elif action.copy_snapshot:
-        yield f"Its place on the drive: {drive}/{action.copy_snapshot}"
+        yield Remark(f"Its place on the drive: {drive}/{action.copy_snapshot}")
         if result.record.snapshot:
-            yield f"SHA-256 of the snapshot: {result.record.snapshot}"
+            yield Remark(f"SHA-256 of the snapshot: {result.record.snapshot}")
     elif step.kind == "delete-snapshot":
-        yield f"  {format_snapshot_deletion(drive)}"
+        yield format_snapshot_deletion(drive)
     elif step.kind == "import-receipts":
-        yield f"  {Command('reconcile', SPEC, drive)}"
+        yield f"{Command('reconcile', SPEC, drive)}"
     elif step.kind == "back-up-store":
-        yield f"  {_format_backup_command(result)}"
+        yield _format_backup_command(result)
         yield from _list_first_change_advice(result)
     elif step.place != "workstation":
         yield from _format_host_commands(step, result, drive)
     elif action.command:
-        yield f"  (cd {quote_path(result.directory)} && {action.command})"
+        yield f"(cd {quote_path(result.directory)} && {action.command})"
 
 
 def make_codes_command(result: BuildResult) -> Command:
@@ -120,7 +118,7 @@ def _list_first_change_advice(result: BuildResult) -> Iterator[str]:
     if result.plan.cluster.pki.ca_files is None and not result.has_unencrypted_ca_key:
         secrets.append("the CA key's passphrase")
     if secrets:
-        yield f"Keep a copy of {' and '.join(secrets)} in another place."
+        yield Remark(f"Keep a copy of {' and '.join(secrets)} in another place.")
 
 
 def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterator[str]:
@@ -128,17 +126,17 @@ def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterat
     is_serial = not step.parallel and len(step.hosts) > 1
     pace = ", one at a time, and stop if one fails" if is_serial else ""
     if step.bundle_verb:
-        yield f"On {', '.join(step.hosts)}{pace}:"
-        lines = [f"  {format_step_visit(step, action.command or '', drive)}" for action in step.actions]
+        yield Remark(f"On {', '.join(step.hosts)}{pace}:")
+        lines = [format_step_visit(step, action.command or "", drive) for action in step.actions]
         yield from lines[:1] if len(set(lines)) == 1 else lines
         return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):
         machines = PLACE_NAMES.get(step.place) or ", ".join(action.host for action in actions)
         if command is not None:
-            yield from (f"On {machines}{pace}:", f"  {format_step_visit(step, command, drive)}")
+            yield from (Remark(f"On {machines}{pace}:"), format_step_visit(step, command, drive))
         elif result.record.operation != "create":
-            yield f"Where: {machines}"
+            yield Remark(f"Where: {machines}")
 
 
 def _format_signers_command(result: BuildResult) -> str | None:

@@ -14,12 +14,15 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.commands import drive
+from bundlegen.commands.printed_steps import PrintedStep
 from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_command, format_directory_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
-from bundlegen.recovery.result import HOST_DIR, FileRun, Place, RecoveryStep, Target
+from bundlegen.recovery.result import HOST_DIR, FileRun, RecoveryStep, Target
 from bundlegen.system.invocation import Command, quote_path
 from bundlegen.system.prose import Remark
 
+_WORKSTATION: Final = "the workstation"
+_PLACES: Final = {"control-planes": "every Kubernetes control plane", "nodes": "every other Kubernetes node"}
 _CHECKSUM: Final = "CHECKSUM"
 _CHECKSUM_NOTE: Final = (
     f"{_CHECKSUM} stands for the first {drive.TYPED_DIGITS} digits of the SHA-256 that bundlegen report has printed. "
@@ -32,13 +35,9 @@ _REPORT_DESCRIPTION: Final = (
 
 
 @dataclass(frozen=True)
-class Visit:
-    """A step as it is printed. ``lines`` are complete commands or remarks, and are the same for all ``targets``."""
+class Visit(PrintedStep):
+    """A printed step of a recovery, with the machines on which it is the same, and the step that it stands for."""
 
-    place: Place
-    description: str
-    lines: tuple[str, ...]
-    expected: str = ""
     targets: tuple[Target, ...] = ()
     host_step: RecoveryStep | None = field(default=None, compare=False)
 
@@ -80,7 +79,7 @@ class _Drive:
             note = "" if self._directories or self._has_loose_dir else f" {DRIVE_NOTE}"
             visits = _merge_reports([visit for step in group for visit in self._adapt_host_step(step)])
             if self._outbound:
-                yield Visit("workstation", f"Prepare the USB drive.{note}", tuple(self._outbound))
+                yield Visit(f"Prepare the USB drive.{note}", tuple(self._outbound), _WORKSTATION)
                 self._outbound.clear()
             yield from visits
             yield from self._unload(is_last=not rounds_left)
@@ -89,10 +88,10 @@ class _Drive:
         commands = [f"(umask 077; cp {self._loose_dir}/{path.name} {quote_path(path)})" for path in self._inbound]
         self._inbound.clear()
         if commands:
-            yield Visit("workstation", "Copy the hosts' files from the drive.", tuple(commands))
+            yield Visit("Copy the hosts' files from the drive.", tuple(commands), _WORKSTATION)
         if is_last and (paths := [*[self._loose_dir] * self._has_loose_dir, *self._snapshots]):
             description = "Delete these files from the drive, because they may have secrets."
-            yield Visit("workstation", description, (f"rm -r {' '.join(paths)}",))
+            yield Visit(description, (f"rm -r {' '.join(paths)}",), _WORKSTATION)
 
     def _adapt_workstation_step(self, step: RecoveryStep) -> Visit:
         command = step.command
@@ -103,7 +102,7 @@ class _Drive:
                 if isinstance(adapted, str) or adapted not in words:
                     words.append(adapted)
             command = str(Command(original.name, *words, without=original.without))
-        return Visit("workstation", step.description, (command,) if command else (), step.expected)
+        return Visit(step.description, (command,) if command else (), _WORKSTATION, step.expected)
 
     def _adapt_host_step(self, step: RecoveryStep) -> Iterator[Visit]:
         """Yield the step as a person does it, unless only a program needs it."""
@@ -120,7 +119,8 @@ class _Drive:
                 description += " Write down the key fingerprint that it prints."
         elif step.purpose == "optional-check":
             description = f"Optional: {description}"
-        yield Visit(step.place, description, tuple(lines), expected, (step.target,) if step.target else (), step)
+        targets = (step.target,) if step.target else ()
+        yield Visit(description, tuple(lines), _name_machines(targets) or _PLACES[step.place], expected, targets, step)
 
     def _name_directory(self, run: FileRun) -> str:
         return name_drive_directory(self._cluster, run.file.parent.name)
@@ -181,7 +181,7 @@ class _Drive:
             yield visit
             return
         if run.proof == "either":
-            yield from (Remark(drive.WITH_VERIFIER), visit, Remark(drive.WITHOUT_VERIFIER))
+            yield from (drive.WITH_VERIFIER, visit, drive.WITHOUT_VERIFIER)
         # The local copy of the script finds nothing next to itself.
         words = [run.arguments, drive.MOUNT_POINT if run.writes_back else ""]
         words += [f"--payload {directory}/{path.name}" for path in step.files if path.name == layout.PAYLOAD_FILE]
@@ -208,6 +208,10 @@ class _Drive:
             yield format_visit(f"umask 022; cat {source} > {self._loose_dir}/{destination.name}")
 
 
+def _name_machines(targets: Sequence[Target]) -> str:
+    return ", ".join(f"{name} ({address})" if name else address for name, address in targets)
+
+
 def _is_at_workstation(step: RecoveryStep) -> bool:
     return step.place == "workstation"
 
@@ -217,8 +221,9 @@ def _merge_reports(visits: Sequence[Visit]) -> list[Visit]:
     merged: list[Visit] = []
     for visit in visits:
         is_report = visit.host_step is not None and visit.host_step.purpose == "report"
-        if is_report and merged and replace(merged[-1], targets=visit.targets) == visit:
-            merged[-1] = replace(visit, targets=(*merged[-1].targets, *visit.targets))
+        if is_report and merged and replace(merged[-1], targets=visit.targets, where=visit.where) == visit:
+            targets = (*merged[-1].targets, *visit.targets)
+            merged[-1] = replace(visit, targets=targets, where=_name_machines(targets))
         else:
             merged.append(visit)
     return merged

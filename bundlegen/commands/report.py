@@ -10,7 +10,8 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.drive import COPY_DESCRIPTION, list_copy_lines, list_script_lines
+from bundlegen.commands.drive import list_script_lines, make_copy_step
+from bundlegen.commands.printed_steps import PrintedStep, format_steps
 from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
@@ -24,6 +25,7 @@ from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.prose import Remark
 from bundlegen.verify.signature import list_refusal_warnings
 
 
@@ -65,21 +67,19 @@ def run(arguments: Arguments, console: Console) -> int:
         can_be_applied=not warnings,
     )
     if cluster.pki.has_host_keys:
-        script_lines.append("Write down the key fingerprint that it prints, because a recovery may need it.")
-    lines = [
-        f"Wrote {script}. It is the same for all machines and contains no secrets.",
-        f"SHA-256: {checksum}",
-        "",
-        f"1. {COPY_DESCRIPTION}",
-        *list_copy_lines(directory, drive),
-        "",
-        "2. Run it on every member and control plane that you can reach, and on each new machine.",
-        *script_lines,
-        "",
-        "3. Diagnose the cluster from the drive. Add --lost HOST for each host whose machine is gone:",
-        f"  {Command('diagnose', SPEC, drive)}",
+        script_lines.append(Remark("Write down the key fingerprint that it prints, because a recovery may need it."))
+    steps = [
+        make_copy_step(directory, drive),
+        PrintedStep(
+            "Run it on every member and control plane that you can reach, and on each new machine.", script_lines
+        ),
+        PrintedStep(
+            "Diagnose the cluster from the drive. Add --lost HOST for each host whose machine is gone:",
+            [f"{Command('diagnose', SPEC, drive)}"],
+        ),
     ]
-    console.print_summary(lines)
+    heading = f"Wrote {script}. It is the same for all machines and contains no secrets."
+    console.print_summary([heading, f"SHA-256: {checksum}", *format_steps(steps)])
     console.print_closing(f"{layout.REPORT_SCRIPT} is ready in {directory}.")
     return EXIT_OK
 

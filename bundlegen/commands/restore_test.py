@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from bundlegen import layout
@@ -12,12 +12,14 @@ from bundlegen.change.restore_test import build_restore_test
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build import build_json_output
 from bundlegen.commands.build_request import build_request, build_settings
-from bundlegen.commands.drive import list_copy_lines
+from bundlegen.commands.drive import make_copy_step
+from bundlegen.commands.printed_steps import PrintedStep, format_step
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command, quote_path
+from bundlegen.system.prose import Remark
 
 _UNSUPPORTED_OPTIONS: Final = (
     *("--amend", "--encrypt-ca-key", "--thin"),
@@ -59,15 +61,16 @@ def _describe_test(result: BuildResult) -> Iterator[str]:
     yield f"It has a CA of its own, and changes neither {record.restore_test_of} nor its history."
     yield ""
     for number, step in enumerate(record.procedure.required_steps, start=1):
-        yield f"{number}. {step.description} {step.note}".rstrip()
+        lines: Sequence[str] = ()
         if step.kind == "copy-files":
-            yield from list_copy_lines(result.directory, drive)
+            lines = make_copy_step(result.directory, drive).lines
         elif step.kind == "unlock-codes":
-            yield f"  {Command('unlock-codes', record.cluster)}"
+            lines = [f"{Command('unlock-codes', record.cluster)}"]
         elif step.kind == "import-receipts":
-            yield f"  {Command('reconcile', SPEC, drive)}"
+            lines = [f"{Command('reconcile', SPEC, drive)}"]
         elif step.kind == "delete-test":
-            yield f"  rm -r {quote_path(result.directory)} {drive}"
+            lines = [f"rm -r {quote_path(result.directory)} {drive}"]
         elif command := step.actions[0].command:
-            yield from ("On the spare machine:", f"  {format_step_visit(step, command, drive)}")
+            lines = [Remark("On the spare machine:"), format_step_visit(step, command, drive)]
+        yield from format_step(number, PrintedStep(f"{step.description} {step.note}".rstrip(), lines))
     yield from ("", f"The record of the test: {result.directory / layout.RECORD_MARKDOWN}")

@@ -50,7 +50,7 @@ def list_lines(recovery):
         for line in visit.lines
         if not isinstance(line, Remark)
         for name in [target.name or target.address for target in visit.targets]
-        or [visit.place.replace("workstation", "")]
+        or [visit.where.replace("the workstation", "")]
     ]
 
 
