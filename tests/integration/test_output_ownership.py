@@ -13,7 +13,7 @@ import pytest
 
 from bundlegen.record.visit import name_drive_directory
 from bundlegen.sealing.unlock_codes import read_unlock_codes
-from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, read_tree, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.enrollment import write_receipt
 from tests.support.etcd_database import make_snapshot
@@ -159,5 +159,4 @@ def test_receipts_in_a_withdrawn_change_are_imported_by_the_suggested_command(si
     run_bundlegen(site, "renew")
     write_receipt(site / "out/prod/2-renew/receipts/infra0.json", site / "out/prod/2-renew", "infra0")
     _, _, command = run_bundlegen(site, "withdraw", "cluster.yaml").stderr.partition("import them: bundlegen ")
-    run_cli_in_process(site, *command.splitlines()[0].split())
-    assert "infra0 ran 2-renew, which was withdrawn" in run_bundlegen(site, "renew", expect=4).stderr
+    assert "has been reinstated" in run_bundlegen(site, *command.splitlines()[0].split(), expect=6).stderr

@@ -17,6 +17,7 @@ from bundlegen.store.history_file import load_history
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 from tests.support import records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.company_pki import PASSPHRASE, write_private_file
 from tests.support.etcd_database import make_snapshot
 
 SNAPSHOT = f"sha256:{'5c' * 32}"
@@ -57,7 +58,9 @@ def choose_command(rng: random.Random, spec: dict[str, Any], latest: str) -> lis
         ["restore", "--snapshot", SNAPSHOT],
     ))  # fmt: skip
     options = (["--ticket", "T1"], ["--split", "200K"], ["--extension", "txt"], ["--replace"], ["--amend", latest])
-    return [command, "c.yaml", *words, *(word for option in options if rng.random() < 0.2 for word in option)]
+    words += (word for option in options if rng.random() < 0.2 for word in option)
+    # Without the file, only a build asks for a passphrase.
+    return [command, "c.yaml", *words, "--ca-passphrase-file", "passphrase"]
 
 
 def plant_foreign_files(rng: random.Random, site: Path) -> dict[Path, bytes]:
@@ -181,13 +184,14 @@ def test_plan_predicts_builds_that_can_be_repeated_and_keep_foreign_files(tmp_pa
     rng, spec, site = random.Random(seed), make_spec_data(), tmp_path / "site"
     site.mkdir()
     (site / "backup.db").write_bytes(make_snapshot("3.5.0"))
+    write_private_file(site / "passphrase", PASSPHRASE)
     last_valid_spec, foreign_files = copy.deepcopy(spec), dict[Path, bytes]()
     for number in range(1, 11):
         write_spec(site, spec, "c.yaml")
         foreign_files |= plant_foreign_files(rng, site)
         latest = load_history(site / "pki/prod").latest
         if number > 2 and rng.random() < 0.15:
-            run_cli_in_process(site, "withdraw", "c.yaml")
+            assert run_cli_in_process(site, "withdraw", "c.yaml").returncode != 1
         elif built := preview_and_build(
             site, choose_command(rng, spec, latest.name) if latest else ["build", "c.yaml"]
         ):
