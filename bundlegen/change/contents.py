@@ -22,7 +22,6 @@ from bundlegen.change.history_comparison import describe_previous_change
 from bundlegen.change.identity import Identity, describe_identity, identify_change, trace_lineages
 from bundlegen.change.model import BuildPlan, ProgressCallback
 from bundlegen.diff.baseline import Baseline
-from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload.change_payload import ChangePayload, pack_payload
@@ -112,6 +111,8 @@ def write_change_files(
         fields = Baseline(previous).derive_fields(record, plan.cluster, written.contents)
         record = record.model_copy(update={**fields, "previous": previous})
     elif plan.settings.previous is not None and not plan.restore_test_of:
+        from bundlegen.diff.compare import compare_with_previous_change  # Only --previous needs it.
+
         comparison = compare_with_previous_change(plan.settings.previous, staging.path)
         record = record.model_copy(update={"compared_with": comparison})
     record = add_procedure(record)

@@ -7,6 +7,7 @@ import shlex
 import pytest
 
 from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
+from bundlegen.record.visit import name_drive_directory
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
 from tests.support.shell.decision_tables import assert_decisions, extract_function
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
@@ -165,9 +166,10 @@ def test_advice_names_the_path_from_which_the_unfinished_bundle_was_run():
     table = {
         "BUNDLE_FILE='/root/my copy.run'": r"sh /root/my\ copy.run",
         "BUNDLE_FILE=/root/copy.run change=3-renew": "sh /mnt/usb/c-3-renew/m1.run",
+        "BUNDLE_FILE=/root/copy.run change=3-create": f"sh {name_drive_directory('c', '3-create')}/m1.run",
         "BUNDLE_FILE=/run/bundlegen-firstboot.1/m1.run": "sh /mnt/usb/c-2-configure/m1.run",
     }
-    setup += extract_function("print_other_bundle_command")
+    setup += "\n".join(map(extract_function, ("print_other_bundle_command", "print_drive_directory_name")))
     call = 'create_journal begin; BUNDLE_FILE=; show "$(print_other_bundle_command ${change})"'
     assert_decisions(call, setup, table, real_effects=True)
 
