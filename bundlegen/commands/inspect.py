@@ -36,7 +36,7 @@ def run(arguments: Arguments, console: Console) -> int:
             )
         return _describe_snapshot(arguments, console)
     origins = make_origin_check(arguments, arguments.bundle)
-    with check_path(arguments.bundle, origins, CheckOptions(keeps_contents=True)) as result:
+    with check_path(arguments.bundle, origins, CheckOptions(regenerates="if-unknown", keeps_contents=True)) as result:
         contents.require_unpacked(result.attachments.path)
         checks = [_present_bundle(check, result) for check in result.require_bundles()]
     now, voucher = clock.now(), result.voucher

@@ -226,7 +226,7 @@ def _parse_bundle(
         number = declared.index(error.piece) + 1
         raise _damaged_error(path, f"payload section {number} does not match its checksum") from error
     pieces, archives, binaries = _identify_pieces(path, declared, [*file_sizes, *(scan.sizes for scan in scans)])
-    parents = {name[: match.start()] for name in contents.sizes for match in re.finditer("/", name)}
+    parents = {name.rpartition("/")[0] for name in (*contents.sizes, *contents.directories)}
     if empty := min(contents.directories - parents - _list_binary_directories(), default=""):
         raise _damaged_error(path, f"its payload contains the empty directory {empty[:200]}")
     for label, script in ((layout.ENROLL_LABEL, layout.ENROLL_SCRIPT), (layout.REPORT_LABEL, layout.REPORT_SCRIPT)):

@@ -13,6 +13,7 @@ import tarfile
 import zlib
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import IO, Final, TypeAlias
 
 from bundlegen import layout
@@ -40,6 +41,8 @@ ImageScanResult: TypeAlias = tuple[Image, ...] | str
 """The images in an archive, or an error message to be printed after the archive's name."""
 _gzip_member_cache: Final[dict[int, tuple[bytes, bytes]]] = {}
 """The compressed and decompressed form of the leading gzip members, by position. The bundles of a change share them."""
+_last_scripts: Final[dict[str, tuple[bytes, str]]] = {}
+"""The content and the checksum of each large script that was read last, so that bundles share one copy of it."""
 
 
 class PayloadError(ValueError):
@@ -124,7 +127,7 @@ class PieceReader:
         self.digest = hashlib.sha256()
 
     def take(self, count: int) -> bytes:
-        """Return the next ``count`` decompressed bytes, or fewer at the end. ``count`` should not exceed 1 MiB."""
+        """Return the next ``count`` decompressed bytes, or fewer at the end. ``count`` must be a few MiB at most."""
         while len(self._buffer) < self._offset + count and (block := next(self._decompressed_blocks, b"")):
             self._buffer, self._offset = self._buffer[self._offset :] + block, 0
         result = self._buffer[self._offset : self._offset + count]
@@ -219,18 +222,22 @@ def _read_tar_header(piece: PieceReader) -> tuple[str, int, bool] | None:
             raise PayloadError("contains data after the end of the archive")
         return None
     try:
-        file_header, name = raw, raw[:100].partition(b"\0")[0].decode("ascii")
         if raw[156:157] == tarfile.GNUTYPE_LONGNAME:
             size = tarfile.nti(raw[124:136])  # type: ignore[attr-defined]
             if not 0 < size <= _MAX_NAME_LENGTH:
                 raise PayloadError("contains a file name that is too long")
-            long_name = piece.take(size + -size % tarfile.BLOCKSIZE)
-            name = long_name[: size - 1].decode("ascii")
-            file_header = piece.take(tarfile.BLOCKSIZE)
-            raw += long_name + file_header
-        size = tarfile.nti(file_header[124:136])  # type: ignore[attr-defined]
+            raw += piece.take(size + -size % tarfile.BLOCKSIZE + tarfile.BLOCKSIZE)
+        return _parse_tar_header(raw)
     except (tarfile.HeaderError, UnicodeError) as error:
         raise PayloadError("contains an invalid tar header") from error
+
+
+@lru_cache(maxsize=512)
+def _parse_tar_header(raw: bytes) -> tuple[str, int, bool]:
+    """Parse the header of a file, which a long name may precede. Most headers are the same in all bundles."""
+    file_header, long_name = raw[-tarfile.BLOCKSIZE :], raw[tarfile.BLOCKSIZE : -tarfile.BLOCKSIZE]
+    name = (long_name or raw[:100]).partition(b"\0")[0].decode("ascii")
+    size = tarfile.nti(file_header[124:136])  # type: ignore[attr-defined]
     is_directory = file_header[156:157] == tarfile.DIRTYPE
     path = name.removeprefix("./").rstrip("/") if is_directory else name.removeprefix("./")
     if (
@@ -255,8 +262,16 @@ def _read_file(
         contents.buffered_bytes += size
         if contents.buffered_bytes > _MAX_BUFFERED_BYTES:
             raise PayloadError("is too large, even without its images")
-        contents.files[name] = b"".join(blocks)
-    elif contents.look_into_images and binary:
+        content = contents.files[name] = piece.take(size)
+        if len(content) < size:
+            raise PayloadError("is truncated")
+        if name not in pieces.SHARED_SCRIPTS:
+            return hashlib.sha256(content).hexdigest()
+        if (script := _last_scripts.get(name)) is None or script[0] != content:
+            script = _last_scripts[name] = content, hashlib.sha256(content).hexdigest()
+        contents.files[name] = script[0]
+        return script[1]
+    if contents.look_into_images and binary:
         contents.binaries[binary] = _scan_binary(binary, blocks)
     elif contents.look_into_images:
         contents.images[name] = _scan_image_archive(blocks)

@@ -60,7 +60,11 @@ def check_bundle_contents(bundle: Bundle, *, regenerates: bool = True) -> Bundle
     """
     version = bundle.conf["BUNDLEGEN_VERSION"]
     result = BundleCheckResult(
-        bundle, None, (), "" if version == __version__ else version or "?", _classify_keys(bundle)
+        bundle,
+        None,
+        (),
+        "" if version == __version__ else version or "?",
+        _classify_keys(bundle, is_known=not regenerates),
     )
     if not regenerates:
         return result
@@ -81,9 +85,10 @@ def check_bundle_contents(bundle: Bundle, *, regenerates: bool = True) -> Bundle
     return result._replace(plan=plan, faults=tuple(faults))
 
 
-def _classify_keys(bundle: Bundle) -> KeyState:
+def _classify_keys(bundle: Bundle, *, is_known: bool) -> KeyState:
+    """Return the state of the keys. Unless the bundle ``is_known``, any file may hide one."""
     keys = {path for path in bundle.destinations if path.startswith("/") and path.endswith(".key")}
-    contents = (bundle.stub, *bundle.files.values())
+    contents = () if is_known else (bundle.stub, *bundle.files.values())
     if keys - bundle.sealed or any(b"PRIVATE KEY-----" in content for content in contents):
         return "readable"
     return "sealed" if bundle.sealed else "absent"

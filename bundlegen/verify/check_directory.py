@@ -84,7 +84,8 @@ def check_bundle_file(files: ChangeFiles, name: str, options: CheckOptions) -> B
     else:
         bundle = read_bundle(files.locate(name), look_into_images=regenerates)
         files.actual_checksums[name] = "a symbolic link" if bundle.path.is_symlink() else bundle.sha256
-    return check_bundle.check_bundle_contents(bundle, regenerates=regenerates)
+    is_altered = bool(files.content) and files.checksums.get(name) != bundle.sha256
+    return check_bundle.check_bundle_contents(bundle, regenerates=regenerates or is_altered)
 
 
 def check_unlisted_bundles(files: ChangeFiles, options: CheckOptions) -> Iterator[BundleCheckResult]:

@@ -281,6 +281,8 @@ def _format_verdict(result: BundleCheckResult, voucher: str) -> list[str]:
     if result.unproven:
         messages = (*result.unproven, *([describe_voucher(voucher)] if voucher else []))
         return [sanitize_line(f"files: the bundle {message}") for message in messages]
+    if result.plan is None:
+        return ["files: the bundle is the one that was built, according to the store's history"]
     return [f"files: all files except keys, certificates and images were regenerated from {layout.SPEC_FILE} and match"]
 
 
