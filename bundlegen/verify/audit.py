@@ -191,7 +191,9 @@ def _audit_inner_archive(name: str, path: Path, origins: OriginCheck, audit: Aud
 
 def _add_check(audit: Audit, result: CheckResult, prefix: str) -> None:
     """Add the check of a change or a bundle, whose files have ``prefix`` before their names."""
-    audit.has_files |= not result.is_script
+    path = result.attachments.path
+    is_damaged_bundle = path.suffix == layout.BUNDLE_SUFFIX and path.is_file() and not result.is_script
+    audit.has_files |= result.is_change or bool(result.bundles) or is_damaged_bundle
     # The audit looks for shared keys in all changes at once.
     # A script has no secret if its checks pass, although only a signature could vouch for it.
     failures = [item for item in result.failures if item.where != "private keys" and item.sentence != UNSIGNED_SCRIPT]

@@ -61,6 +61,8 @@ def _check_identity(
 ) -> Iterator[str]:
     if identity.compute_id() != record.change_id:
         yield "its identity does not match the ID in the bundles"
+    if identity.hosts != tuple(bundle.host for bundle in bundles):
+        yield "it lists other hosts than its identity"
     spec, removed = CanonicalSpec(cluster), record.removed_members
     for bundle in bundles:
         embedded = PlannedBundle(bundle).content(layout.SPEC_FILE)

@@ -61,6 +61,7 @@ FORGED_STATEMENTS: dict[str, Callable[[dict[str, Any]], object]] = {
     "nothing": lambda _: None,
     "edits": lambda data: data.update(differences=data["differences"][:1]),
     "restarts": lambda data: [host.update(restarts=[], files=[]) for host in data["comparedWith"]["hosts"]],
+    "order of hosts": lambda data: [hosts.reverse() for hosts in (data["hosts"], data["comparedWith"]["hosts"])],
     "comparison": lambda data: data.update(comparedWith=None),
     "previous name": lambda data: data.update(after="1-adopt"),
     "previous image": lambda data: data.update(etcdImageBefore="other"),
