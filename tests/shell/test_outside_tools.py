@@ -1,6 +1,7 @@
 """Behavior that depends on the version or the presence of a host's tools."""
 
 import re
+import subprocess
 
 import pytest
 
@@ -36,3 +37,9 @@ def test_failure_of_onto_names_the_cause_that_etcd_has_logged(tmp_path, log, cau
     (tmp_path / "log").write_text(f"{log}\n")
     script = 'note_failure_on_copy "etcd does not start" "$1"; print_onto_failure_hint'
     assert cause in run_with_functions(build_install_script(), script, tmp_path)[0]
+
+
+def test_sandbox_has_the_shell_and_the_awk_of_the_test_run(host):
+    """Otherwise, .ci/oldest-shell would pass without having run them."""
+    command = ["/bin/bash", "-c", "echo $BASH_VERSION; awk -W version 2>&1 | head -n 1"]
+    assert host.execute(*command).stdout == subprocess.run(command, capture_output=True, text=True, check=True).stdout
