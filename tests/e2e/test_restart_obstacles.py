@@ -37,6 +37,12 @@ def edit(check, path, command):
     return Condition(check, cause, f"if cmp -s {path} /root/edited; then cat /root/original > {path}; fi")
 
 
+def edit_runtime(check, command):
+    """Return an edit of containerd's file. Even the restored file is untried until containerd has restarted."""
+    condition = edit(check, CONTAINERD_CONFIG, command)
+    return Condition(check, f"sleep 1; {condition.cause}", f"{condition.repair}; systemctl restart containerd")
+
+
 def add(check, path, text):
     cause = f"mkdir -p $(dirname {path}); printf '{text}\\n' > {path}"
     return Condition(check, cause, f"rm {path}")
@@ -96,9 +102,9 @@ CONDITIONS = {
     "stopped runtime": Condition("runtime", "systemctl stop containerd", "systemctl start containerd"),
     "missing runc": hide("containers", "/usr/sbin/runc"),
     "missing shim": hide("containers", "/usr/bin/containerd-shim-runc-v2"),
-    "invalid runtime configuration": edit("cri", CONTAINERD_CONFIG, "sed -i '$a no TOML'"),
-    "disabled CRI": edit("cri", CONTAINERD_CONFIG, "sed -i '1a disabled_plugins = [\"io.containerd.grpc.v1.cri\"]'"),
-    "other cgroup driver": edit("cgroup-driver", CONTAINERD_CONFIG, "sed -i /SystemdCgroup/s/true/false/"),
+    "invalid runtime configuration": edit_runtime("cri", "sed -i '$a no TOML'"),
+    "disabled CRI": edit_runtime("cri", "sed -i '1a disabled_plugins = [\"io.containerd.grpc.v1.cri\"]'"),
+    "other cgroup driver": edit_runtime("cgroup-driver", "sed -i /SystemdCgroup/s/true/false/"),
     "swap at boot": edit("swap", "/etc/fstab", "sed -i '$a /swap.img none swap sw 0 0'"),
     "missing tool": hide("tools", "/usr/bin/sha1sum"),
     "invalid hostname": edit("hostname", "/etc/hostname", "sed -i s/infra/in_fra/"),
