@@ -23,7 +23,7 @@ readonly KUBERNETES_URL=https://pkgs.k8s.io/core:/stable:
 readonly CRI_O_URL=https://download.opensuse.org/repositories/isv:/cri-o:/stable:/${KUBERNETES}
 # All versions share one key, but the repositories of old versions may serve an expired copy. If apt later reports
 # EXPKEYSIG, download the key again.
-readonly KEY_URL=${KUBERNETES_URL}/v1.37
+readonly KEY_URL=${KUBERNETES_URL}/v1.38
 
 add_apt_repository() {
   local name=$1 key=$2 url=$3
