@@ -290,3 +290,15 @@ def test_flags_are_read_again_after_the_manifest_has_changed():
     """
     table = {"": "--cached", "CACHED_API_SERVER_MANIFEST=older": "--read", "CACHED_API_SERVER_FLAGS=''": "--read"}
     assert_control_plane("show $(list_api_server_flags manifest)", setup, table)
+
+
+def test_file_that_was_edited_since_it_was_read_is_not_replaced():
+    setup = """
+    real_programs readlink cp cat mv rm sha256sum; given require_site_file flush_paths
+    replace() { echo linked > new; overwrite_site_file site new; }; echo original > site
+    """
+    table = {
+        "note_site_file site; echo edited > site; (replace) || show $?": "11 edited",
+        "note_site_file site; replace; replace": "linked",
+    }
+    assert_decisions("show $(< site)", setup, table, control_plane=True, real_effects=True)

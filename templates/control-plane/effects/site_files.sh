@@ -25,7 +25,7 @@ save_previous_version() {
 }
 
 # Atomically replaces the content of a file, or of the target of a symbolic link. The mode, the owner and the SELinux
-# label stay. Exits on failure.
+# label stay. Exits on failure, or if someone has edited the file since note_site_file.
 # Arguments:
 #   The file; the file with the new content.
 overwrite_site_file() {
@@ -35,12 +35,19 @@ overwrite_site_file() {
   file=$(readlink -f -- "$1")
   # kubelet ignores hidden files in its manifest directory.
   staged_file=${file%/*}/.${file##*/}.bundlegen
-  if ! cp --archive --remove-destination -- "${file}" "${staged_file}" || ! cat -- "${source}" > "${staged_file}" \
-    || ! flush_paths "${staged_file}" || ! mv -fT -- "${staged_file}" "${file}" || ! flush_paths "${file%/*}"; then
-    rm -f -- "${staged_file}"
-    die "${EXIT_UNHEALTHY}" "cannot write ${file}" \
-      "Free up disk space or make the file writable, then run this command again."
+  if cp --archive --remove-destination -- "${file}" "${staged_file}" && cat -- "${source}" > "${staged_file}" \
+    && flush_paths "${staged_file}"; then
+    if [[ -n ${READ_CHECKSUMS[$1]-} && ${READ_CHECKSUMS[$1]} != "$(sha256 "${file}")" ]]; then
+      rm -f -- "${staged_file}"
+      die "${EXIT_PREFLIGHT}" "$1 was edited during this run, so it was not replaced" "Run this command again."
+    elif mv -fT -- "${staged_file}" "${file}" && flush_paths "${file%/*}"; then
+      READ_CHECKSUMS[$1]=''
+      return 0
+    fi
   fi
+  rm -f -- "${staged_file}"
+  die "${EXIT_UNHEALTHY}" "cannot write ${file}" \
+    "Free up disk space or make the file writable, then run this command again."
 }
 
 # Replaces a file after saving a copy of it. Exits on failure.

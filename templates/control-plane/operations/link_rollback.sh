@@ -103,6 +103,7 @@ restore_site_link() {
   fi
   flags=$(print_site_link "${UNLINKED_FLAGS}" "$@") || return 0
   HAS_SITE_LINK_BACK=yes
+  note_site_file "${manifest}"
   if ! write_private_file unlinked.yaml replace_link_flags "${manifest}" "${flags}" \
     || ! (replace_idle_manifest "${PRIVATE_TMP_DIR}/unlinked.yaml"); then
     report_rollback_error "the API server's manifest still has the link of the bundle" \

@@ -45,6 +45,7 @@ collect_settings() {
 list_live_settings() {
   local wanted=$1 component init_configuration api_version
   for component in $(list_components); do
+    note_site_file "${STATIC_POD_DIR}/${component}.yaml"
     write_private_file "live/${component}.settings" \
       list_pod_settings "${component}" "${STATIC_POD_DIR}/${component}.yaml" || return 1
   done

@@ -76,6 +76,7 @@ link_files() {
   local replace=$1 manifest config=${CONF[KUBEADM_CONFIG]}
   manifest=$(print_api_server_manifest_path)
   if ! has_link_flags "${manifest}"; then
+    note_site_file "${manifest}"
     if ! write_private_file linked.yaml print_linked_manifest "${manifest}"; then
       die "${EXIT_PREFLIGHT}" "cannot edit the etcd flags in ${manifest} safely, so it was not changed" \
         "$(print_manifest_edit_hint "${manifest}")"
@@ -83,6 +84,7 @@ link_files() {
     journal_link "${UNLINKED_FLAGS}" "$(list_api_server_flags "${manifest}" | sed -nE 's/^--etcd-/&/p')"
     "${replace}" "${PRIVATE_TMP_DIR}/linked.yaml"
   fi
+  note_site_file "${config}"
   if [[ ! -f ${config} ]] || is_config_linked < "${config}"; then
     return 0
   elif write_private_file linked.yaml print_linked_config < "${config}"; then
