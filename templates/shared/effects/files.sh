@@ -78,10 +78,10 @@ write_files() {
     touch --date="@${FILE_MTIME}" -- "${staged_files[@]}"
   fi
   flush_paths "${staged_files[@]}"
-  for index in "${!paths[@]}"; do
-    mv -fT -- "${staged_files[index]}" "${ROOT}${paths[index]}"
-    if [[ ${paths[index]} != "${CONF[STATE_DIR]}"/* ]]; then
-      log_routine_effect "placed ${paths[index]}"
+  place_staged_files "${paths[@]}" || fail "cannot put the new files in place" "See the messages above."
+  for path in "${paths[@]}"; do
+    if [[ ${path} != "${CONF[STATE_DIR]}"/* ]]; then
+      log_routine_effect "placed ${path}"
     fi
   done
   flush_paths "${staged_files[@]%/*}"
@@ -112,7 +112,8 @@ remove_files() {
 # Returns: 1, after printing an error, on failure.
 restore_original_file() {
   require_effect files
-  local path=$1 cause partner=''
+  local path=$1 cause
+  local -a paths=("${path}")
   local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
     report_rollback_error "no journal records the previous state of '${path}'"
@@ -121,36 +122,40 @@ restore_original_file() {
     report_rollback_error "refusing to restore '${path}', which is not an allowed destination"
     return 1
   fi
+  # The links of an interrupted switch lead to the staged files, so those must stay until the links are gone.
+  if ! finish_pair_switches; then
+    report_rollback_error "cannot replace the links in ${CONF[PKI_DIR]} with files"
+    return 1
+  fi
   rm -rf -- "${staged_file}"
   if [[ ${backup} == absent ]]; then
     disable_units "${path}"
     rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
   elif ! is_same_file "${file}" "${backup}"; then
-    # etcd does not start with the certificate of another key, so a key pair returns with a single command.
-    case ${path} in
-      */ca.crt | */ca.key) ;;
-      *.crt) partner=${path%.crt}.key ;;
-      *.key) partner=${path%.key}.crt ;;
-      *) ;;
-    esac
-    if [[ -n ${partner} && -f ${ORIGINAL_FILES[${partner}]-} ]] && is_allowed_destination "${partner}"; then
-      if cause=$({ mkdir -- "${staged_file}" \
-        && cp --archive --no-target-directory -- "${backup}" "${staged_file}/${path##*/}" \
-        && cp --archive --no-target-directory -- "${ORIGINAL_FILES[${partner}]}" "${staged_file}/${partner##*/}" \
-        && flush_paths "${staged_file}"/* \
-        && mv -f -t "${file%/*}" -- "${staged_file}"/* \
-        && rmdir -- "${staged_file}"; } 2>&1); then
-        return 0
-      fi
-    elif cause=$({ cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
-      && flush_paths "${staged_file}" \
-      && mv -fT -- "${staged_file}" "${file}"; } 2>&1); then
+    if [[ ${path} != */ca.* && -f ${ORIGINAL_FILES[${path%.*}.crt]-} && -f ${ORIGINAL_FILES[${path%.*}.key]-} ]] \
+      && is_allowed_destination "${path%.*}.crt" && is_allowed_destination "${path%.*}.key"; then
+      paths=("${path%.*}".{crt,key})
+    fi
+    if cause=$(restore_backups "${paths[@]}" 2>&1); then
       return 0
     fi
-    rm -rf -- "${staged_file}"
+    finish_pair_switches && rm -rf -- "${staged_file}"
     report_rollback_error "cannot restore ${path}: ${cause##*: }" \
       "Its backup is ${backup}. Correct that, then run: $(print_bundle_command rollback)"
   fi
+}
+
+# Stages the backups of some paths, and renames them into place.
+# Returns: 1 on failure.
+restore_backups() {
+  require_effect files
+  local path staged_file
+  for path in "$@"; do
+    staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
+    cp --archive --remove-destination --no-target-directory -- "${ORIGINAL_FILES[${path}]}" "${staged_file}" \
+      && flush_paths "${staged_file}" || return 1
+  done
+  place_staged_files "$@"
 }
 
 # Flushes the directories in which a rollback has restored files.

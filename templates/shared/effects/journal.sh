@@ -143,10 +143,12 @@ discard_journals() {
   done
 }
 
-# Deletes a discarded journal and the temporary copy of an image archive from the state directory.
+# Deletes a discarded journal and the temporary copy of an image archive from the state directory, and ends a switch
+# of key pairs that was interrupted.
 remove_state_leftovers() {
   require_effect leftovers
   rm -rf -- "${HOST_STATE_DIR}"/{undone,archive}
+  finish_pair_switches || true
 }
 
 # Deletes temporary state files, then removes the state directory and its subdirectories if they are empty. A host
