@@ -1,5 +1,6 @@
 """The guard that keeps an initialized member from starting with an empty data directory."""
 
+import json
 import re
 import shutil
 
@@ -114,7 +115,7 @@ def test_uninstall_and_rollback_move_separate_wal_dir_aside(host, verb):
     assert list(host.path(f"{DATA_DIR}/wal").glob("*.wal"))
     assert read_member_record(host)["WAL_DIR"] == f"{DATA_DIR}/wal"
     assert run_guard(host) == (0, "")
-    host.ensure_installed(payload, verb)
+    host.ensure_installed(payload, verb, "--yes")
     moved_aside = sorted(
         path.name.split(".")[0] for path in host.path(DATA_DIR).iterdir() if ".bundlegen-" in path.name
     )
@@ -139,3 +140,23 @@ def test_guard_clears_kubelet_certificate_only_if_a_file_is_empty(member, before
     assert run_guard(member)[0] == 0
     files = {file.name: file.read_text() for file in member.path("/var/lib/kubelet/pki").iterdir()}
     assert files == (before if after is None else after)
+
+
+def test_member_is_held_back_only_while_a_member_that_has_served_runs_without_its_data(three):
+    def list_members(**fields):
+        entries = [{"ID": "2", "name": "infra1", "peerURLs": ["https://10.0.0.7:2380"], **fields}]
+        three.set_stub("members", json.dumps({"members": entries}))
+
+    three.set_stub("infra1/cluster", f"{int(read_member_record(three)['CLUSTER_ID']):x}")
+    list_members()
+    three.execute("/bin/bash", "-c", "kill -9 $(cat /var/stub/etcd-pid /var/stub/pid); rm -f /var/stub/pid")
+    assert run_guard(three)[0] == 0
+    with next(three.path(DATA_DIR).glob("member/wal/*.wal")).open("ab") as wal:
+        wal.write(b'{"clientURLs":["https://10.0.0.7:2379"]}')
+    status, output = run_guard(three)
+    assert (status, "infra1 has lost its data" in output, "stop --local" in output) == (1, True, True)
+    list_members(clientURLs=["https://10.0.0.7:2379"])
+    assert run_guard(three)[0] == 0
+    list_members()
+    three.set_stub("infra1/cluster", "abc")
+    assert run_guard(three)[0] == 0
