@@ -21,7 +21,7 @@ EFFECT_GROUPS: Final[Mapping[str, str]] = {
     "images": "import images",
     "services": "stop and start kubelet and containerd",
     "runtime": "delete the containers and images of the bundled containerd",
-    "leadership": "take etcd's restart lock and move the leadership",
+    "leadership": "take the cluster lock and move the leadership",
     "trial-pod": "let kubelet start a trial Pod without the member's data",
     "stop-etcd": "stop etcd",
     "pause-etcd": "suspend etcd while its database is copied",

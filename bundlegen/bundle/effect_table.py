@@ -41,7 +41,9 @@ _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
 
 MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     **_SHARED_ROWS,
-    "before-reboot": EffectRow("The part that health --before-reboot adds, which no timer runs", "trial-pod"),
+    "before-reboot": EffectRow(
+        "The part that health --before-reboot adds, which no timer runs", "leadership trial-pod"
+    ),
     "maintain": EffectRow("The verb", "leadership alarms defragment snapshots etcdctl suspend-kubelet"),
     "scheduled-maintain": EffectRow("The defragmentation timer", "leadership alarms defragment snapshots etcdctl"),
     "scheduled-snapshot": EffectRow("The snapshot timer", "lock leftovers records snapshots backups etcdctl"),
@@ -49,7 +51,9 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "etcdctl": EffectRow("The verb, which runs any command that the operator gives it", "etcdctl"),
     "shutdown": EffectRow("The shutdown of the host", "leadership stop-etcd pause-etcd snapshots"),
     "install": EffectRow("Every install, until its task begins", "lock leftovers"),
-    "resume": EffectRow("Finishing an interrupted run", "records journal keys timers services leadership trial-pod"),
+    "resume": EffectRow(
+        "Finishing an interrupted run", "leftovers records journal keys timers services leadership trial-pod"
+    ),
     "repair": EffectRow(
         "A repeated run, which repairs lost images or a damaged store of the bundled containerd",
         "records timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
@@ -61,7 +65,9 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "upgrade": EffectRow("Changing a member's etcd version", f"{_RESTART} etcdctl"),
     "trust": EffectRow("Trusting only the new CA", f"{_RESTART} etcdctl"),
     "trust_now": EffectRow("Replacing the CA with downtime", _RESTART),
-    "adopt": EffectRow("Taking over a running member", f"{_RENEWAL} unpack configuration profile services leadership"),
+    "adopt": EffectRow(
+        "Taking over a running member", f"{_RENEWAL} unpack configuration profile services leadership trial-pod"
+    ),
     "create": EffectRow("Installing a new cluster, or reinstalling an uninstalled member", f"{_NEW_MEMBER} members"),
     "join": EffectRow("Adding a member", f"{_NEW_MEMBER} members"),
     "replace": EffectRow("Replacing a lost member", f"{_STOP} new-data move-data temporary-etcd members alarms"),

@@ -179,6 +179,7 @@ def _rehearse(change: Outline) -> list[Step]:
             members,
             "End the rehearsal.",
             "rollback",
+            "--yes",
             note="Until then, the members refuse any other snapshot. They stay prepared. Afterward, delete every "
             f"copy of `{_REHEARSAL_SNAPSHOT}`, and the data that the rollback moved to `{change.data_dir}.bundlegen-…` "
             f"or `{change.data_dir}/member.bundlegen-…`.",
@@ -225,6 +226,7 @@ def _roll_back(change: Outline) -> list[Step]:
             change.member_hosts[::-1],
             "In any case, roll back the members last.",
             "rollback",
+            "--yes",
             note="They stay prepared for another attempt. To clear a machine, then run its bundle with `-- uninstall`.",
             expected_output=expect_line(ROLLED_BACK_LINE),
         ),

@@ -18,7 +18,10 @@ def roll_back_with_bundles(change: Outline) -> list[Step]:
     if change.operation == "replace":
         note = f"{note} “As it was before” does not mean that the old member is back.".lstrip()
     description = "Roll back each host with its bundle."
-    return run_bundles(change, change.hosts[::-1], description, "rollback", is_installed=True, note=note)
+    options = _list_confirmation(change)
+    if options:
+        description += " That removes any member that this change has installed, and moves its data aside."
+    return run_bundles(change, change.hosts[::-1], description, "rollback", *options, is_installed=True, note=note)
 
 
 def roll_back(change: Outline) -> list[Step]:
@@ -44,5 +47,10 @@ def roll_back(change: Outline) -> list[Step]:
 
 
 def _format_installed_rollback(change: Outline, host: BundleHost) -> str:
-    options = ("--to", host.after, "--yes") if host.after else ()
+    options = ("--to", host.after, "--yes") if host.after else _list_confirmation(change)
     return format_verb_command(change, host, "rollback", *options)
+
+
+def _list_confirmation(change: Outline) -> tuple[str, ...]:
+    """Return the option that a rollback needs without a terminal if it removes a member."""
+    return ("--yes",) if change.operation in {"create", "add", "replace", "restore"} else ()

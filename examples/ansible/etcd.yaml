@@ -490,7 +490,9 @@
         earlier_hosts: "{{ ansible_play_hosts_all[:ansible_play_hosts_all.index(inventory_hostname)] }}"
 
     - name: Check that this host would come back, and that the cluster can spare it
-      ansible.builtin.command: /usr/local/sbin/bundlegen-health --before-reboot {{ health_options | default('') }}
+      ansible.builtin.command: >-
+        /usr/local/sbin/bundlegen-health --before-reboot {{ health_options | default('') }}
+        {{ '--ignore lock' if ansible_check_mode else '' }}
       changed_when: false
       check_mode: false
 

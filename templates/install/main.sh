@@ -28,7 +28,10 @@ main() {
   select_verb_settings
   require_no_defragmentation
   if [[ ${HOLDS_HOST_LOCK} == yes ]] && is_live_system; then
-    clean_up_unsealed_snapshots
+    remove_temporary_snapshot
+    if [[ ${VERB} == @(rollback|uninstall) ]]; then
+      at_exit remove_spent_snapshot
+    fi
     remove_stale_trial_pods
     if [[ ${CONF[OPERATION]} == restore ]]; then
       remove_stale_restore_work_dir

@@ -76,7 +76,7 @@ def test_leader_first_loses_no_writes_and_includes_the_skipped_change(running: R
         host.exec([HEALTH, "--cluster"])
 
 
-@pytest.mark.long("tests/shell/test_quorum.py covers waiting for the restart lock")
+@pytest.mark.long("tests/shell/test_stop_protocol.py covers waiting for the cluster lock")
 def test_parallel_runs_lose_no_writes(running: RunningCluster) -> None:
     """Each run either waits for its turn to restart etcd, or fails its preflight checks."""
     change = running.build_with_etcd_flags(**{"snapshot-count": "40000"})

@@ -41,7 +41,7 @@ def restore_write_and_roll_back(running, snapshot, write_count=1):
     install_all(change, running.hosts)
     for _ in range(write_count):
         run_etcdctl(running, "put", "first-life", "x")
-    run_everywhere(running, change, "rollback", "--write-back")
+    run_everywhere(running, change, "rollback", "--yes", "--write-back")
     for name in ("infra0", "infra1"):
         running.hosts[name].exec(["bash", "-c", DELETE_RESTORED_DATA])
     return change

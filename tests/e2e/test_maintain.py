@@ -129,12 +129,12 @@ def test_alarm_stays_until_live_data_is_deleted_and_a_held_lock_is_respected(run
     assert "quota-backend-bytes" in sudo(first, MAINTAIN, 14).stderr
     sudo(first, f"{ETCDCTL} del --prefix live/")
 
-    header = read_status(others[0])["header"]
-    sudo(first, f"{ETCDCTL} role add bundlegen-maintain-{header['member_id']}")
+    claim = f"bundlegen-lock-maintenance-1700000000.1.1-{others[0].name}"
+    sudo(first, f"{ETCDCTL} role add {claim}")
     before = read_defragmentations(first)
-    refusal = sudo(first, f"{MAINTAIN} --wait 2", 15).stderr
+    assert others[0].name in sudo(first, f"{MAINTAIN} --wait 2", 15).stderr
     assert read_defragmentations(first) == before
-    sudo(first, refusal.rpartition("release its lock: ")[2])
+    sudo(first, f"{ETCDCTL} role delete {claim}")
 
     for host in (first, *others):
         assert "NOSPACE" in sudo(host, f"{ETCDCTL} alarm list").stdout

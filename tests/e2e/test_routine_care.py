@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 
 import pytest
@@ -28,11 +27,9 @@ def count_log_lines(hosts: list[Host], text: str) -> int:
 def test_maintenance_of_the_leader_hands_over_defragments_and_leaves_no_lock(running: RunningCluster) -> None:
     """Another member's run was killed long ago, and left its claim behind."""
     other, _, leader = (running.hosts[name] for name in running.hosts_leader_last())
-    (member_id,) = re.findall(r'"MemberID" : (\d+)', other.exec([ETCDCTL, "endpoint", "status", "-w", "fields"]).stdout)
-    for suffix in ("", "-1700000000"):
-        other.exec([ETCDCTL, "role", "add", f"bundlegen-maintain-{member_id}{suffix}"])
+    other.exec([ETCDCTL, "role", "add", f"bundlegen-lock-maintenance-1700000000.1.1-{other.name}"])
     with running.background_writer() as writer:
-        leader.exec([MAINTAIN, "--wait", "20"])
+        leader.exec([MAINTAIN], timeout=300)
     assert writer.report.lost == []
     assert running.leader() != leader.name
     assert count_log_lines([leader], "finished defragmenting directory") == 1
@@ -47,3 +44,4 @@ def test_leader_is_ready_to_reboot_and_hands_over_before_its_network_goes_down(r
     handovers = count_log_lines(others, "received MsgTimeoutNow")
     shut_down(leader)
     assert count_log_lines(others, "received MsgTimeoutNow") > handovers
+    assert others[0].exec([ETCDCTL, "role", "list"]).stdout.startswith("bundlegen-lock-rebooting-")

@@ -63,11 +63,14 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ),
     ("start_kubelet", "stop_kubelet_and_etcd"): Condition("the task property no-restart fails first", never="adopt"),
     ("start_kubelet", "wait_for_old_pod_exit"): Condition("an adoption keeps the Pod manifest as it is", never="adopt"),
-    ("can_stop_member", "try_next_start"): Condition(
-        "the repair waives the question containers, and a replacement asks only about the quorum",
-        never="repair replace",
+    ("do_install", "require_turn_for_install"): Condition(
+        "it acts only if the task's steps have the gate", never="renew remove-lost replace"
     ),
-    ("try_next_start", "try_kubelet_restart"): Condition("the removal waives the question kubelet", never="leave"),
+    ("can_stop_member", "try_next_start"): Condition(
+        "the kinds image_repair and maintenance have no trial", never="repair replace maintain scheduled-maintain"
+    ),
+    ("try_next_start", "try_kubelet_restart"): Condition("the kind removal is not asked about kubelet", never="leave"),
+    ("require_safe_restart", "foresee_next_pod"): Condition("an adoption has the kind kubelet", never="adopt"),
     ("write_files", "require_effect_of_file"): Condition(
         "is_installed_by_task leaves out the same files that it asks about", never="renew remove-lost"
     ),
@@ -77,9 +80,6 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ("update_member_record", "back_up_files"): Condition("the call needs an open transaction", never="health repair"),
     ("journal_image_import", "journal_append"): Condition("the call needs an open transaction", never="repair"),
     ("begin_transaction", "record_running_etcd"): Condition("the call needs a running system", never="bake"),
-    ("prepare_for_binaries", "require_quorum_for_restart"): Condition(
-        "the call needs the task property swaps-runtime, and the task of prepare is restore", never="prepare"
-    ),
     ("run_preflight", "gather_payload"): Condition(
         "the call needs the check binaries, which CHECKS does not list for these tasks", never="renew remove-lost leave"
     ),

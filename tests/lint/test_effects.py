@@ -92,7 +92,7 @@ DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "link_files", "run_task_steps", "capture_first_line", "main", "on_exit",
     "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "print_output_of",
     "print_json_boolean", "read_tool_version", "run_with_time_limit", "run_with_any_etcd_image", "dump_crio_config",
-    "start_snapshot_job", "ask_unless_waived", "try_kubelet_action", "report_unfinished_work",
+    "start_snapshot_job", "ask_gate_question", "passes", "try_kubelet_action", "report_unfinished_work",
 }  # fmt: skip
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 

@@ -6,27 +6,6 @@ from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.functions import run_with_functions
 from tests.support.shell.payload import KUBELET_CONFIG, Payload
 
-CHANGED_KUBELET = """
-given probe_installed_member describe_connection_failure is_local_member_in_service
-given has_journaled_kubelet_file has_restart_effect; without is_etcd_restart_needed would_rollback_stop_etcd
-VERB=rollback
-"""
-
-
-def test_restart_needs_the_lock_and_the_quorum_unless_the_member_is_down_or_the_cluster_is_small():
-    for call, refusal in (("require_safe_restart", "failed"), ("require_safe_stop_for_rollback journal", "refused")):
-        table = {
-            "": "take_restart_lock",
-            "down m2": f"take_restart_lock {refusal}",
-            "stub take_restart_lock 'down m2'": refusal,
-            "members m1 m2 m3 m4 m5; down m2": "take_restart_lock",
-            "members m1": "take_restart_lock",
-            "members m1 m2": "take_restart_lock",
-            "down m2; without is_local_member_in_service": "ok",
-            "down m2; without has_journaled_kubelet_file has_restart_effect": "ok",
-        }
-        assert_decisions(call, CHANGED_KUBELET, table)
-
 
 def test_wait_succeeds_only_on_evidence():
     setup = "given has_kubelet_process; without find_pod_start_error; RETRY_ELAPSED_SECONDS=1"

@@ -28,7 +28,7 @@ def target(host, stub, keys):
 
 def test_signed_bundle_runs_and_leaves_no_unpack_directory(target):
     target.put_signed_bundle()
-    for args in ((), ("preflight",), ("--", "rollback")):
+    for args in ((), ("preflight",), ("--", "rollback", "--yes")):
         result = target.apply(*args)
         assert result.returncode == 0, result.stdout + result.stderr
         assert not list(target.host.path("/run").glob("bundlegen-unpack*"))

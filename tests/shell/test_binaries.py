@@ -173,7 +173,7 @@ def test_deleted_containerd_unit_is_repaired_and_the_rollback_of_the_repair_keep
     member.path(CONTAINERD_UNIT).unlink()
     member.expect_exit(0, payload)
     assert describe_host(member) == before
-    member.expect_exit(0, payload, "rollback")
+    member.expect_exit(0, payload, "rollback", "--yes")
     assert (member.read_stub("enabled"), member.read_stub("active")) == ("enabled\n", "active\n")
 
 
@@ -245,7 +245,7 @@ def kill_at(host, payload, step, verb):
 def test_killed_first_install_is_rolled_back_or_resumed(bare, step):
     payload, before = with_binaries(Payload()), describe_host(bare)
     kill_at(bare, payload, step, "install")
-    bare.expect_exit(0, payload, "rollback")
+    bare.expect_exit(0, payload, "rollback", "--yes")
     assert describe_host(bare) == before
     kill_at(bare, payload, step, "install")
     bare.expect_exit(0, payload)

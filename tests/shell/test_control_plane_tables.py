@@ -158,6 +158,7 @@ def test_rollback_leaves_the_api_server_a_valid_key_pair():
     setup = """
     given is_same_host_installed has_api_server_manifest load_rollback_state installed_conf_value
     given_programs openssl; client=${ETCD_CLIENT_CERT_PREFIX} ORIGINAL_FILES[${client}.crt]=previous
+    files previous; without has_unfinished_rollback has_interrupted_transaction
     """
     table = {
         "": "ok",

@@ -46,7 +46,7 @@ def test_copy_refuses_rollback_and_uninstalls_without_leaving_the_cluster(added)
     become_copy(added)
     receipts = added.receipts()
     assert re.search(r"(?s)infra0, as after cloning.* uninstall --local", added.expect_exit(10, add_payload()))
-    added.expect_exit(10, add_payload(), "rollback")
+    added.expect_exit(10, add_payload(), "rollback", "--yes")
     added.expect_exit(10, add_payload(), "etcdctl", "defrag")
     added.expect_exit(0, add_payload(), "uninstall")
     assert_cleared(added)
@@ -55,7 +55,7 @@ def test_copy_refuses_rollback_and_uninstalls_without_leaving_the_cluster(added)
 
 def test_copy_does_not_remove_an_original_that_is_down(added):
     lose_address(added, ADDRESS)
-    added.expect_exit(13, add_payload(), "rollback")
+    added.expect_exit(13, add_payload(), "rollback", "--yes")
     added.expect_exit(0, add_payload(), "uninstall")
     assert_cleared(added)
 

@@ -12,11 +12,11 @@ QUORUM_STATES = {
     1: "small",
     2: "small small",
     3: "unknown lost kept",
-    4: "unknown unknown lost kept",
-    5: "unknown unknown lost kept kept",
-    6: "unknown unknown unknown lost kept kept",
+    4: "unknown lost lost kept",
+    5: "unknown lost lost kept kept",
+    6: "unknown lost lost lost kept kept",
 }
-# The same while the local member is down, so that restarting it cannot cost a vote.
+# The same while the local member has no leader, so that restarting it cannot cost a vote.
 QUORUM_STATES_WHILE_DOWN = {
     1: "none",
     2: "none none",
@@ -28,10 +28,10 @@ ASSESS_QUORUM = """
 find_voters() { VOTERS=("$@"); }
 probe_members_after_election() { :; }
 probe_installed_member() { [[ ${MEMBER_STATE[m0]} == healthy ]]; }
-describe_connection_failure() { :; }
-print_diagnose_hint() { :; }
+list_etcd_pids() { echo 100; }
+print_unhealthy_members_hint() { :; }
 format_member() { :; }
-CONF[OPERATION]=configure CONF[ADDRESS]=10.0.0.0
+CONF+=([OPERATION]=configure [HOST]=m0 [ADDRESS]=10.0.0.0 [CLIENT_PORT]=2379)
 local_state=$1
 for size in "${@:2}"; do
   MEMBERS=()

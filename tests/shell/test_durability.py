@@ -79,6 +79,6 @@ def test_unit_links_moved_data_and_restored_files_are_flushed(host):
     host.expect_exit(0, payload)
     assert "sync -f -- /etc/systemd/system\n" in host.read_stub("flushes")
     host.set_stub("flushes", "")
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
     assert "sync -- /var/lib/ /var/lib/\n" in host.read_stub("flushes")
     assert "sync -f -- /etc /usr /var/lib" in host.read_stub("flushes")

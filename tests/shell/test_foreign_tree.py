@@ -206,5 +206,5 @@ def test_malformed_generation_names_are_ignored(host):
     assert result.returncode == 0, result.stderr
     assert host.path(f"{CLUSTER_STATE_DIR}/generations/0001/journal").is_file()
     assert host.execute("/usr/bin/find", "/", "-xdev", "-name", "*PWNED").stdout == ""
-    result = host.install(Payload(), "rollback")
+    result = host.install(Payload(), "rollback", "--yes")
     assert result.returncode == 0, result.stderr

@@ -6,7 +6,7 @@ from tests.support.shell.decision_tables import assert_decisions
 
 HEALTHY = """
 given probe_local_member probe_installed_member is_kubelet_active is_etcd_restart_needed foresee_next_pod
-given take_restart_lock release_restart_lock_at hand_over_leadership describe_connection_failure describe_serving_member
+given take_cluster_lock release_cluster_lock hand_over_leadership describe_connection_failure describe_serving_member
 given load_rollback_state detect_expected_restart prepare_rollback_wait keep_open_database watch_run kubelet_log
 given report_disk_space report_stalled_dir report_duplicate_manifests check_drop_ins check_runtime
 given check_kept_images report_data_dir check_kubelet_host check_kubelet_files report_containers health_data
@@ -21,6 +21,10 @@ trial_blames() { stub try_next_pod "TRIAL_FAULT=$1 TRIAL_ERROR='${2-}'; false"; 
 """
 CALLERS = {
     "restart": ("TASK=configure; stops install_pod_manifest", "require_safe_restart; install_pod_manifest"),
+    "kubelet": (
+        "TASK=configure; without is_etcd_restart_needed; given has_journaled_kubelet_file; stops start_kubelet",
+        "require_safe_restart; start_kubelet",
+    ),
     "rollback": (
         "VERB=rollback EXPECTED_RESTART=pod; stops run_rollback",
         "require_safe_stop_for_rollback journal; run_rollback",
@@ -34,7 +38,7 @@ CALLERS = {
     ),
     "restore": (
         """
-        VERB=stop CONF[OPERATION]=restore; given take_lock finish_interrupted_run gather_payload run_checks
+        VERB=stop CONF[OPERATION]=restore; given take_lock finish_interrupted_run run_preflight run_checks
         without has_restored_data; stub warn :; stops begin_transaction
         """,
         "stop_for_restore",
@@ -53,13 +57,14 @@ CALLERS = {
     ),
     "reboot": (
         """
-        VERB=health; without is_run_in_progress; declare -gA states=(); down() { states[$1]=silent; }
+        VERB=health; without is_run_in_progress fetch_lock_claims; declare -gA states=()
+        down() { states[$1]=silent; }
         stub probe_members_after_election 'for name; do MEMBER_STATE[${name}]=${states[${name}]-healthy}; done'
         """,
-        "report_trial_pod; report_stop_for_reboot; ((FAILED_CHECK_COUNT == 0)) || refuse stub; show stopped",
+        "report_stop_for_reboot; ((FAILED_CHECK_COUNT == 0)) || refuse stub; show stopped",
     ),
 }
-REFUSALS = {"restart": "failed", "removal": "warning"}
+REFUSALS = {"restart": "failed", "kubelet": "failed", "removal": "warning"}
 
 # The callers that an obstacle does not hold back, because they replace what it concerns, or have judged it themselves.
 OBSTACLES = {
@@ -71,24 +76,24 @@ OBSTACLES = {
     "trial_blames etcd": "restore",
     "trial_blames etcd; returns probe_local_member 2": "restore",
     "given would_swap_stop_kubelet": "removal",
-    "broken report_duplicate_manifests": "restart restore",
-    "broken check_drop_ins": "restart restore",
-    "broken check_runtime": "restart restore",
-    "broken check_kept_images": "restart restore",
-    "broken check_kubelet_host": "restart restore removal",
-    "broken check_kubelet_files": "restart restore removal",
-    "broken report_missing_kubelet": "restart restore removal",
-    "broken check_kubelet_flags": "restart restore removal",
-    "broken report_data_dir": "restart restore rejoin",
-    "broken health_data": "restart restore rejoin",
-    "broken check_source": "restore",
-    "broken report_new_peer_connections": "restore",
+    "broken report_duplicate_manifests": "restart kubelet restore",
+    "broken check_drop_ins": "restart kubelet restore",
+    "broken check_runtime": "restart kubelet restore",
+    "broken check_kept_images": "restart kubelet restore",
+    "broken check_kubelet_host": "restart kubelet restore removal",
+    "broken check_kubelet_files": "restart kubelet restore removal",
+    "broken report_missing_kubelet": "restart kubelet restore removal",
+    "broken check_kubelet_flags": "restart kubelet restore removal",
+    "broken report_data_dir": "restart kubelet restore rejoin",
+    "broken health_data": "restart kubelet restore rejoin",
+    "broken check_source": "kubelet restore",
+    "broken report_new_peer_connections": "kubelet restore",
     "broken report_disk_space; returns is_local_member_serving 0 1 0": "",
     "broken report_disk_space; is_local_member_in_service; returns is_local_member_serving 0 1": "",
     "stub try_next_pod 'down m2'": "restore",
-    "stub try_next_pod 'broken report_new_peer_connections'": "restore",
+    "stub try_next_pod 'broken report_new_peer_connections'": "kubelet restore",
     "down m2": "restore",
-    "stub hand_over_leadership 'down m2'": "restore reboot",
+    "stub hand_over_leadership 'down m2'": "kubelet restore reboot",
 }
 
 
@@ -100,6 +105,11 @@ def test_no_caller_stops_a_healthy_member_that_meets_an_obstacle(caller):
     if caller == "removal":
         # leave_cluster refuses for the quorum.
         table |= {obstacle: "ok" for obstacle in table if "down m2" in obstacle}
+    if caller != "restore":
+        table["without take_cluster_lock"] = {"restart": "failed", "kubelet": "failed", "reboot": "refused"}.get(
+            caller, "locked"
+        )
+    table["members m1 m2 m3 m4 m5; down m5"] = refusal if caller in ("restart", "reboot") else "stopped"
     # Only a restart of kubelet shows this, which a removal and the check before a reboot do not need.
     after_trial = "stopped" if caller in ("reboot", "removal") else "failed"
     table["without try_kubelet_restart"] = after_trial
@@ -111,7 +121,7 @@ def test_no_caller_refuses_without_a_reason(caller):
     setup, call = CALLERS[caller]
     table = {
         "": "stopped",
-        "members m1 m2 m3 m4 m5; down m5": "stopped",
+        "members m1 m2 m3 m4 m5; down m5; IGNORED_CHECKS=(other-members members)": "stopped",
         "stub report_disk_space 'warn_check low remedy'": "stopped",
         "stub report_data_dir 'warn_about_next_start unmounted remedy'": "stopped",
         "stub check_kubelet_host 'warn_about_next_start transient remedy'": "stopped",
@@ -132,22 +142,22 @@ def test_no_caller_refuses_without_a_reason(caller):
 
 
 def test_quorum_is_asked_last_and_everything_under_the_lock():
-    setup = f"""{HEALTHY}spy take_restart_lock try_kubelet_restart try_next_pod hand_over_leadership
+    setup = f"""{HEALTHY}spy try_kubelet_restart try_next_pod; stub take_cluster_lock 'show lock'
     stub assess_quorum 'show quorum; QUORUM_STATE=kept'; stub report_new_peer_connections 'show peers'
+    stub hand_over_leadership 'show handover'
     """
-    first, last = "take_restart_lock quorum", "peers quorum hand_over_leadership quorum"
+    first, last = "peers lock quorum", "handover lock quorum"
     table = {
-        "ask can_stop_member small": f"{first} try_kubelet_restart try_next_pod {last} yes",
-        "can_stop_member small kubelet": f"{first} try_next_pod {last}",
-        "given would_kubelet_restart_stop_etcd; can_stop_member small": f"{first} try_next_pod {last}",
-        "given describe_data_loss; without is_kubelet_active; can_stop_member small": f"{first} {last}",
-        "can_stop_member small trial": f"take_restart_lock {last}",
-        "can_stop_member outage": "try_kubelet_restart try_next_pod peers",
-        "IGNORED_CHECKS=(restart); can_stop_member small": f"{first} hand_over_leadership quorum",
-        "given would_swap_stop_kubelet; ask can_stop_member small": f"{first} no",
-        "stub get_uptime_seconds 'printf -v $1 $((clock += 61))'; clock=0; can_stop_member small kubelet": (
-            f"{first} try_next_pod renew_restart_lock {last}"
-        ),
+        "ask can_stop_member restart": f"{first} try_kubelet_restart try_next_pod peers {last} yes",
+        "RESTARTS_KUBELET=no; can_stop_member restart": f"{first} try_next_pod peers {last}",
+        "given would_kubelet_restart_stop_etcd; can_stop_member restart": f"{first} try_next_pod peers {last}",
+        "given describe_data_loss; without is_kubelet_active; can_stop_member restart": f"{first} peers {last}",
+        "RUNTIME_CHANGES=yes; can_stop_member restart": f"{first} {last}",
+        "can_stop_member kubelet": "lock quorum try_kubelet_restart try_next_pod lock quorum",
+        "can_stop_member new_identity": "peers try_kubelet_restart try_next_pod peers",
+        "can_stop_member undo": f"lock quorum {last}",
+        "IGNORED_CHECKS=(restart); can_stop_member restart": f"lock quorum {last}",
+        "given would_swap_stop_kubelet; ask can_stop_member restart": "peers no",
     }
     assert_decisions("", setup, table)
 
@@ -159,7 +169,7 @@ def test_install_restarts_kubelet_before_the_stop_only_if_it_needs_a_restart():
         "without does_kubelet_delay_new_pod": "ok",
         "EXPECTED_RESTART=container": "ok",
         "EXPECTED_RESTART=container; given has_etcd_restarted_recently": "try_kubelet_restart",
-        "EXPECTED_RESTART=container; given has_restart_effect": "try_kubelet_restart",
+        "EXPECTED_RESTART=container ORIGINAL_FILES[a]=b; stub has_restart_effect '(($# > 1))'": "try_kubelet_restart",
         "EXPECTED_RESTART=container; without is_kubelet_active": "try_kubelet_restart",
         "given would_kubelet_restart_stop_etcd": "stop_outgoing_kubelet",
     }
@@ -180,10 +190,9 @@ def test_etcd_is_ended_only_after_a_kubelet_of_another_version_has_started():
 
 
 def test_gate_keeps_the_verdicts_of_the_preflight():
-    call = (
-        'record_verdict disk ok roomy; ask find_stop_obstacle outage; show "${CHECK_TEXT[@]}" "${FAILED_CHECK_COUNT}"'
-    )
-    assert_decisions(call, HEALTHY, {"broken report_disk_space": "yes roomy 0"})
+    call = """record_verdict disk ok roomy; STOP_KIND=preflight; ask passes report_start_obstacles
+    show "${CHECK_TEXT[@]}" "${FAILED_CHECK_COUNT}" """
+    assert_decisions(call, HEALTHY, {"broken report_disk_space": "no roomy 0"})
 
 
 @pytest.mark.parametrize(
@@ -202,6 +211,7 @@ def test_gate_keeps_the_verdicts_of_the_preflight():
             "rollback",
             {
                 "given is_expected_etcd_running; broken report_disk_space": "stopped",
+                "given is_expected_etcd_running has_restart_effect; down m2": "refused",
                 "given has_restart_effect; broken check_kubelet_host; without try_kubelet_restart": "stopped",
                 "JOURNALED_CHANGES=(2-restore); broken health_data; down m2 m3": "stopped",
                 "JOURNALED_CHANGES=(2-restore); broken report_disk_space": "refused",
@@ -252,7 +262,7 @@ def test_preflight_asks_the_gate_if_the_run_stops_a_healthy_member():
         "broken report_disk_space; without probe_local_member": "ok",
         "broken report_disk_space; without is_etcd_restart_needed": "ok",
         "broken report_disk_space; without is_etcd_restart_needed; VERB=stop": "refused",
-        "spy take_restart_lock try_kubelet_restart try_next_pod": "ok",
+        "spy take_cluster_lock try_kubelet_restart try_next_pod": "ok",
     }
     assert_decisions("check restart", HEALTHY, table)
 
@@ -281,14 +291,11 @@ def test_remedy_for_a_missing_image_names_the_bundle_only_if_that_would_import_i
     assert_decisions('check_kept_images; ask test -z "${CHECK_HINT[0]##*.run again*}"', setup, table)
 
 
-def test_restart_lock_is_released_through_another_member_if_the_run_has_stopped_this_one():
+def test_restart_of_kubelet_under_another_hostname_counts_as_a_restart_of_etcd():
     setup = """
-    RESTART_LEASE_ID=1; stub etcd_write_json 'show $1; HTTP_STATUS=200; [[ ${silent} != *$1* ]] || HTTP_STATUS='
+    eval "$(declare -f has_pod_of_other_hostname | command -p sed s/POD_LOGS/logs/)"
+    logs=logs; prints host_name Db1; stub find_etcd_processes 'ETCD_CONTAINERS=(${pod}/container)'
+    without is_kubelet_upgrade_pending; files logs/kube-system_etcd-db1_aa/ logs/kube-system_etcd-db1.example.net_bb/
     """
-    table = {
-        "silent=": "10.0.0.1",
-        "silent=10.0.0.1": "10.0.0.1 10.0.0.2",
-        "silent='10.0.0.1 10.0.0.2'": "10.0.0.1 10.0.0.2 10.0.0.3",
-        "RESTART_LEASE_ID=": "ok",
-    }
-    assert_decisions("release_restart_lock_anywhere", setup, table, real_effects=True)
+    table = {"pod=aa": "no no", "pod=bb": "yes yes", "pod=": "no no"}
+    assert_decisions("ask may_kubelet_recreate_pod; ask would_kubelet_restart_stop_etcd", setup, table)

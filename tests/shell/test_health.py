@@ -168,7 +168,7 @@ def test_expiring_certificate_warns_and_expired_one_fails(host, days, verdict):
     if verdict == "failed":
         # etcd cannot start with an expired certificate, so write the files directly.
         host.install(Payload(days=days), "install", "--wait", "1")
-        host.install(Payload(days=days), "rollback")
+        host.install(Payload(days=days), "rollback", "--yes")
         payload = Payload(days=days)
         for path, (_, data) in payload.files.items():
             host.path(path).parent.mkdir(parents=True, exist_ok=True)

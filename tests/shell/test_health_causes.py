@@ -118,17 +118,18 @@ def test_dead_member_gets_its_likely_cause_and_replace_before_the_network_and_on
 
 def test_member_that_pauses_under_the_maintenance_lock_is_not_sent_to_the_firewall(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
-    three.set_stub("roles", f"bundlegen-maintain-2 bundlegen-maintain-2-{int(time.time())}")
+    three.set_stub("roles", f"bundlegen-lock-maintenance-{int(time.time())}.1.1-infra2")
     three.set_stub("infra2/mode", "waiting")
     messages = read_health_report(three).messages
-    assert "infra2 holds the maintenance lock" in messages["members"]
+    assert "infra2 holds the lock for maintenance" in messages["members"]
     assert not NETWORK_ADVICE.search("".join(messages.values()))
 
 
 def test_advice_names_the_work_on_another_member_without_hiding_a_dead_one():
     setup = """
     VERB=health HEALTH_LEVEL=member; down m2; only_for 10.0.0.2 is_peer_port_open
-    stub fetch_maintenance_claims 'MAINTENANCE_CLAIMANTS=(${claims})'; claims=2; given has_recent_maintenance_date
+    stub fetch_lock_claims 'LOCK_HOLDER=${claims:+m${claims}} LOCK_PURPOSE=${claims:+maintenance}'
+    claims=2; given is_claim_recent
     stub fetch_member_list 'parse_member_list "${MEMBER_LIST}"'; stub print_silent_learner_hint 'show learner $1'
     stub print_pausing_member_hint 'show pausing $1'; stub print_silent_member_hint 'show dead $1'
     spy print_diagnose_hint print_full_database_hint
@@ -140,7 +141,6 @@ def test_advice_names_the_work_on_another_member_without_hiding_a_dead_one():
         "claims=; print_next_step m1 m2 m3": "print_diagnose_hint",
         "HEALTH_LEVEL=down ETCD_REPORTED_FAULT='ALARM NOSPACE'; print_next_step m1 m2 m3": "print_full_database_hint",
         "print_unhealthy_members_hint": "pausing m2 print_diagnose_hint",
-        "claims=1; down m1; given is_peer_port_open; print_unhealthy_members_hint": "print_diagnose_hint",
     }
     setup += extract_function("print_next_step") + extract_function("print_unhealthy_members_hint")
     assert_decisions("", setup, table)

@@ -2,7 +2,6 @@
 
 import json
 import re
-import time
 
 import pytest
 
@@ -166,19 +165,3 @@ def test_last_line_calls_nothing_healthy_unless_the_exit_status_is_0(three):
     three.set_stub("active", "active")
     three.set_stub("infra1/mode", "waiting")
     assert run_health("--cluster") == (14, "The cluster test is not healthy")
-
-
-@pytest.mark.long("it checks only a hint or a warning")
-@pytest.mark.parametrize(
-    ("roles", "problems"),
-    [
-        ("1 1-{now}", {"maintenance": "warning"}),
-        pytest.param("2 2-{now} 99", {}, marks=LONG),
-        pytest.param("2 2-1700000000", {"maintenance": "warning"}, marks=LONG),
-        pytest.param("2", {"maintenance": "warning"}, marks=LONG),
-    ],
-)
-def test_abandoned_maintenance_lock_is_reported(three, roles, problems):
-    names = roles.format(now=int(time.time())).split()
-    three.set_stub("roles", " ".join(f"bundlegen-maintain-{name}" for name in names))
-    assert read_health_report(three).problems == problems

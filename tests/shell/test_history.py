@@ -66,7 +66,7 @@ def test_ca_key_is_removed_when_host_is_no_longer_ca_key_host(build_payload, hos
     del payload.files[f"{PKI}/etcd/ca.key"]
     host.expect_exit(0, payload)
     assert not key.exists()
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
     assert not key.exists()
 
 
@@ -89,7 +89,7 @@ def test_metrics_port_change_and_rollback_probe_active_port(host):
     new_port = {"METRICS_PORT": "12381", "METRICS_URL": "http://127.0.0.1:12381"}
     payload = configure_payload(etcd_argument="--listen-metrics-urls=http://127.0.0.1:12381", conf=new_port)
     host.expect_exit(0, payload)
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
 
 
 def test_history_check_of_a_rebuilt_store_depends_on_no_clock():

@@ -127,11 +127,3 @@ def test_scheduled_snapshot_leaves_more_room_on_the_disk_of_etcd(member):
     result = run(member, "snapshot", "--scheduled")
     assert (result.returncode, "not enough space" in result.stderr) == (11, True)
     assert run(member, "snapshot", "--output", f"{BACKUP_DIR}/x.db").returncode == 0
-
-
-@pytest.mark.long("etcd rarely answers other requests and fails these")
-def test_maintain_fails_early_when_etcd_rejects_the_lock_requests(member):
-    """The fake etcd does not implement roles."""
-    result = run(member, "maintain", "--accept-downtime")
-    assert result.returncode == 14
-    assert "did not grant the maintenance lock" in result.stderr

@@ -82,7 +82,7 @@ def test_rollback_restores_previous_tag(host, payload):
     host.expect_exit(0, payload)
     assert [name for name in list_named_images(host) if not name.startswith("bundlegen.local/kept:")] == [ETCD, PAUSE]
     assert len(list_named_images(host)) == 3
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
     assert list_image_references(host) == [f"{ETCD} other", PAUSE]
 
 
@@ -93,7 +93,7 @@ def test_resumed_install_adds_backup_tag_to_replaced_image(host, payload):
     directory = host.unpack(payload)
     assert host.run_with_fault(directory, at="images tag --force").fault_injected
     assert host.run(directory).returncode == 0
-    assert host.run(directory, "rollback").returncode == 0
+    assert host.run(directory, "rollback", "--yes").returncode == 0
     assert list_image_references(host) == [f"{ETCD} other", PAUSE]
 
 
@@ -104,7 +104,7 @@ def test_rollback_restores_previous_tag_in_cri_o(host, cri_o):
     host.expect_exit(0, payload)
     assert list_named_images(host) == [ETCD, PAUSE, f"untagged other {ETCD}"]
     host.set_stub("podman-calls", "")
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
     assert list_named_images(host) == [f"{ETCD} other", PAUSE]
     assert f"image rm {image_id(ETCD)}" in host.read_stub("podman-calls")
 
@@ -115,7 +115,7 @@ def test_rollback_does_not_warn_about_the_image_of_a_stopped_sandbox_in_cri_o(ho
     host.set_stub("images", "")
     host.expect_exit(0, payload)
     host.set_stub("sandbox-remains", "")
-    output = host.expect_exit(0, payload, "rollback")
+    output = host.expect_exit(0, payload, "rollback", "--yes")
     assert (output.count("kept the image"), "cannot remove" in output) == (1, False)
 
 

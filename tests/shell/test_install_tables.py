@@ -87,7 +87,7 @@ def test_failed_check_stops_the_run_also_after_the_keys_are_unsealed():
 def test_each_task_runs_its_guards_before_the_steps_that_they_protect():
     setup = """
     given ${TASK_STEPS[*]} begin_phase
-    stub require_quorum_for_restart 'show quorum'; stub require_safe_restart 'show gate'
+    stub require_safe_restart 'show gate'
     stub require_old_cluster_stopped 'show stopped'
     stub take_pre_change_snapshot 'show snapshot'; stub record_previous_etcd_version 'show version'
     stub place_files 'show files'; stub install_pod_manifest 'show manifest'
@@ -98,7 +98,7 @@ def test_each_task_runs_its_guards_before_the_steps_that_they_protect():
         "TASK=create": "files move_data_back gate manifest",
         "TASK=configure": "files gate manifest",
         "TASK=upgrade": "snapshot files gate version manifest",
-        "TASK=trust": "snapshot quorum files gate manifest",
+        "TASK=trust": "snapshot files gate manifest",
         "TASK=trust_now": "files gate manifest",
         "TASK=move": "files gate manifest",
         "TASK=join": f"files gate {joining}",
@@ -227,16 +227,21 @@ def test_rerun_does_not_report_success_for_an_unhealthy_member():
 
 
 def test_container_runtime_is_replaced_or_repaired_only_with_a_quorum():
-    setup = "given has_managed_binaries journal_runtime_dirs; OUTDATED_BINARIES=(runc)"
-    setup += "; refusing require_quorum_for_restart"
-    table = {f"TASK={task}": "refused" for task in ("create", "configure", "upgrade")}
-    assert_decisions("prepare_for_binaries", setup, table | {"TASK=upgrade OUTDATED_BINARIES=()": "journal_append"})
-    setup = "isolate replace_image_store stop_pods_for_repair; spy stop_kubelet_and_etcd reset_image_store"
+    setup = "given is_etcd_restart_needed; without can_spare_member would_install_restart_kubelet"
+    table = {f"TASK={task}": "refused" for task in ("create", "configure", "upgrade", "trust", "adopt")}
+    table |= {
+        "TASK=upgrade STOP_CHECK=lock": "locked",
+        "TASK=upgrade; given can_spare_member": "ok",
+        "TASK=renew": "ok",
+        "TASK=configure; without is_etcd_restart_needed": "ok",
+        "TASK=configure; without is_etcd_restart_needed; given would_install_restart_kubelet": "refused",
+    }
+    assert_decisions("require_turn_for_install", setup, table)
+    setup = "isolate replace_image_store stop_pods_for_repair refuse_stop; spy stop_kubelet_and_etcd reset_image_store"
     setup += "; given can_stop_member"
     table = {
         "": "stop_kubelet_and_etcd reset_image_store",
         "without can_stop_member": "refused",
-        "without can_stop_member; given list_etcd_pids": "stop_kubelet_and_etcd reset_image_store",
         "refusing require_images_for_new_store": "refused",
         "without mark_store_reset": "refused",
         "without stop_kubelet_and_etcd": "failed",

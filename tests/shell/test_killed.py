@@ -155,7 +155,9 @@ def test_run_interrupted_at_any_step_is_resumed_or_rolled_back(host, name, fault
         if fault in SIGNALS:
             assert snapshot_host_state(host) == (before if code else after), context
             continue
-        result = host.run(directory, *(args if should_resume else [undo_verb]))
+        result = host.run(
+            directory, *(args if should_resume else [undo_verb, *(["--yes"] if undo_verb == "rollback" else [])])
+        )
         assert result.returncode == 0, f"{context}: {result.stderr}"
         assert snapshot_host_state(host) == (after if should_resume else before), context
     print(f"{len(points)} of {len(calls)} calls")
@@ -188,15 +190,15 @@ def test_member_would_start_after_a_power_cut_at_any_step_of_a_rollback(beside_t
     before, images = snapshot_host_state(host), host.read_stub("images")
     host.ensure_installed(payload, "--no-snapshot")
     directory, checkpoint = host.unpack(payload), HostCheckpoint(host)
-    argv = ["/bin/bash", "-p", f"{directory}/install.sh", "rollback"]
+    argv = ["/bin/bash", "-p", f"{directory}/install.sh", "rollback", "--yes"]
     result = fault_injection.run_with_fault(host, argv, observer=power_cut.OBSERVER)
     assert result.returncode == 0, result.output
     assert host.path(power_cut.OBSTACLES_FILE).read_text() == ""
     assert host.read_stub("images") == images
     checkpoint.restore(host)
     removal = next(call for call in reversed(result.calls) if re.fullmatch(r"rm -f -- /(etc|usr)/\S+", call))
-    assert host.run_with_fault(directory, "rollback", at=removal).returncode == -9
-    assert host.run(directory, "rollback").returncode == 0
+    assert host.run_with_fault(directory, "rollback", "--yes", at=removal).returncode == -9
+    assert host.run(directory, "rollback", "--yes").returncode == 0
     assert (snapshot_host_state(host), host.read_stub("images")) == (before, images)
 
 
@@ -207,7 +209,7 @@ def test_rollback_discards_torn_journal_line(host):
     with host.path(f"{CLUSTER_STATE_DIR}/transaction/journal").open("a") as journal:
         journal.write("absent /etc/kubernetes/pki/etcd/")
     host.write("/etc/kubernetes/pki/etcd/undo", "somebody's\n")
-    assert host.run(directory, "rollback").returncode == 0
+    assert host.run(directory, "rollback", "--yes").returncode == 0
     assert host.path("/etc/kubernetes/pki/etcd/undo").read_text() == "somebody's\n"
 
 
@@ -219,7 +221,7 @@ def test_resumed_run_does_not_overwrite_earlier_backups(host):
     assert host.run_with_fault(directory, at=f".etcd.yaml.bundlegen {POD_MANIFEST}").returncode == -9
     host.path(HEALTH).write_text("by hand\n")
     assert host.run(directory, "--ignore", "edits").returncode == 0
-    assert host.run(directory, "rollback").returncode == 0
+    assert host.run(directory, "rollback", "--yes").returncode == 0
     assert record.read_text() == before
 
 

@@ -1,4 +1,4 @@
-"""The lock and the thresholds of `bundlegen-maintain`. tests/e2e/test_maintain.py runs it against real members."""
+"""The suspension and the thresholds of `bundlegen-maintain`. tests/e2e/test_maintain.py runs it on real members."""
 
 import re
 import signal
@@ -14,8 +14,7 @@ from tests.support.shell.functions import run_with_functions
 # Each of etcd's roles is a file in the current directory.
 HARNESS = r"""
 source <(sed '$d' install.sh)
-CONF=([ADDRESS]=192.0.2.1 [HEALTH_COMMAND]=health)
-MEMBER_ROLE_BY_ID=([1]=voter [2]=voter [3]=voter)
+CONF=([HOST]=infra0 [ADDRESS]=192.0.2.1 [HEALTH_COMMAND]=health)
 sleep() { command sleep 0.02; }
 print_tool_command() { echo "$*"; }
 etcd_write_json() {
@@ -38,7 +37,6 @@ etcd_post_json() { etcd_write_json "$@"; }
 print_defragmentation_note_path() { echo note; }
 print_kubelet_pid() { cat kubelet.pid 2> /dev/null; }
 is_defragmenting() { [[ -e defragmenting ]]; }
-is_run_in_progress() { [[ -e later-run ]]; }
 kubelet_state() { cat kubelet.state 2> /dev/null; }
 print_database_file_identity() { cat database 2> /dev/null; }
 require_defragmentation_space() { :; }
@@ -47,11 +45,10 @@ shopt -s nullglob
 """
 MIB = 1 << 20
 MEMBER = f"""
-    CONF+=([HOST]=infra0 [CLUSTER]=test) HOST_STATE_DIR=. POD_MANIFEST=manifests/etcd.yaml
+    CONF+=([CLUSTER]=test) HOST_STATE_DIR=. POD_MANIFEST=manifests/etcd.yaml
     MEASURED_QUOTA_BYTES={2048 * MIB}
-    require_maintainable_member() {{ printf -v "$1" 1; }}
-    take_restart_lock() {{ :; }}
-    assess_quorum() {{ :; }}
+    require_maintainable_member() {{ :; }}
+    can_spare_member() {{ take_cluster_lock "$1"; }}
     take_snapshot() {{ echo saving; touch "$1"; }}
     defragment_local_member() {{ echo defragmenting; }}
 """
@@ -68,42 +65,6 @@ def start(tmp_path):
 def finish(process):
     output, _ = process.communicate(timeout=60)
     return process.returncode, output
-
-
-def test_members_that_claim_the_lock_at_once_take_turns(start, tmp_path):
-    for member_id in (1, 2, 3):
-        (tmp_path / f"bundlegen-maintain-{member_id}").touch()
-    script = (
-        "wait_for_maintenance_lock {}; echo in >> log; command sleep 0.1; echo out >> log; withdraw_maintenance_claim"
-    )
-    processes = [start(script.format(member_id)) for member_id in (1, 2, 3)]
-    assert [finish(process)[0] for process in processes] == [0, 0, 0]
-    assert (tmp_path / "log").read_text().split() == ["in", "out"] * 3
-    assert list(tmp_path.glob("bundlegen-*")) == []
-
-
-@pytest.mark.parametrize(("holder", "status"), [(1, 15), (3, 15), (99, 0)])
-def test_claim_blocks_only_if_it_belongs_to_a_current_member(start, tmp_path, holder, status):
-    (tmp_path / f"bundlegen-maintain-{holder}").touch()
-    actual, output = finish(start("WAIT=0; wait_for_maintenance_lock 2"))
-    assert (actual, f"role delete bundlegen-maintain-{holder}" in output) == (status, status != 0)
-
-
-@pytest.mark.parametrize(("age", "status"), [(60, 15), (4000, 0), (-4000, 0)])
-def test_claim_expires_after_an_hour(start, tmp_path, age, status):
-    for name in ("3", f"3-{int(time.time()) - age}"):
-        (tmp_path / f"bundlegen-maintain-{name}").touch()
-    assert finish(start("WAIT=0; wait_for_maintenance_lock 2"))[0] == status
-    assert len(list(tmp_path.glob("bundlegen-maintain-3*"))) == (2 if status else 0)
-
-
-@pytest.mark.parametrize("version", ["3.5.30", "3.5.16"])
-def test_timer_releases_its_own_claim_and_dates_one_that_has_no_date(start, tmp_path, version):
-    for name in ("1", f"1-{int(time.time())}", "3"):
-        (tmp_path / f"bundlegen-maintain-{name}").touch()
-    assert finish(start(f"{MEMBER} SCHEDULED=yes MEASURED_VERSION={version}; do_maintain"))[0] == 0
-    claim, date = sorted(path.name for path in tmp_path.glob("bundlegen-*"))
-    assert (claim, date[:-10]) == ("bundlegen-maintain-3", "bundlegen-maintain-3-")
 
 
 @pytest.mark.parametrize("options", ["SCHEDULED=yes", "SCHEDULED=no"])
@@ -154,21 +115,16 @@ def test_kubelet_is_suspended_and_the_lock_is_held_until_etcd_has_finished_howev
         process.send_signal(ending)
         finish(process)
         time.sleep(0.3)
-        assert (is_kubelet_suspended(), (tmp_path / "bundlegen-maintain-1").exists()) == (True, True)
+        assert (is_kubelet_suspended(), any(tmp_path.glob("bundlegen-lock-*"))) == (True, True)
         (tmp_path / "kubelet.state").write_text("deactivating")
         wait_until(lambda: not is_kubelet_suspended())
         (tmp_path / "kubelet.state").unlink()
         wait_until(is_kubelet_suspended)
-        (tmp_path / "later-run").touch()
     (tmp_path / "defragmenting").unlink()
     if ending == "finished":
         assert (finish(process)[0], is_kubelet_suspended()) == (0, False)
     wait_until(lambda: not is_kubelet_suspended())
-    if ending != "finished":
-        time.sleep(0.3)
-        assert (tmp_path / "bundlegen-maintain-1").exists()
-        (tmp_path / "later-run").unlink()
-    wait_until(lambda: not any(tmp_path.glob("bundlegen-*")))
+    assert any(tmp_path.glob("bundlegen-lock-*")) == (ending != "finished")
 
 
 def test_timer_does_not_repeat_a_defragmentation_that_did_not_finish(start):
@@ -256,9 +212,33 @@ def test_leadership_goes_to_the_voter_with_the_longest_log(start):
 
 
 def test_lock_is_released_although_the_defragmentation_gets_no_response(start, tmp_path):
-    script = "trap on_exit EXIT; wait_for_maintenance_lock 2; ls bundlegen-*; defragment_database 1"
+    script = "trap on_exit EXIT; take_cluster_lock maintenance; ls bundlegen-*; defragment_database 1"
     status, output = finish(start(f"TRANSACTION_STATE=none; {script} && exit 1 || exit 14"))
-    assert (status, "bundlegen-maintain-2" in output, [*tmp_path.glob("bundlegen-*")]) == (14, True, [])
+    assert (status, "bundlegen-lock-maintenance" in output, [*tmp_path.glob("bundlegen-*")]) == (14, True, [])
+
+
+@pytest.mark.parametrize("is_defragmenting", [False, True])
+def test_claim_is_renewed_while_its_run_lives_or_etcd_defragments(start, tmp_path, is_defragmenting):
+    def list_claims():
+        return sorted(tmp_path.glob("bundlegen-lock-*"))
+
+    def is_renewed():
+        before = list_claims()
+        time.sleep(1)
+        return list_claims() != before
+
+    if is_defragmenting:
+        (tmp_path / "defragmenting").touch()
+    clock = 't=0; get_uptime_seconds() { printf -v "$1" $((t += CLAIM_RENEWAL_SECONDS)); }'
+    with start(f"{clock}; take_cluster_lock maintenance; echo $LOCK_KEEPER_PID; exec sleep 60") as run:
+        keeper = Path("/proc", run.stdout.readline().strip(), "cwd")
+        wait_until(is_renewed)
+        assert len(list_claims()) <= 3
+        run.kill()
+    if is_defragmenting:
+        wait_until(is_renewed)
+        (tmp_path / "defragmenting").unlink()
+    wait_until(lambda: not keeper.exists())
 
 
 def test_timer_acts_only_when_there_is_enough_to_gain(start):
@@ -275,24 +255,3 @@ def test_timer_acts_only_when_there_is_enough_to_gain(start):
         script += f"""MEASURED_FILE_BYTES={size * MIB} MEASURED_USED_BYTES={used * MIB}
             needs_compaction && printf compact; is_defragmentation_worthwhile && printf defragment; echo\n"""
     assert finish(start(script))[1].splitlines() == list(expected.values())
-
-
-def test_lock_and_quorum_are_confirmed_again_after_a_compaction(start):
-    """A compaction can outlast the lease of the restart lock, and another member can fail meanwhile."""
-    script = f"""
-        CONF[HOST]=infra0 SCHEDULED=no DOWNTIME=no
-        MEASURED_QUOTA_BYTES={100 * MIB} MEASURED_FILE_BYTES={90 * MIB} MEASURED_USED_BYTES={90 * MIB}
-        require_maintainable_member() {{ printf -v "$1" 1; }}
-        wait_for_maintenance_lock() {{ :; }}
-        require_defragmentation_space() {{ :; }}
-        assess_quorum() {{ :; }}
-        measure_database() {{ MEASURED_USED_BYTES={MIB}; }}
-        request_restart_lock() {{ echo locked; }}
-        compact_history() {{ QUORUM_STATE=lost QUORUM_MESSAGE='a member has failed'; }}
-        defragment_database() {{ echo defragmenting; exit; }}
-        do_maintain
-    """
-    status, output = finish(start(script))
-    assert "defragmenting" not in output
-    assert (status, output.count("locked")) == (11, 2)
-    assert "a member has failed" in output

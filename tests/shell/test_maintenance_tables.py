@@ -1,40 +1,33 @@
-"""Decision tables for defragmentation, and for the locks that let only one member at a time be unavailable."""
+"""Decision tables for defragmentation."""
 
 from tests.support.shell.decision_tables import assert_decisions
 
 
-def test_maintenance_checks_the_member_and_the_quorum_while_it_holds_both_locks():
+def test_maintenance_checks_the_member_again_once_it_has_its_turn():
     setup = """
     isolate do_maintain maintain_on_schedule begin_maintenance compact_if_needed finish_maintenance
-    spy compact_history defragment_local_member; stub die_maintenance_failed 'fail stub'
-    stub require_maintainable_member 'printf -v "$1" 1; show member'
-    stub require_quorum_during_defragmentation 'show quorum'; stub require_time_for_defragmentation 'show time'
-    stub take_defragmentation_snapshot 'show snapshot'
-    spy wait_for_maintenance_lock take_restart_lock renew_restart_lock suspend_kubelet resume_kubelet
+    spy compact_history defragment_local_member suspend_kubelet resume_kubelet; stub die_maintenance_failed 'fail stub'
+    stub require_maintainable_member 'show member'; stub require_turn_for_maintenance 'show turn'
+    stub require_time_for_defragmentation 'show time'; stub take_defragmentation_snapshot 'show snapshot'
     """
-    locked = "wait_for_maintenance_lock take_restart_lock member quorum"
-    compacted = "compact_history renew_restart_lock quorum"
     defragmented = "defragment_local_member resume_kubelet"
     scheduled = "SCHEDULED=yes; given is_defragmentation_worthwhile"
     table = {
-        "": f"member {locked} suspend_kubelet {defragmented}",
-        "given needs_compaction": f"member {locked} suspend_kubelet {compacted} {defragmented}",
-        "given needs_compaction; without compact_history": f"member {locked} suspend_kubelet failed",
-        "given needs_compaction; without measure_database": f"member {locked} suspend_kubelet {compacted} failed",
-        "given is_defragmentation_risky": f"member quorum snapshot {locked} suspend_kubelet {defragmented}",
-        "given is_defragmentation_risky; TAKE_SNAPSHOT=no": f"member {locked} suspend_kubelet {defragmented}",
-        "given is_defragmentation_risky; MAINTENANCE_CLAIMANTS=(2)": (
-            f"member snapshot {locked} suspend_kubelet {defragmented}"
-        ),
+        "": f"member turn member suspend_kubelet {defragmented}",
+        "given needs_compaction": f"member turn member suspend_kubelet compact_history {defragmented}",
+        "given needs_compaction; without compact_history": "member turn member suspend_kubelet failed",
+        "given needs_compaction; without measure_database": "member turn member suspend_kubelet compact_history failed",
+        "given is_defragmentation_risky": f"member turn member snapshot suspend_kubelet {defragmented}",
+        "given is_defragmentation_risky; TAKE_SNAPSHOT=no": f"member turn member suspend_kubelet {defragmented}",
         "SCHEDULED=yes; given is_defragmentation_risky": "member",
         "SCHEDULED=yes; given has_unfinished_defragmentation": "member",
         f"{scheduled} is_defragmentation_risky needs_compaction has_unfinished_defragmentation": "member refused",
-        scheduled: f"member time {locked} time defragment_local_member",
-        f"{scheduled} is_defragmentation_risky": f"member time quorum snapshot {locked} time defragment_local_member",
+        scheduled: "member time turn member time defragment_local_member",
+        f"{scheduled} is_defragmentation_risky": "member time turn member snapshot time defragment_local_member",
         f"{scheduled} needs_compaction; refusing require_time_for_defragmentation": (
-            f"member {locked} {compacted} refused"
+            "member turn member compact_history refused"
         ),
-        "SCHEDULED=yes; given needs_compaction; refusing wait_for_maintenance_lock": "member refused",
+        "SCHEDULED=yes; given needs_compaction; refusing require_turn_for_maintenance": "member refused",
     }
     assert_decisions("do_maintain", setup, table)
 
@@ -78,13 +71,14 @@ def test_only_a_serving_member_without_corruption_is_maintained():
         "without measure_database",
     )
     table = {"": "ok", "ACTIVE_ALARMS=(1:NOSPACE)": "ok"} | dict.fromkeys(refusals, "refused")
-    assert_decisions("require_maintainable_member id", setup, table)
+    assert_decisions("require_maintainable_member", setup, table)
 
 
 def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
     setup = """
     given probe_installed_member describe_connection_failure hand_over_leadership etcd_post_json measure_database
     MEASURED_USED_BYTES=$((100 << 20)); free_kib 164*1024; without is_sending_snapshot
+    given take_cluster_lock is_local_member_serving
     """
     table = {
         "": "defragment_database",
@@ -92,10 +86,10 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
         "down m2": "refused",
         "down m2; ACTIVE_ALARMS=(1:NOSPACE)": "refused",
         "down m2; DOWNTIME=yes": "defragment_database",
-        "down m2 m3; DOWNTIME=yes": "refused",
+        "without take_cluster_lock": "locked",
         "members m1 m2": "refused",
         "members m1 m2; DOWNTIME=yes": "defragment_database",
-        "members m1 m2; ACTIVE_ALARMS=(1:NOSPACE)": "defragment_database",
+        "members m1 m2; fetch_member_list; ACTIVE_ALARMS=(1:NOSPACE)": "defragment_database",
         "stub hand_over_leadership 'down m2'": "refused",
         "stub hand_over_leadership 'down m2'; DOWNTIME=yes": "defragment_database",
         "given is_sending_snapshot; spy hand_over_leadership": "locked",
@@ -105,7 +99,7 @@ def test_defragmentation_needs_space_and_a_spare_member_or_accepted_downtime():
         "without etcd_post_json": "defragment_database unhealthy",
         "without measure_database": "defragment_database unhealthy",
     }
-    assert_decisions("require_quorum_during_defragmentation; defragment_local_member 1", setup, table)
+    assert_decisions("defragment_local_member 1", setup, table)
 
 
 def test_failed_defragmentation_names_the_probe_only_if_etcd_has_exited_under_the_timer():
@@ -166,74 +160,11 @@ def test_nospace_is_cleared_only_if_every_voter_has_room():
     assert_decisions("clear_nospace_if_room", setup, table)
 
 
-def test_maintenance_lock_belongs_to_the_only_recent_claimant():
-    setup = """
-    given fetch_maintenance_claims log_effect; stub get_epoch_seconds 'printf -v "$1" 10000'
-    stub add_maintenance_role 'show +$1'; stub delete_maintenance_claim 'show -$1'
-    MAINTENANCE_DATES=([1]=10000 [3]=10000)
-    """
-    table = {
-        "": "+2-10000 +2 no",
-        "MAINTENANCE_CLAIMANTS=(2)": "yes",
-        "MAINTENANCE_CLAIMANTS=(2); without fetch_maintenance_claims": "no",
-        "MAINTENANCE_CLAIMANTS=(1)": "no",
-        "MAINTENANCE_CLAIMANTS=(1 2)": "-2 no",
-        "MAINTENANCE_CLAIMANTS=(2 3)": "no",
-        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=6401": "no",
-        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=6400": "-3 yes",
-        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=13600": "-3 yes",
-        "MAINTENANCE_CLAIMANTS=(2 3) MAINTENANCE_DATES[3]=": "+3-10000 no",
-        "MAINTENANCE_CLAIMANTS=(2 9)": "-9 yes",
-        "MAINTENANCE_CLAIMANTS=(2 9); without delete_maintenance_claim": "no",
-    }
-    assert_decisions("ask try_maintenance_lock 2", setup, table, real_effects=True)
-
-
-def test_maintenance_does_not_go_on_without_its_lock():
-    table = {"returns try_maintenance_lock 1 1 0": "ok", "MAINTENANCE_HOLDER=2 WAIT=0": "locked", "": "unhealthy"}
-    assert_decisions("wait_for_maintenance_lock 1", "without try_maintenance_lock", table)
-
-
-def test_both_locks_are_released_through_whichever_member_answers():
-    setup = """
-    MAINTENANCE_CLAIMANT=1 MAINTENANCE_DATE=7 RESTART_LEASE_ID=5 serving='1 2 3'
-    stub has_current_data '[[ ${serving} == *1* ]]'
-    stub etcd_request_all 'for n in 2 3; do HTTP_STATUS_BY_MEMBER[m$n]=$([[ ${serving} != *$n* ]] || echo 200); done'
-    stub etcd_write_json 'show "${2##*/}@${1##*.}"; HTTP_STATUS=200'
-    """
-    table = {
-        "": "delete@1 delete@1 revoke@1",
-        "serving=3": "delete@3 delete@3 revoke@3",
-        "serving=": "warning",
-        "returns delete_maintenance_claim 1 0": "revoke@1",
-        "MAINTENANCE_CLAIMANT=": "ok",
-        "given is_defragmenting": "ok",
-        "SCHEDULED=yes; returns is_defragmenting 0 0 1": "delete@1 delete@1 revoke@1",
-        "SCHEDULED=yes t=0; given is_defragmenting; stub get_uptime_seconds 'printf -v $1 $((t += 10))'": "ok",
-    }
-    assert_decisions("release_maintenance_locks; release_maintenance_locks", setup, table, real_effects=True)
-
-
-def test_restart_lock_is_requested_once_and_awaited_while_another_host_has_it():
-    setup = """
-    real_programs sha1sum; silent=none call=take_restart_lock
-    stub etcd_write_json 'show "${2##*/}"; HTTP_STATUS=; [[ $2 != */${silent} ]] && HTTP_STATUS=200'
-    """
-    table = {
-        "": "revoke grant lock",
-        "silent=lock": "revoke grant lock lock",
-        "silent=revoke": "revoke",
-        "RESTART_LEASE_ID=5": "ok",
-        "RESTART_LEASE_ID=5 call=renew_restart_lock": "revoke grant lock",
-    }
-    assert_decisions("${call}", setup, table, real_effects=True)
-
-
 def test_shutdown_stops_etcd_only_while_the_system_is_stopping():
     setup = "systemctl() { echo ${state}; }; spy end_etcd_processes"
     table = {
         "state=running": "ok",
-        "state=stopping": "end_etcd_processes",
-        "state=stopping; without end_etcd_processes": "warning",
+        "state=stopping": "end_etcd_processes mark_claim_as_rebooting",
+        "state=stopping; without end_etcd_processes": "warning mark_claim_as_rebooting",
     }
     assert_decisions("do_shutdown", setup, table)

@@ -86,9 +86,9 @@ def test_rollback_of_add_fails_while_it_would_lose_quorum(newcomer):
     member_list = json.loads(newcomer.read_stub("members"))
     newcomer.set_stub("members", json.dumps(member_list | {"members": [*member_list["members"], UNKNOWN_MEMBER]}))
     newcomer.set_stub("infra2/mode", "waiting")
-    run_bundle(newcomer, add_payload(), "rollback", expect=13)
+    run_bundle(newcomer, add_payload(), "rollback", "--yes", expect=13)
     newcomer.set_stub("infra2/mode", "healthy")
-    assert run_bundle(newcomer, add_payload(), "rollback") == {*PEER_NAMES, "other"}
+    assert run_bundle(newcomer, add_payload(), "rollback", "--yes") == {*PEER_NAMES, "other"}
 
 
 @pytest.mark.long("a regression would only cause a needless refusal of a sealed bundle")

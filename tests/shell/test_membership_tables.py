@@ -104,18 +104,19 @@ def test_only_alarms_of_former_members_are_cleared():
 def test_rejoin_gives_up_the_data_only_after_every_guard():
     setup = """
     isolate do_rejoin recreate_member; REJOIN_STATE[new_member_id]=1
-    spy take_restart_lock remove_own_member retire_member_data add_own_learner
+    spy require_safe_stop remove_own_member retire_member_data add_own_learner
     """
     table = {
-        "": "remove_own_member retire_member_data add_own_learner",
-        "given is_local_member_serving": "take_restart_lock remove_own_member retire_member_data add_own_learner",
-        "given is_local_member_serving; stub require_capable_peers 'show $1; exit'": "take_restart_lock yes",
-        "given is_local_member_serving; stub remove_own_member 'show $1; exit'": "take_restart_lock yes",
-        "ABSENT_PEERS=m5; refusing add_own_learner": "remove_own_member refused",
+        "": "require_safe_stop remove_own_member retire_member_data add_own_learner",
+        "given list_etcd_pids": "remove_own_member retire_member_data add_own_learner",
+        "given is_local_member_serving; stub require_capable_peers 'show $1; exit'": "yes",
+        "given is_local_member_serving; stub remove_own_member 'show $1; exit'": "require_safe_stop yes",
+        "ABSENT_PEERS=m5; refusing add_own_learner": "require_safe_stop remove_own_member refused",
         "given has_rejoined_wal": "ok",
         **each_refuses("require_tools require_rejoinable_host"),
         **each_refuses("require_capable_peers require_peers_up_to_date require_rejoin_space"),
-        **each_refuses("require_admission read_data_position begin_rejoin"),
+        **each_refuses("require_admission read_data_position require_safe_stop"),
+        "refusing begin_rejoin": "require_safe_stop refused",
     }
     assert_decisions("do_rejoin", setup, table)
 
@@ -298,7 +299,6 @@ def test_clients_are_sent_away_before_the_removal_if_the_others_can_commit_it_al
         "members m1 m2 m3 m4; down m4": "remove_member yes",
         "down m3": "no",
         "MAY_SEND_CLIENTS_AWAY=no": "remove_member yes",
-        "RESTART_LEASE_ID=1": "end_etcd_processes remove_member release_restart_lock_at yes",
     }
     assert_decisions("ask leave_cluster error", setup, table)
 

@@ -49,7 +49,7 @@ def test_final_snapshot_is_refused_until_the_rehearsal_is_rolled_back(host):
     host.write(DATA_MARKER)
     final = put_snapshot(host)
     assert host.expect_refusal(move_in_payload(), "--snapshot", final) == {"snapshot"}
-    host.expect_exit(0, move_in_payload(), "rollback")
+    host.expect_exit(0, move_in_payload(), "rollback", "--yes")
     assert snapshot_host_files(host) == prepared_files
     host.expect_exit(0, move_in_payload(), "--snapshot", final)
     assert host.path(f"{MEMBER_DIR}/snap/db").read_bytes() == DATABASE
@@ -118,7 +118,7 @@ def test_bare_host_stays_prepared_after_a_failed_restore_until_it_is_uninstalled
 def test_killed_preparation_is_completed_by_the_restore(host):
     assert host.run_with_fault(host.unpack(move_in_payload()), "prepare", at="systemctl restart").fault_injected
     host.expect_exit(0, move_in_payload(), "--snapshot", put_snapshot(host))
-    host.expect_exit(0, move_in_payload(), "rollback")
+    host.expect_exit(0, move_in_payload(), "rollback", "--yes")
     assert not host.path(f"{PKI}/etcd/server.key").exists()
 
 

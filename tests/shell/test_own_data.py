@@ -134,7 +134,7 @@ def test_history_check_on_new_system_disk_accepts_only_changes_that_the_cluster_
 )
 def test_existing_data_is_accepted_only_if_the_cluster_lists_its_member(three, member_list, expected):
     """The data of a removed or replaced member is obsolete."""
-    install(three, "rollback")
+    install(three, "rollback", "--yes")
     three.execute("/bin/mv", "-T", f"/var/lib/{find_set_aside_dir(three).name}", "/var/lib/etcd")
     three.set_stub("members", member_list)
     assert preflight_verdict(three, CREATE_PAYLOAD) == expected
@@ -188,7 +188,7 @@ def test_wal_mount_point_is_refused_until_hint_is_followed(host):
     (commands,) = re.findall(r"to the disk that holds /var/lib/etcd: (.*)", result.stderr)
     host.execute("/bin/bash", "-c", commands)
     host.expect_exit(0, payload)
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
 
 
 @pytest.mark.long("test_guard.py covers the rollback with a separate WAL directory")
@@ -198,7 +198,7 @@ def test_rollback_moves_separate_wal_directory_aside_with_the_data(host):
     host.path("/srv").mkdir(exist_ok=True)
     host.expect_exit(0, payload)
     host.write(DATA_MARKER, "x")
-    host.expect_exit(0, payload, "rollback")
+    host.expect_exit(0, payload, "rollback", "--yes")
     assert "data-dir" in host.expect_refusal(payload)
     host.execute("/bin/sh", "-c", "mv /srv/wal.bundlegen-* /srv/wal; mv /var/lib/etcd.bundlegen-* /var/lib/etcd")
     host.expect_exit(0, payload)
@@ -209,7 +209,7 @@ def test_rollback_moves_separate_wal_directory_aside_with_the_data(host):
 def test_reinstall_moves_set_aside_data_back_when_peers_are_down(three, verb):
     """No peer can report that this member has started before, but its data may hold acknowledged writes."""
     three.write(DATA_MARKER, "x")
-    install(three, verb)
+    install(three, verb, "--yes")
     assert not three.path(DATA_MARKER).exists()
     kill_peers(three, *PEER_NAMES)
     install(three)
@@ -225,13 +225,13 @@ def test_reinstall_leaves_data_aside_if_member_never_served(beside_two):
     kill_peers(beside_two, *PEER_NAMES)
     install(beside_two)
     beside_two.write(DATA_MARKER, "x")
-    install(beside_two, "rollback")
+    install(beside_two, "rollback", "--yes")
     install(beside_two)
     assert not beside_two.path(DATA_MARKER).exists()
 
 
 def test_install_refuses_when_several_directories_were_set_aside(three):
-    install(three, "rollback")
+    install(three, "rollback", "--yes")
     three.execute(
         "/bin/cp", "-a", f"/var/lib/{find_set_aside_dir(three).name}", "/var/lib/etcd.bundlegen-20260101T000000Z"
     )

@@ -16,16 +16,6 @@ def test_voters_come_from_any_member_that_answers():
     assert_decisions("find_voters m1 m2 m3 m4; show ${VOTERS[*]}", setup, {"": "m1 m2 m3"})
 
 
-def test_each_host_takes_the_restart_lock_with_its_own_lease():
-    """A run revokes its own lease first, so hosts that shared one would release each other's lock."""
-    setup = """
-    real_programs sha1sum; given at_exit; stub etcd_write_json HTTP_STATUS=200
-    lease_of() { CONF[HOST]=$1; take_restart_lock; echo "${RESTART_LEASE_ID}"; }
-    """
-    table = {"other=m1": "yes", "other=m2": "no"}
-    assert_decisions("ask test $(lease_of m1) = $(lease_of ${other})", setup, table, real_effects=True)
-
-
 def test_any_peer_can_reveal_that_the_local_data_is_stale():
     setup = "stub get_cluster_id_at 'printf %s ${cluster[${1##*.}]-\"\"}'; cluster=([1]=4d)"
     table = {

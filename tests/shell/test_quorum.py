@@ -64,18 +64,21 @@ def test_install_rolls_back_without_restart_when_member_fails_after_preflight(th
     assert (three.read_stub("etcd-pid"), three.tree()) == (pid, before)
 
 
-def test_restart_takes_and_releases_the_cluster_lock(three):
-    """A lease left behind by a killed run is revoked first."""
-    three.set_stub("keys", "{}\n{}\n{}\n{}")
+def test_restart_waits_for_another_hosts_lock_and_releases_its_own(three):
+    """The claim that a killed run has left on this host holds nothing back."""
+    three.set_stub("roles", "bundlegen-lock-restart-1.1.1-infra0 bundlegen-lock-restart-1.1.1-infra2 site")
+    before = three.tree()
+    output = three.expect_exit(15, CONFIGURE)
+    assert ("infra2 holds the cluster lock" in output, three.tree()) == (True, before)
+    three.set_stub("roles", "bundlegen-lock-restart-1.1.1-infra0 site")
     three.expect_exit(0, CONFIGURE)
-    requests = [line.split(" ", 1) for line in three.read_stub("keys-asked").splitlines()]
-    assert [path for path, _ in requests] == [
-        "/v3/lease/revoke",
-        "/v3/lease/grant",
-        "/v3/lock/lock",
-        "/v3/lease/revoke",
-    ]
-    assert len({json.loads(body).get("ID") or json.loads(body)["lease"] for _, body in requests}) == 1
+    assert three.read_stub("roles") == "site"
+
+
+def test_authentication_denies_the_lock_until_it_is_ignored_by_name(three):
+    three.set_stub("auth", "enabled")
+    assert "--ignore lock" in three.expect_exit(15, CONFIGURE, "stop", "--local", "--ignore", "restart")
+    three.expect_exit(0, CONFIGURE, "stop", "--local", "--ignore", "restart", "--ignore", "lock")
 
 
 def test_rollback_refuses_when_restart_would_lose_quorum(three):

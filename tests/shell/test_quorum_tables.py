@@ -1,10 +1,11 @@
 """Decision tables for the guards of the quorum and the membership."""
 
-from tests.support.shell.decision_tables import assert_decisions
+from tests.support.shell.decision_tables import assert_decisions, extract_function
 
 RESTARTING = "given is_etcd_restart_needed probe_installed_member describe_connection_failure"
 # test_gate.py covers the other questions of the gate.
 QUORUM_ONLY = f"{RESTARTING}; without is_local_member_in_service; given load_rollback_state detect_expected_restart"
+QUORUM_ONLY += "; given is_local_member_serving take_cluster_lock"
 NO_LIST = "stub fetch_member_list 'parse_member_list {}'"
 REPLACING = """
 TASK=replace CONF[OPERATION]=replace
@@ -63,7 +64,7 @@ def test_quorum_check_counts_the_voters_that_etcd_lists():
         "down m2; without is_etcd_restart_needed; given would_install_restart_kubelet": "refused",
         "without is_etcd_restart_needed; given would_install_restart_kubelet": "ok",
         "members m1 m2": "warning",
-        "members m1 m2; without probe_installed_member": "warning",
+        "members m1 m2; returns probe_installed_member 2": "warning",
         "members m1 m2 m3 m4 m5; down m2": "ok",
         "MEMBER_STATE[m2]=unhealthy; given has_known_leader": "ok",
         "MEMBER_STATE[m2]=unhealthy; without has_known_leader": "refused",
@@ -78,6 +79,26 @@ def test_quorum_check_counts_the_voters_that_etcd_lists():
         "members m1 m2; down m1 m2; without probe_installed_member": "ok",
     }
     assert_decisions("check quorum", RESTARTING, table)
+
+
+def test_member_that_does_not_answer_its_host_counts_as_voting_without_evidence_to_the_contrary():
+    setup = f"""
+    {RESTARTING}; returns probe_installed_member 3; down m1; given has_peer_connection; without has_known_leader
+    """
+    table = {
+        "": "kept yes",
+        "down m3": "lost yes",
+        "down m2 m3": "unknown yes",
+        "down m3; MEMBER_STATE[m2]=unhealthy": "none no",
+        "down m3; MEMBER_STATE[m2]=unhealthy; given probe_installed_member": "unknown yes",
+        "down m3; without has_peer_connection": "none no",
+        "down m3; given list_etcd_pids": "none no",
+        "down m3; returns probe_installed_member 1": "none no",
+        "down m3; returns probe_installed_member 2; ETCD_REPORTED_FAULT=${READ_TIMEOUT_FAULT}": "lost yes",
+        "down m3; returns probe_installed_member 2; without has_peer_connection": "lost yes",
+        "members m1; without has_peer_connection": "small yes",
+    }
+    assert_decisions('assess_quorum; show "${QUORUM_STATE}" "${MAY_BE_VOTING}"', setup, table)
 
 
 def test_restart_needs_every_other_member_unless_this_one_is_down():
@@ -99,28 +120,33 @@ def test_restart_needs_every_other_member_unless_this_one_is_down():
 
 def test_quorum_is_checked_again_under_the_lock_unless_the_run_ends_an_outage():
     setup = f"""
-    {QUORUM_ONLY}; spy hand_over_leadership
+    {QUORUM_ONLY}; spy take_cluster_lock
     reject_new_keys() {{ members m1 m2 m3; [[ ${{KEY_SOURCE}} == earlier ]] || down m2 m3; }}
     outage() {{ down m1 m2 m3; without probe_installed_member; run_checks quorum; members m1 m2 m3; }}
+    recovered() {{ given probe_installed_member; down m2; }}
     """
     table = {
-        "": "take_restart_lock hand_over_leadership",
+        "": "take_cluster_lock",
         "without is_etcd_restart_needed": "ok",
-        "down m2": "take_restart_lock failed",
-        "down m2 m3": "take_restart_lock failed",
-        "stub take_restart_lock 'down m2'": "failed",
-        "stub hand_over_leadership 'down m2'": "take_restart_lock failed",
-        "stub hand_over_leadership 'down m1 m2 m3; without probe_installed_member'": "take_restart_lock failed",
-        "without hand_over_leadership": "take_restart_lock",
-        "outage; down m2": "take_restart_lock failed",
-        "IS_REVIVING=yes; run_checks quorum; down m2": "take_restart_lock failed",
-        "IS_REVIVING=yes; outage; down m2": "take_restart_lock",
-        "CONF[CA_ROUND]=renewal; outage; down m2": "take_restart_lock",
-        "stub probe_members_after_election reject_new_keys; without hand_over_leadership": "take_restart_lock",
-        "given list_etcd_pids; outage; down m2": "take_restart_lock",
+        "down m2": "take_cluster_lock failed",
+        "down m2 m3": "take_cluster_lock failed",
+        "stub take_cluster_lock 'down m2'": "failed",
+        "without take_cluster_lock": "failed",
+        "returns take_cluster_lock 2": "failed",
+        "without take_cluster_lock; IGNORED_CHECKS=(lock)": "ok",
+        "without take_cluster_lock; members m1": "ok",
+        "without take_cluster_lock; members m1; lists m1 m2 m3": "failed",
+        "without take_cluster_lock is_local_member_serving probe_installed_member": "ok",
+        "without take_cluster_lock; given list_etcd_pids": "ok",
+        "outage; recovered": "take_cluster_lock failed",
+        "IS_REVIVING=yes; run_checks quorum; down m2": "take_cluster_lock failed",
+        "IS_REVIVING=yes; outage; recovered": "take_cluster_lock",
+        "IS_REVIVING=yes; outage; recovered; returns take_cluster_lock 2": "warning",
+        "IS_REVIVING=yes; outage; recovered; without take_cluster_lock": "failed",
+        "CONF[CA_ROUND]=renewal; outage; recovered": "take_cluster_lock",
+        "stub probe_members_after_election reject_new_keys; ORIGINAL_FILES[key]=backup": "take_cluster_lock",
     }
     assert_decisions("require_safe_restart", setup, table)
-    assert_decisions("require_quorum_for_restart", setup, table)
 
 
 def test_member_joins_only_a_stable_cluster_and_never_twice():
@@ -275,23 +301,23 @@ def test_member_is_bootstrapped_only_if_no_peer_has_seen_it_start():
 
 def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
     setup = f"""
-    {QUORUM_ONLY}; given is_same_host_installed is_local_member_serving describe_serving_member hand_over_leadership
-    given take_restart_lock release_restart_lock_at; spy stop_member_processes; without is_vote_needed
+    {QUORUM_ONLY}; given is_same_host_installed describe_serving_member; spy stop_member_processes
+    silent() {{ without is_local_member_serving; returns probe_installed_member 3; given has_peer_connection; }}
+    leaderless() {{ without is_local_member_serving probe_installed_member; }}
     """
-    electing = """returns is_local_member_serving 1 0 0 0; stub retry '"${@:3}" || "${@:3}"'"""
     table = {
         "": "watch_run stop_member_processes",
         "down m2": "refused",
         "down m2 m3": "refused",
         "members m1 m2": "refused",
-        "stub take_restart_lock 'down m2'": "refused",
-        "stub hand_over_leadership 'down m2'": "refused",
+        "stub take_cluster_lock 'down m2'": "refused",
+        "without take_cluster_lock": "locked",
         "down m2; DOWNTIME=yes": "watch_run stop_member_processes",
-        "down m2; without is_local_member_serving": "watch_run stop_member_processes note_restart",
-        f"down m2; {electing}": "refused",
-        f"down m2; {electing}; DOWNTIME=yes": "watch_run stop_member_processes note_restart",
-        "without is_local_member_serving; given list_etcd_pids": "watch_run stop_member_processes",
-        "down m2; spy take_restart_lock": "refused",
+        "silent": "watch_run stop_member_processes note_restart",
+        "silent; down m2": "refused",
+        "silent; down m2; DOWNTIME=yes": "watch_run stop_member_processes note_restart",
+        "leaderless; down m2": "watch_run stop_member_processes note_restart",
+        "leaderless; down m2; given list_etcd_pids": "watch_run stop_member_processes",
         "declining": "declined",
         "without is_same_host_installed is_own_manifest; given list_etcd_pids; given_programs grep": "refused",
         "without is_same_host_installed is_own_manifest; given list_etcd_pids; grep() { false; }": "ok",
@@ -300,23 +326,13 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
     assert_decisions("stop_locally", setup, table)
 
 
-def test_member_without_a_leader_waits_for_an_election_that_needs_its_vote_and_can_succeed():
-    setup = """
-    stub retry 'show $1; false'; given list_pod_flags; serving=0 reachable=1
-    stub count_other_members_where '[[ $1 == has_known_leader ]] && echo ${serving} || echo ${reachable}'
+def test_members_are_probed_for_as_long_as_an_election_may_take():
+    setup = f"""
+    {extract_function("probe_members_after_election")}
+    given list_pod_flags; probes=0 MEMBER_STATE[m2]=unhealthy; stub probe_members 'probes=$((probes + 1))'
     """
-    table = {
-        "": "5 10 no",
-        "prints list_pod_flags $'--election-timeout=5000\\n'": "5 30 no",
-        "serving=1; stub retry 'show $1; (($1 > 5))'": "5 10 yes",
-        "reachable=0": "5 0 no",
-        "reachable=0; stub retry 'show $1; (($1 == 0))'": "5 0 yes",
-        "serving=2 reachable=2": "5 0 no",
-        "stub retry 'show $1'": "5 yes",
-        "DOWNTIME=yes": "no",
-        "given list_etcd_pids": "no",
-    }
-    assert_decisions("ask has_leader_after_election", setup, table)
+    table = {"": "5", "prints list_pod_flags $'--election-timeout=5000\\n'": "25", "down m2": "1"}
+    assert_decisions("probe_members_after_election m2; show ${probes}", setup, table)
 
 
 def test_rejoin_needs_a_majority_of_other_voters_and_none_that_would_block_it():
@@ -356,7 +372,7 @@ def test_rejoin_needs_a_majority_of_other_voters_and_none_that_would_block_it():
 def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_stop():
     setup = """
     OWN_MEMBER_ID=1
-    given survey_peers hand_over_leadership remove_helper_container stop_member_processes release_restart_lock_at
+    given survey_peers hand_over_leadership remove_helper_container stop_member_processes
     given clear_alarms_of_former_members remove_rejoin_state probe_installed_member
     spy restart_kubelet
     """
@@ -377,7 +393,7 @@ def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_st
 
 def test_rollback_that_restarts_etcd_keeps_the_quorum():
     setup = f"""
-    {QUORUM_ONLY}; given prepare_rollback_wait take_restart_lock hand_over_leadership
+    {QUORUM_ONLY}; given prepare_rollback_wait hand_over_leadership
     given has_runtime_image import_command check_tools; without is_expected_etcd_running; VERB=rollback
     without find_relocated_data_dir explain_rollback_version_conflict explain_rollback_trust_failure
     without is_kubelet_upgrade_pending

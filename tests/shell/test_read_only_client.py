@@ -94,7 +94,7 @@ def test_write_client_sends_a_request_that_changes_the_cluster(call):
     assert sent.startswith("POST /v3/cluster/member/remove HTTP/1.0\n")
 
 
-def test_only_membership_and_maintenance_effects_use_the_write_client():
+def test_only_lock_membership_and_maintenance_effects_use_the_write_client():
     pattern = re.compile(r"\b(etcd_write_json|send_write_request)\b")
     users = {name for name, text in install_script.load_script_parts().items() if pattern.search(text)}
-    assert users == {"effects/etcd_client.sh", "effects/maintenance.sh", "effects/members.sh"}
+    assert users == {f"effects/{name}.sh" for name in ("cluster_lock", "etcd_client", "maintenance", "members")}

@@ -136,8 +136,8 @@ def test_image_store_is_replaced_only_if_every_image_can_be_imported_again():
 
 def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
     setup = """
-    isolate do_health run_health_checks report_stop_for_reboot judge_stop \
-      report_quorum_without_member is_downtime_accepted; NEXT_START_VERDICT=failed
+    isolate do_health run_health_checks report_stop_for_reboot ask_for_turn wait_for_cluster_lock \
+      report_quorum_without_member print_accepted_downtime; NEXT_START_VERDICT=failed; given is_local_member_serving
     stub has_passed_health_checks '((FAILED_CHECK_COUNT == 0))'; stub assess_quorum 'QUORUM_STATE=${state}'; state=kept
     """
     table = {
@@ -150,9 +150,12 @@ def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
         "state=lost DOWNTIME=yes": "unhealthy",
         "given is_run_in_progress": "unhealthy",
         "stub report_trial_pod 'record_verdict restart failed broken'": "unhealthy",
-        "MAINTENANCE_CLAIMANTS=(2)": "ok",
-        "MAINTENANCE_CLAIMANTS=(1 2 3); only_for 3 has_recent_maintenance_date": "unhealthy",
-        "MAINTENANCE_CLAIMANTS=(2); given has_recent_maintenance_date": "unhealthy",
+        "without take_cluster_lock": "locked",
+        "without take_cluster_lock; IGNORED_CHECKS=(lock)": "ok",
+        "stub take_cluster_lock 'show ${LOCK_WAIT_SECONDS}'": "300",
+        "stub take_cluster_lock 'show ${LOCK_WAIT_SECONDS}'; given is_claim_recent": "0",
+        "stub take_cluster_lock 'show ${LOCK_WAIT_SECONDS}'; given is_claim_recent; WAIT=9": "300",
+        "state=lost; spy release_cluster_lock": "release_cluster_lock unhealthy",
         "refusing run_host_health_checks": "refused",
         "HEALTH_LEVEL=cluster; refusing report_revision_regression": "refused",
         "HEALTH_LEVEL=cluster; refusing report_cluster_consistency": "refused",

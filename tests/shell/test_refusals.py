@@ -124,5 +124,5 @@ def test_installed_copy_can_roll_back_but_not_install(host):
     host.ensure_installed(Payload())
     result = host.run(f"{CLUSTER_STATE_DIR}/bundle", "install")
     assert result.returncode == 2
-    assert host.run(f"{CLUSTER_STATE_DIR}/bundle", "rollback").returncode == 0
+    assert host.run(f"{CLUSTER_STATE_DIR}/bundle", "rollback", "--yes").returncode == 0
     assert not host.path(f"{CLUSTER_STATE_DIR}/bundle").exists()

@@ -270,7 +270,7 @@ def test_stop_saves_a_database_that_only_etcd_still_has_open(member, fault, is_s
         find_etcd_processes() {{ ETCD_PIDS=("$holder"); }}
         stop_member_processes() {{ :; }}
         is_local_member_serving() {{ false; }}
-        has_leader_after_election() {{ kill -KILL "$holder"; wait "$holder"; false; }}
+        require_safe_stop() {{ kill -KILL "$holder"; wait "$holder" || true; }}
         {fault}
         stop_locally"""
     call(member, script.strip())

@@ -105,5 +105,5 @@ def test_members_with_the_same_cluster_id_start_with_the_same_data(tmp_path, see
                     expected_snapshot = SNAPSHOTS["final.db"] if conf["SNAPSHOT_SHA256"] else snapshot
                     assert start == [expected_snapshot[:-32], int(conf["RESTORE_REVISION"])]
                 if wants_rollback and host.path("/var/lib/bundlegen/test/bundle").exists():
-                    assert host.run("/var/lib/bundlegen/test/bundle", "rollback").returncode == 0
+                    assert host.run("/var/lib/bundlegen/test/bundle", "rollback", "--yes").returncode == 0
     assert starts

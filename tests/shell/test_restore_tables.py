@@ -5,10 +5,11 @@ from tests.support.shell.decision_tables import assert_decisions, each_refuses
 
 def test_member_is_stopped_for_a_restore_only_if_the_restore_can_follow():
     setup = """
-    isolate stop_for_restore stop_etcd_or_fail; given $(compgen -A function check_); files etcd.yaml
+    isolate stop_for_restore stop_etcd_or_fail run_preflight run_preflight_check; given $(compgen -A function check_)
+    TASK=restore; given is_live_system; files etcd.yaml
     spy remove_files stop_etcd
     """
-    checks = ("host_keys", "history", "unfinished", "binaries", "restorer", "images", "data_dir", "snapshot", "edits")
+    checks = ("host_keys", "history", "restorer", "images", "sandbox_image", "snapshot", "edits", "swap", "restart")
     table = {
         "": "remove_files stop_etcd",
         "given list_etcd_pids": "remove_files stop_etcd",
@@ -17,6 +18,7 @@ def test_member_is_stopped_for_a_restore_only_if_the_restore_can_follow():
         "given is_moving_in": "usage",
         **each_refuses("take_lock finish_interrupted_run begin_transaction save_discarded_edits"),
         **{f"stub check_{check} 'fail_check problem'": "refused" for check in checks},
+        "stub check_stopped 'fail_check problem'": "remove_files stop_etcd",
         "given is_local_member_serving; declining": "warning declined",
         "given is_local_member_serving; declining; ASSUME_YES=yes": "warning remove_files stop_etcd",
         "without stop_etcd": "remove_files failed",

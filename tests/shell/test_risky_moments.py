@@ -19,7 +19,7 @@ def test_installed_copy_rolls_back_an_install_killed_while_replacing_it(host, na
     before = host.tree()
     result = host.run_with_fault(host.unpack(renew_payload()), at=f".bundlegen {COPY_DIR}/{name}")
     assert result.returncode == -9
-    result = host.run(COPY_DIR, "rollback")
+    result = host.run(COPY_DIR, "rollback", "--yes")
     assert result.returncode == 0, result.stderr
     assert host.tree() == before
 
@@ -28,8 +28,8 @@ def test_installed_copy_finishes_a_rollback_killed_while_restoring_it(host):
     host.ensure_installed(Payload())
     before = host.tree()
     host.ensure_installed(renew_payload())
-    assert host.run_with_fault(COPY_DIR, "rollback", at=f".bundlegen {COPY_DIR}/bundle.conf").returncode == -9
-    result = host.run(COPY_DIR, "rollback")
+    assert host.run_with_fault(COPY_DIR, "rollback", "--yes", at=f".bundlegen {COPY_DIR}/bundle.conf").returncode == -9
+    result = host.run(COPY_DIR, "rollback", "--yes")
     assert result.returncode == 0, result.stderr
     assert host.tree() == before
 
@@ -69,7 +69,7 @@ def test_rollback_to_killed_at_its_start_is_finished_completely(host):
     result = host.run_with_fault(COPY_DIR, "rollback", "--to", "create", "--yes", at="generations/0003/journal")
     journals = host.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal")
     assert sum(journal.read_text().endswith("undo\n") for journal in journals) == 1, result.calls
-    assert host.run(COPY_DIR, "rollback").returncode == 0
+    assert host.run(COPY_DIR, "rollback", "--yes").returncode == 0
     assert host.tree() == before
 
 

@@ -108,7 +108,7 @@ def test_killed_rollback_of_two_changes_resumes_to_its_original_target(member):
     # Both journals record that their rollback has begun, and neither has been discarded yet.
     journals = member.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal")
     assert sum("\nundo\n" in journal.read_text() for journal in journals) == 2
-    assert member.run(directory, "rollback").returncode == 0
+    assert member.run(directory, "rollback", "--yes").returncode == 0
     assert member.tree() == first
 
 
@@ -135,7 +135,7 @@ def test_rollback_of_a_repair_keeps_the_member_installed(member):
     member.path(POD_MANIFEST).chmod(0o644)
     before = member.tree()
     member.ensure_installed(Payload())
-    member.expect_exit(0, Payload(), "rollback")
+    member.expect_exit(0, Payload(), "rollback", "--yes")
     assert member.tree() == before
     receipt = json.loads(member.receipts()[-1].read_text())
     assert (receipt["outcome"], receipt["undone"]) == ("repair-undone", [])

@@ -76,7 +76,8 @@ def test_rollback_selects_no_more_than_the_requested_change():
 
 def test_user_is_asked_before_a_serving_member_ends_or_restored_data_is_given_up():
     setup = """
-    isolate require_safe_uninstall require_safe_rollback confirm_end_of_service confirm_rollback_of_restore
+    isolate require_safe_uninstall require_safe_rollback confirm_end_of_service confirm_rollback_of_restore \
+      confirm_removal_of_member
     without describe_stale_data explain_rollback_version_conflict explain_rollback_trust_failure
     given is_local_member_serving; given_programs grep; stub warn_if_quorum_will_be_lost 'show quorum'
     first_install() { ORIGINAL_FILES[${POD_MANIFEST}]=absent; }
@@ -85,6 +86,11 @@ def test_user_is_asked_before_a_serving_member_ends_or_restored_data_is_given_up
         "declining": "ok",
         "first_install": "quorum",
         "first_install; declining": "quorum declined",
+        "first_install; VERB=rollback": "quorum usage",
+        "first_install; VERB=rollback ASSUME_YES=yes": "quorum",
+        "first_install; VERB=rollback; without is_local_member_serving": "quorum",
+        "first_install; VERB=rollback; given has_interrupted_transaction": "quorum",
+        "VERB=rollback; refusing require_valid_previous_certificate": "refused",
         "first_install; declining; ASSUME_YES=yes": "quorum",
         "first_install; declining; without is_local_member_serving": "quorum",
         "NO_ETCD=yes; declining": "quorum declined",
@@ -216,15 +222,16 @@ def test_rollback_touches_files_only_with_a_quorum_and_data_only_after_etcd_has_
 def test_rollback_passes_the_gate_again_with_the_files_of_kubelet_that_it_has_restored():
     setup = """
     VERB=rollback EXPECTED_RESTART=pod KUBELET_STATE_BEFORE='enabled inactive' WAS_MEMBER_SERVING=yes
-    DEFERRED_GATE=(small host); given reload_systemd report_rollback_error; spy_arguments can_stop_member
+    ROLLBACK_STOP_KIND=rollback; given has_restart_effect reload_systemd report_rollback_error
+    spy_arguments can_stop_member
     """
     table = {
-        "": "small host yes enabled active",
+        "": "rollback yes enabled active",
         "without can_stop_member": "no enabled inactive",
-        "DEFERRED_GATE=()": "yes enabled active",
+        "ROLLBACK_STOP_KIND=": "yes enabled active",
         "WAS_MEMBER_SERVING=no; without is_local_member_serving": "yes enabled inactive",
-        "DEFERRED_GATE=() EXPECTED_RESTART=no": "yes enabled inactive",
-        "DEFERRED_GATE=() VERB=install": "yes enabled inactive",
+        "ROLLBACK_STOP_KIND= EXPECTED_RESTART=no": "yes enabled inactive",
+        "ROLLBACK_STOP_KIND= VERB=install": "yes enabled inactive",
     }
     assert_decisions('ask try_restored_kubelet; show "${KUBELET_STATE_BEFORE}"', setup, table)
 

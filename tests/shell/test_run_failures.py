@@ -115,7 +115,7 @@ def test_rollback_leaves_no_data_when_etcd_starts_after_manifest_is_removed(host
     host.execute(
         "/bin/sh", "-c", f"bash {directory}/install.sh & until [ -e {POD_MANIFEST} ]; do :; done; sleep 0.1; kill -9 $!"
     )
-    host.expect_exit(0, Payload(), "rollback")
+    host.expect_exit(0, Payload(), "rollback", "--yes")
     time.sleep(0.5)
     assert not host.path("/var/lib/etcd").exists()
 
@@ -154,7 +154,7 @@ def test_failed_automatic_rollback_can_be_completed_later(host, stub):
     host.set_stub(stub, "")
     host.expect_exit(13, Payload())
     host.path(f"/var/stub/{stub}").unlink()
-    host.install(Payload(), "rollback")
+    host.install(Payload(), "rollback", "--yes")
     assert (snapshot_host_files(host), host.kubelet_state()) == (before, settings)
 
 

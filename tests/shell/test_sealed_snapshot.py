@@ -114,7 +114,7 @@ def test_failed_install_deletes_its_own_copy_and_rollback_deletes_the_prepared_o
     assert list_plain_copies(host) == []
     run_restore(host, "prepare", *options, **MOVE_IN)
     assert list_plain_copies(host) == ["unsealed.db"]
-    run_restore(host, "rollback", **MOVE_IN)
+    run_restore(host, "rollback", "--yes", **MOVE_IN)
     assert list_plain_copies(host) == []
 
 

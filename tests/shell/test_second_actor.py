@@ -136,12 +136,15 @@ SCENARIOS = {
     "stop": (prepare_stop, ("stop",)),
     "uninstall": (prepare_rollback, ("uninstall",)),
     "uninstall --local": (prepare_member, ("uninstall", "--local")),
-    "rollback of a restore": (rollback_scenario(prepare_restore, *SNAPSHOT_OPTION), ("rollback",)),
-    "rollback of a move-in": (rollback_scenario(prepare_move_in, *SNAPSHOT_OPTION), ("rollback",)),
-    "rollback of a reinstall": (rollback_scenario(prepare_reinstall), ("rollback",)),
-    "rollback of a first start with a manifest": (rollback_scenario(prepare_first_start_with_manifest), ("rollback",)),
+    "rollback of a restore": (rollback_scenario(prepare_restore, *SNAPSHOT_OPTION), ("rollback", "--yes")),
+    "rollback of a move-in": (rollback_scenario(prepare_move_in, *SNAPSHOT_OPTION), ("rollback", "--yes")),
+    "rollback of a reinstall": (rollback_scenario(prepare_reinstall), ("rollback", "--yes")),
+    "rollback of a first start with a manifest": (
+        rollback_scenario(prepare_first_start_with_manifest),
+        ("rollback", "--yes"),
+    ),
     **{
-        f"rollback of {name}": (rollback_scenario(prepare, *arguments), ("rollback",))
+        f"rollback of {name}": (rollback_scenario(prepare, *arguments), ("rollback", "--yes"))
         for name, (prepare, arguments, _) in OPERATION_SCENARIOS.items()
         if name in ("add", "replace", "configure")
     },

@@ -20,8 +20,8 @@ KUBELET_GRACE_PERIOD = 30
 UNLIMITED = float("inf")
 
 
-def lengthen(text):
-    return "\n".join(run_with_functions(build_install_script(), 'lengthen_probes <<< "$1"', text))
+def lengthen(text, probes="startup"):
+    return "\n".join(run_with_functions(build_install_script(), 'lengthen_probes "$2" <<< "$1"', text, probes))
 
 
 @cache
@@ -42,13 +42,9 @@ def read_unit_limit(name, action):
     return int(match[1]) * {"h": 3600, "min": 60, "": 1}[match[2]] if match[1] else UNLIMITED
 
 
-SCHEDULED_MAINTENANCE = (
-    "2 * RESTART_LOCK_WAIT_SECONDS + 2 * MAINTENANCE_TIMEOUT_SECONDS + RESUME_SECONDS + MAINTENANCE_RELEASE_SECONDS"
-    " + 2 * WRITE_TRIAL_WAIT_SECONDS"
-)
+SCHEDULED_MAINTENANCE = "2 * MAINTENANCE_TIMEOUT_SECONDS + RESUME_SECONDS + 2 * WRITE_TRIAL_WAIT_SECONDS"
 # The work, its own limit as an expression of the installer's constants, and the supervisor's limit.
 PROBE_LIMITS = [
-    ("scheduled defragmentation", "MAINTENANCE_TIMEOUT_SECONDS", lambda: read_probe_limit("liveness")),
     ("--full-hash with kubeadm's probe", "HASH_TIMEOUT_SECONDS", lambda: read_probe_limit("liveness", False)),
     ("start of etcd", "SECONDS_TO_WAIT", lambda: read_probe_limit("startup")),
     ("start after a rollback", "ROLLBACK_WAIT_SECONDS", lambda: read_probe_limit("startup", False)),
@@ -59,9 +55,9 @@ UNIT_LIMITS = [
     (
         "bundlegen-maintain.service",
         "Start",
-        f"3 * SNAPSHOT_TIMEOUT_SECONDS + MAINTENANCE_WAIT_SECONDS + {SCHEDULED_MAINTENANCE}",
+        f"3 * SNAPSHOT_TIMEOUT_SECONDS + 2 * MAINTENANCE_WAIT_SECONDS + {SCHEDULED_MAINTENANCE}",
     ),
-    ("bundlegen-maintain.service", "Stop", "MAINTENANCE_RELEASE_SECONDS + 5 * REQUEST_TIMEOUT_SECONDS"),
+    ("bundlegen-maintain.service", "Stop", "10 * REQUEST_TIMEOUT_SECONDS"),
     ("bundlegen-snapshot.service", "Start", None),
     ("bundlegen-snapshot.service", "Stop", "2 * CHILD_GRACE_SECONDS"),
     # A hanging container runtime, three attempts to compare the hashes, and a share that does not respond.
@@ -71,6 +67,7 @@ UNIT_LIMITS = [
         "4 * COMMAND_TIME_LIMIT + 3 * HASH_TIMEOUT_SECONDS + 4 * PATH_READ_TIME_LIMIT",
     ),
     # Five requests of 2 s, and the wait before SIGKILL. The rescue of a database asks systemd for more time.
+    # The mark for the cluster lock comes afterward, and may be cut short.
     ("bundlegen-shutdown.service", "Stop", "5 * 2 + ETCD_STOP_SECONDS"),
     ("firstboot/bundlegen-firstboot.service", "Start", None),
 ]
@@ -97,13 +94,15 @@ def test_every_unit_of_bundlegen_is_listed():
     assert units == {unit for unit, _, _ in UNIT_LIMITS}
 
 
-def test_maintenance_lock_outlasts_a_scheduled_run():
-    assert evaluate(SCHEDULED_MAINTENANCE) < evaluate("MAINTENANCE_CLAIM_SECONDS")
+def test_kubelet_restarts_a_hung_etcd_within_three_minutes():
+    for path in KUBEADM_MANIFESTS:
+        probe = yaml.safe_load(lengthen(path.read_text()))["spec"]["containers"][0]["livenessProbe"]
+        assert probe["failureThreshold"] * max(probe["periodSeconds"], probe["timeoutSeconds"]) + 30 <= 180
 
 
 def test_only_the_thresholds_change_in_both_kinds_of_manifest():
     for text in (read_template("manifests/etcd.yaml.j2"), *(path.read_text() for path in KUBEADM_MANIFESTS)):
-        assert lengthen(text) == re.sub(r"failureThreshold: (8|24)\n", "failureThreshold: 100\n", text)
+        assert lengthen(text) == re.sub(r"failureThreshold: 24\n", "failureThreshold: 100\n", text)
 
 
 def test_liveness_limit_is_that_of_the_shortest_manifest_that_kubelet_may_run(tmp_path):
@@ -111,7 +110,7 @@ def test_liveness_limit_is_that_of_the_shortest_manifest_that_kubelet_may_run(tm
         return run_with_functions(build_install_script(), "POD_MANIFEST=$1/etcd.yaml; print_liveness_limit", tmp_path)
 
     original = KUBEADM_MANIFESTS[0].read_text()
-    (tmp_path / "etcd.yaml").write_text(lengthen(original))
+    (tmp_path / "etcd.yaml").write_text(lengthen(original, "liveness"))
     (tmp_path / ".hidden.yaml").write_text(original)
     (tmp_path / "other.yaml").write_text(original.replace("  name: etcd\n", "  name: other\n"))
     assert read_limit() == ["990"]
@@ -119,7 +118,7 @@ def test_liveness_limit_is_that_of_the_shortest_manifest_that_kubelet_may_run(tm
     assert read_limit() == ["70"]
 
 
-PROBE = "    livenessProbe:\n      failureThreshold: 8\n"
+PROBE = "    startupProbe:\n      failureThreshold: 24\n"
 
 
 def test_probes_are_lengthened_unless_that_alone_would_change_the_pod(tmp_path):
@@ -129,10 +128,11 @@ def test_probes_are_lengthened_unless_that_alone_would_change_the_pod(tmp_path):
             render_restart_manifest "$2" """
         return "\n".join(run_with_functions(build_install_script(), script, tmp_path, KUBEADM_MANIFESTS[0]))
 
-    long = render("")
-    short = long.replace("Threshold: 100", "Threshold: 8", 1).replace("Threshold: 100", "Threshold: 24")
-    assert short != long
-    assert [render(text) for text in (short, long, short.replace("100Mi", "1Gi"))] == [short, long, long]
+    new = render("")
+    kubeadms, both_long = new.replace("Threshold: 100", "Threshold: 24"), new.replace("Threshold: 8", "Threshold: 100")
+    assert len({new, kubeadms, both_long}) == 3
+    for installed in (new, kubeadms, both_long):
+        assert (render(installed), render(installed.replace("100Mi", "1Gi"))) == (installed, new)
 
 
 @pytest.mark.long("test_probes_are_lengthened_unless_that_alone_would_change_the_pod covers the decision")
@@ -149,7 +149,7 @@ def test_short_probe_of_an_earlier_release_stays_until_the_pod_changes_anyway(ho
     script = payload_module.fast_install_script()
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(
-            payload_module, "fast_install_script", lambda: script.replace("THRESHOLD=100", "THRESHOLD=8")
+            payload_module, "fast_install_script", lambda: script.replace("THRESHOLD=100", "THRESHOLD=24")
         )
         host.expect_exit(0, add_probe(Payload(mode=mode)))
     before = host.path(POD_MANIFEST).read_text(), host.read_stub("etcd-pid")

@@ -256,10 +256,11 @@ def test_peer_that_the_members_do_not_list_yet_may_still_use_them():
     prints list_running_control_planes cp2; CONTROL_PLANE_ADDRESS[cp2]=10.0.0.2
     given has_bundle_keys is_switch_needed find_old_etcd print_old_revision list_old_etcd_api_servers
     given has_api_server_announcements; without is_announced_in_new_etcd; real_programs grep
-    stub retry '"${@:3}" || { (($1 > 0)) && "${@:3}"; }'
+    stub retry '"${@:3}" || { (($1 > 0)) && "${@:3}"; }'; HTTP_STATUS_BY_MEMBER=([m1]=200)
     """
     table = {
         "": "refused",
+        "only_for true find_old_etcd; HTTP_STATUS_BY_MEMBER[m1]=": "refused",
         "prints list_old_etcd_api_servers 10.0.0.2": "ok",
         "returns is_announced_in_old_etcd 1 0": "ok",
         "prints list_old_etcd_api_servers 10.0.0.2; given is_announced_in_new_etcd": "refused",

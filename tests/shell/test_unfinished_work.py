@@ -36,7 +36,8 @@ def kill(host, directory, *arguments, at):
 def follow_first_advice(host, code, payload):
     """Run the first command in health's report, with ``payload`` as the bundle on the drive, and check the result."""
     _, (first, *others) = read_checks(host)
-    assert (first["name"], first["verdict"], first.get("code")) == ("unfinished", "warning", code)
+    verdict = "failed" if code == "suspended-kubelet" else "warning"
+    assert (first["name"], first["verdict"], first.get("code")) == ("unfinished", verdict, code)
     symptoms = ("files", "kubelet", "container", "member", "data", "api-server")
     assert {check["hint"] for check in others if check["name"] in symptoms and check["verdict"] != "ok"} <= {POINTER}
     command = shlex.split(first["hint"].splitlines()[0].rpartition(": ")[2])

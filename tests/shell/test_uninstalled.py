@@ -162,7 +162,7 @@ def test_reinstall_after_restore_requires_the_restore_bundle(three):
 @pytest.mark.long("a regression would only cause a needless refusal")
 def test_history_check_ignores_a_restore_that_was_rolled_back(three):
     restore_local_member(three)
-    run_restore(three, "rollback")
+    run_restore(three, "rollback", "--yes")
     three.ensure_installed(CREATE_PAYLOAD, "uninstall")
     assert preflight_verdict(three, CREATE_PAYLOAD, "history") == "ok"
 

@@ -27,7 +27,7 @@ def list_runners(record: dict[str, Any]) -> dict[str, str]:
     """Map the arguments with which the record runs the bundle of infra0 to the words that precede the bundle."""
     record_document = document.build_document(records.parse_record(record), records.make_narrative(record))
     commands = (remove_sudo_and_drive(command.text) for command in record_document.commands())
-    matches = (re.fullmatch(r"(.*) (?:infra0\.run(?: --)?|\.)(?: (\w+))?", command) for command in commands)
+    matches = (re.fullmatch(r"(.*) (?:infra0\.run(?: --)?|\.)(?: (\w+))?(?: --yes)?", command) for command in commands)
     return {match[2] or "": match[1] for match in matches if match}
 
 

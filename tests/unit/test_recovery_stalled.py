@@ -55,6 +55,7 @@ def test_healthy_member_restarts_only_after_the_stalled_one_has_answered(members
     recovery = rehearsal.diagnose()
     first = next(step for step in recovery.steps if step.target)
     assert (first.target.name, "--lost db3" in first.description) == ("db3", True)
+    assert first.description.startswith("First restart etcd")
     assert find_step(recovery, "db3", "get health") < find_step(recovery, "db1", "db1.run")
     assert rehearsal.recover() == "healthy"
 

@@ -223,7 +223,6 @@ def test_upgrade_resumes_from_an_exfat_drive(member: Member) -> None:
     member.check_data_and_write()
     member.machine.start(UPGRADE)
     assert "Installed." in member.machine.finish()
-    assert member.client.list_keys("bundlegen") == set(), "the restart lock of the interrupted run was not released"
     assert member.client.get_version() == _get_etcd_version(NEW_ETCD)
     member.check_data_and_write()
     member.machine.cut_power()

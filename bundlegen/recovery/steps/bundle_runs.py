@@ -70,6 +70,8 @@ def run_changing_bundle(
     if machine.has_foreign_history:
         words = [*words, "--ignore", "history"]
         description += " The option --ignore history is needed because the new store lacks the host's change."
+    if machine.report is not None and machine.report.etcd.has_leader:
+        words = [*words, *runbook.lock_options]
     run_bundle(runbook, machine, change, shlex.join(words), description=description, expected=expected, copy=copy)
 
 

@@ -26,7 +26,12 @@ def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts
         # The guard names that cluster, so the host refuses the step if it has rejoined this one since.
         description = "Stop the member. This may take down the separate cluster that it serves."
         accepts_downtime = True
+    report = machine.report
+    if report and report.etcd.is_running and not report.etcd.has_leader and len(runbook.survey.members) == 1:
+        # No other member can show the host that this one does not serve.
+        accepts_downtime = True
     words = ["stop", "--local", *(["--accept-downtime"] if accepts_downtime else []), *machine.guard]
+    words += runbook.lock_options
     run_verb(runbook, machine, words, description, "kubelet and etcd are stopped until the next boot.")
     machine.was_stopped = True
 

@@ -17,6 +17,7 @@ from bundlegen.recovery.result import NoPlanError
 from bundlegen.recovery.steps import certificates, data_steps, retries
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, Runbook
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import truncate_list
 
 _WAIT_SECONDS: Final = 180
@@ -72,8 +73,10 @@ def remove_obstacles(runbook: Runbook, member: Member) -> bool:
     if views and not report.etcd.has_leader and not any(view.is_reachable for view in views):
         _open_ports(runbook, machine, _describe_blocked([view.address for view in views]))
     if member.condition is Condition.STALLED:
+        restart = f"sudo {runbook.site.format_verb_command('stop', '--local')} && sudo systemctl start kubelet"
         description = (
-            f"Find out why etcd answers no read, and remove the cause. Look for {_STARVATION}, and for a firewall or "
+            f"First restart etcd, which is refused if the quorum needs it: {mark_command(restart)}. If it still "
+            f"answers no read, remove the cause. Look for {_STARVATION}, and for a firewall or "
             "an MTU that drops packets. A failed snapshot of a virtual machine can leave a file system frozen "
             "(fsfreeze --unfreeze MOUNT_POINT). If the cause is on this host and you cannot remove it, give up this "
             f"member's data: run diagnose again with --lost {member.name}."

@@ -101,6 +101,11 @@ class Runbook:
         timeline = self.survey.timeline
         return self.site.ca_state if timeline.needs_adoption else timeline.current.details.ca_state
 
+    @property
+    def lock_options(self) -> list[str]:
+        """The options that a stop needs if etcd's authentication denies the lock. The steps run one at a time."""
+        return ["--ignore", "lock"] if any(report.find_problem("requests") for report in self.survey.reports) else []
+
     def get_final_member(self) -> Machine:
         """Return a machine that is a member after the steps so far, preferably the last one that a step is on."""
         members = set(self.changes[-1].members.items())

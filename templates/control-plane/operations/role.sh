@@ -114,7 +114,7 @@ require_matching_installation() {
 # Arguments:
 #   The journal directories to roll back, newest first.
 require_safe_rollback() {
-  local path previous_cert needed=''
+  local path needed=''
   if has_switch_journal "$@"; then
     require_safe_switch_rollback "$@"
     return 0
@@ -139,12 +139,7 @@ require_safe_rollback() {
   if has_link_marker "$@"; then
     require_spare_api_server
   fi
-  previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
-  if [[ ${previous_cert:-absent} != absent ]] \
-    && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
-    refuse "the previous client certificate has expired, so the API server would lose access to etcd" \
-      "Renew the certificate instead. On the workstation, run: bundlegen renew cluster.yaml ${CONF[HOST]}"
-  fi
+  require_valid_previous_certificate "${ETCD_CLIENT_CERT_PREFIX}.crt"
 }
 
 # Exits if an uninstall would remove the API server's runtime or etcd credentials.

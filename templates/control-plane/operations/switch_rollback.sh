@@ -5,6 +5,7 @@
 
 ROLLBACK_HEALTH_ERROR='' # Set if the API server is not ready after a rollback.
 HAS_ASKED_MEMBERS=no     # Whether require_no_switched_peer has looked for the other API servers in the new etcd.
+IS_NEW_ETCD_SILENT=no    # Whether no member has answered then.
 
 # Exits unless the operator has stopped the switched API servers and accepts the loss of their writes.
 # Arguments:
@@ -64,11 +65,15 @@ require_unswitched_peer() {
       must_be_listed=yes
     elif retry "${seconds}" 1 is_announced_in_new_etcd "${name}" "$(print_old_revision)"; then
       refuse_to_start_beside "${name}" "uses ${CONF[CLUSTER]}"
+    elif [[ " ${HTTP_STATUS_BY_MEMBER[*]} " != *' 200 '* ]]; then
+      IS_NEW_ETCD_SILENT=yes
     fi
   fi
   if [[ ${must_be_listed} == yes ]]; then
     retry "${ANNOUNCEMENT_SECONDS}" 1 is_announced_in_old_etcd "${name}" \
       || refuse_to_start_beside "${name}" "was not found in the previous etcd and may use ${CONF[CLUSTER]}"
+  elif is_switch_needed && [[ ${IS_NEW_ETCD_SILENT} == yes ]]; then
+    refuse_to_start_beside "${name}" "may use ${CONF[CLUSTER]}, and neither cluster can be asked about that"
   elif is_switch_needed; then
     # A stacked etcd regains its quorum only through this rollback, so a refusal would prolong the outage.
     warn "cannot tell which etcd the API server on ${name} uses, because neither cluster lists it" \

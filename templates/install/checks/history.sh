@@ -137,7 +137,7 @@ check_history() {
     report_forked_change
   elif ((installed_number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
     fail_check "this bundle is for change ${change}, but the newer change ${installed} is installed" \
-      "Use the bundle from the newest change. To roll this host back instead, run: ${INSTALLED_COMMAND} rollback"
+      "Use the bundle from the newest change. $(print_rollback_hint 'To roll this host back instead, run')"
   elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
     hint="Build from the PKI store that this cluster was created with."
     hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"

@@ -131,28 +131,20 @@ print_silent_learner_hint() {
   print_diagnose_hint 'If in doubt'
 }
 
-# Prints the other member that is running, does not serve, and holds the maintenance lock. The member list must be
-# loaded. Call probe_members first.
+# Prints the other member that is running, does not serve, and holds the cluster lock for maintenance. Call
+# probe_members first.
 # Returns: 1 if there is none.
 find_pausing_member() {
-  local id name
-  fetch_maintenance_claims || return 1
-  for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
-    name=${MEMBER_NAME_BY_ID[${id}]-}
-    if [[ -n ${name} && ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${name}]-healthy} != healthy ]] \
-      && has_recent_maintenance_date "${id}" && is_peer_port_open "${MEMBER_ADDRESS[${name}]}"; then
-      printf '%s' "${name}"
-      return 0
-    fi
-  done
-  return 1
+  fetch_lock_claims "${CONF[ADDRESS]}" && [[ ${LOCK_PURPOSE} == maintenance ]] && is_claim_recent \
+    && [[ ${MEMBER_STATE[${LOCK_HOLDER}]-healthy} != healthy ]] \
+    && is_peer_port_open "${MEMBER_ADDRESS[${LOCK_HOLDER}]}" && printf '%s' "${LOCK_HOLDER}"
 }
 
 # Prints what to do about the member that find_pausing_member has found.
 # Arguments: the member.
 print_pausing_member_hint() {
   local name=$1
-  printf '%s holds the maintenance lock, so it is probably defragmenting. Let it finish, and restart nothing.' "${name}"
+  printf '%s holds the lock for maintenance, so it may be defragmenting. Let it finish, and restart nothing.' "${name}"
 }
 
 # Prints what to do about the unhealthy members that keep this one from stopping. Call probe_members first.
@@ -164,6 +156,12 @@ print_unhealthy_members_hint() {
   else
     printf 'Repair those members first. %s' "$(print_diagnose_hint)"
   fi
+}
+
+# Prints how to restart an etcd that runs but does not answer. The stop refuses if the quorum needs this member.
+print_restart_hint() {
+  printf 'Unless etcd is still starting, first restart it: %s && %s' \
+    "$(print_verb_command stop --local)" "${SUDO}systemctl start kubelet"
 }
 
 # Prints the remedy for the NOSPACE alarm.

@@ -7,14 +7,15 @@ IS_ENDING_OUTAGE=no    # Whether the cluster had no quorum at the start, and thi
 
 # The effect of stopping the local member, as determined by assess_quorum:
 #   kept     The other members form a quorum.
+#   none     They do not, but the local member has no vote to take away.
 #   small    The cluster has only one or two members, so every restart causes downtime.
-#   lost     The cluster would lose its quorum.
-#   none     The cluster already has no quorum.
-#   unknown  The local member serves requests, but the members could not be probed.
+#   lost     Other members vote, but too few.
+#   unknown  No other member answers this host.
 QUORUM_STATE=kept
 QUORUM_MESSAGE=''   # A description of QUORUM_STATE.
 QUORUM_HINT=''      # The remedy, for the states `lost` and `unknown`.
 UNHEALTHY_VOTERS='' # A description of the other voting members that are not healthy.
+MAY_BE_VOTING=yes   # It is `no` only if there is evidence that the local member is not part of a quorum.
 
 # Succeeds if this run restarts an existing etcd member. The first call must precede any change to the host.
 # Globals: caches the result in ETCD_RESTART_NEEDED.
@@ -48,7 +49,7 @@ would_install_restart_etcd() {
   if ! is_same_runtime "${HOST_STATE_DIR}/bundle/bundle.conf" "${PAYLOAD_DIR}/bundle.conf"; then
     return 0
   fi
-  if is_kubelet_upgrade_pending; then
+  if may_kubelet_recreate_pod; then
     restarting_effects+=' kubelet'
   fi
   DESIRED_FILES=()
@@ -60,16 +61,25 @@ would_install_restart_etcd() {
   has_missing_files
 }
 
+# Tests whether this bundle changes files of the kubelet that runs this member.
+# Globals: overwrites DESIRED_FILES and MISSING_FILES.
+would_install_restart_kubelet() {
+  local path
+  is_live_system && [[ -n $(list_etcd_pids) ]] || return 1
+  DESIRED_FILES=()
+  for path in "${ENTRY_PATH[@]}"; do
+    if has_restart_effect kubelet "${path}"; then
+      add_desired_file "${path}"
+    fi
+  done
+  has_missing_files
+}
+
 # Checks that the cluster keeps its quorum if this run restarts etcd, or restarts kubelet with changed files.
 # Globals: sets IS_ENDING_OUTAGE, and the same variables as assess_quorum.
 check_quorum() {
-  if ! is_etcd_restart_needed; then
-    if ! would_install_restart_kubelet; then
-      record_not_applicable quorum "this run does not restart etcd"
-    elif find_kubelet_restart_obstacle; then
-      fail_check "${STOP_ERROR}" "${STOP_HINT}"
-    fi
-    pass_check_by_default quorum "this run restarts only kubelet, and no member that the quorum needs is down"
+  if ! is_etcd_restart_needed && ! would_install_restart_kubelet; then
+    record_not_applicable quorum "this run does not restart etcd"
     return 0
   fi
   assess_quorum
@@ -77,11 +87,14 @@ check_quorum() {
     && [[ ${IS_REVIVING} == yes || ${CONF[CA_ROUND]} == renewal || -z $(list_etcd_pids) ]]; then
     IS_ENDING_OUTAGE=yes
   fi
-  case ${QUORUM_STATE} in
-    lost | unknown) fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}" ;;
-    small) warn_check "${QUORUM_MESSAGE}" ;;
-    *) pass_check_by_default quorum "${QUORUM_MESSAGE}" ;;
-  esac
+  if [[ ${QUORUM_STATE} == @(lost|unknown) ]]; then
+    fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  elif ! is_etcd_restart_needed; then
+    pass_check_by_default quorum "this run restarts only kubelet, and no member that the quorum needs is down"
+  elif [[ ${QUORUM_STATE} == small ]]; then
+    warn_check "${QUORUM_MESSAGE}"
+  fi
+  pass_check_by_default quorum "${QUORUM_MESSAGE}"
 }
 
 # Checks that all other members are healthy and none is a learner, if etcd restarts. Must run after check_quorum.
@@ -122,61 +135,66 @@ is_member_voting() {
 }
 
 # Probes all voting members and determines whether the cluster would keep its quorum without the local member.
-# Globals: sets QUORUM_STATE, QUORUM_MESSAGE, QUORUM_HINT, UNHEALTHY_VOTERS, VOTERS and MEMBER_STATE.
+# Globals: sets the variables at the top of this file from QUORUM_STATE on, VOTERS and MEMBER_STATE.
 assess_quorum() {
-  local member state vote voter_count quorum other_votes=0 local_votes=0 local_status=0
+  local member state other_votes=0 has_leaderless_peer=no local_status=0
   # After a restore, count only the members of the new cluster.
   if [[ ${CONF[OPERATION]} == restore ]] || ((${#PREVIOUS_MEMBERS[@]} == 0)); then
     find_voters "${MEMBERS[@]}"
   else
     find_voters "${PREVIOUS_MEMBERS[@]}"
   fi
-  voter_count=${#VOTERS[@]}
-  quorum=$((voter_count / 2 + 1))
-  UNHEALTHY_VOTERS=''
-  QUORUM_HINT=''
   probe_members_after_election "${VOTERS[@]}"
   probe_installed_member || local_status=$?
-
+  UNHEALTHY_VOTERS='' QUORUM_HINT='' MAY_BE_VOTING=yes
   for member in "${VOTERS[@]}"; do
     state=${MEMBER_STATE[${member}]}
-    vote=0
+    [[ ${MEMBER_ADDRESS[${member}]} != "${CONF[ADDRESS]}" ]] || continue
     if is_member_voting "${member}"; then
-      vote=1
+      other_votes=$((other_votes + 1))
+      # A full database makes all members unhealthy. That must not block this run, which may raise the quota.
+      [[ ${state} != healthy && ${DATABASE_WAS_FULL} == no ]] || continue
+    elif [[ ${state} == unhealthy ]]; then
+      has_leaderless_peer=yes
     fi
-    if [[ ${MEMBER_ADDRESS[${member}]} == "${CONF[ADDRESS]}" ]]; then
-      local_votes=$((local_votes + vote))
-      continue
-    fi
-    other_votes=$((other_votes + vote))
-    # A full database makes all members unhealthy. That must not block this run, which may raise the quota.
-    if [[ ${vote} == 1 && ${DATABASE_WAS_FULL} == yes ]]; then
-      continue
-    fi
-    if [[ ${state} != healthy ]]; then
-      UNHEALTHY_VOTERS+=" $(format_member "${member}") is ${state};"
-    fi
+    UNHEALTHY_VOTERS+="${UNHEALTHY_VOTERS:+;} $(format_member "${member}") is ${state}"
   done
-  UNHEALTHY_VOTERS=${UNHEALTHY_VOTERS%;}
+  may_local_member_vote "${local_status}" "${other_votes}" "${has_leaderless_peer}" || MAY_BE_VOTING=no
 
-  if ((other_votes >= quorum)); then
+  if ((other_votes > ${#VOTERS[@]} / 2)); then
     QUORUM_STATE=kept
-    QUORUM_MESSAGE="${other_votes} of ${voter_count} members stay available during the restart, so quorum is kept"
+    QUORUM_MESSAGE="${other_votes} of ${#VOTERS[@]} members stay available during the restart, so quorum is kept"
     QUORUM_MESSAGE+=" if they can reach each other"
-  elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
+  elif [[ ${MAY_BE_VOTING} == no ]]; then
+    QUORUM_STATE=none
+    QUORUM_MESSAGE="this member is not part of a quorum that a restart could break:${UNHEALTHY_VOTERS}"
+  elif ((${#VOTERS[@]} < 3)); then
+    QUORUM_STATE=small
+    QUORUM_MESSAGE="a ${#VOTERS[@]}-member cluster is unavailable while etcd stops or pauses on this host"
+  elif ((other_votes > 0)); then
     QUORUM_STATE=lost
     QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"
     QUORUM_HINT=$(print_unhealthy_members_hint)
-  elif ((other_votes + local_votes >= quorum || (voter_count < 3 && local_status == 0))); then
-    QUORUM_STATE=small
-    QUORUM_MESSAGE="a ${voter_count}-member cluster is unavailable while etcd restarts on this host"
-  elif ((local_status == 0)); then
-    QUORUM_STATE=unknown
-    QUORUM_MESSAGE="the local etcd is healthy, but the members could not be queried directly:${UNHEALTHY_VOTERS}"
-    QUORUM_HINT="Result of a test connection to the local member: $(describe_connection_failure "${CONF[ADDRESS]}")"
   else
-    QUORUM_STATE=none
-    QUORUM_MESSAGE="this member fails its health check, and this host finds no quorum that a restart could break"
-    QUORUM_MESSAGE+=":${UNHEALTHY_VOTERS}"
+    QUORUM_STATE=unknown
+    QUORUM_MESSAGE="no other member shows that the cluster can spare this one:${UNHEALTHY_VOTERS}"
+    QUORUM_HINT="Start them, and open TCP port ${CONF[CLIENT_PORT]} between all members."
+    if [[ ${MEMBER_STATE[${CONF[HOST]}]-} == silent ]]; then
+      QUORUM_HINT="Result of a test connection to the local member: $(describe_connection_failure "${CONF[ADDRESS]}")"
+    fi
   fi
+}
+
+# Tests whether the local member may be part of a quorum. An etcd that does not answer its own host can still vote.
+# Arguments: the status of probe_local_member; the number of other members that vote; `yes` if one has no leader.
+may_local_member_vote() {
+  local status=$1 other_votes=$2 has_leaderless_peer=$3
+  if [[ -z $(list_etcd_pids) || ${status} == 1 ]]; then
+    return 1 # It is not running, or reports that it has no leader.
+  elif [[ ${status} != 3 && ${ETCD_REPORTED_FAULT} != "${READ_TIMEOUT_FAULT}" ]]; then
+    return 0 # It answers, and has a leader.
+  elif [[ ${other_votes} == 0 && ${has_leaderless_peer} == yes ]]; then
+    return 1 # It does not answer, and the others that do have no leader.
+  fi
+  ((${#VOTERS[@]} == 1)) || has_peer_connection
 }

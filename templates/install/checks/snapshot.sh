@@ -177,7 +177,7 @@ report_data_from_other_snapshot() {
     hint="To keep that data, give all members the bundles and the snapshot that it was restored with."
     hint+=$'\n'"To start over, as after a rehearsal, run this on every member that was restored, and then this bundle."
     if is_same_host_installed; then
-      hint+=" It moves the data aside and deletes nothing: ${INSTALLED_COMMAND} rollback"
+      hint+=" It removes the member, moves its data aside and deletes nothing: ${INSTALLED_COMMAND} rollback --yes"
     else
       hint+=" It moves the data aside and deletes nothing: $(print_verb_command uninstall --local)"
     fi

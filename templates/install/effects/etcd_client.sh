@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The etcd client that may change the cluster. Only members.sh and maintenance.sh use it; all other requests go through
-# the read-only client in facts/client.sh.
+# The etcd client that may change the cluster. All other requests go through the read-only client in
+# facts/client.sh.
 
 # Sends a POST request to a member's client port. Replaces the shell, so call it in a subshell.
 # Arguments: address, path, JSON body.

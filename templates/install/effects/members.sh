@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Requests that change the etcd cluster: membership, leadership, the restart lock, and alarms.
+# Requests that change the etcd cluster: membership, leadership and alarms.
 #
 # HTTP status codes differ between etcd releases, so errors are recognized by etcd's message
 # (etcd server/etcdserver/errors.go).
@@ -79,85 +79,6 @@ transfer_leadership() {
   etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/transfer-leadership "{\"targetID\":\"${successor_id}\"}" \
     || return 1
   log_effect "transferred leadership to another member"
-}
-
-readonly RESTART_LOCK_WAIT_SECONDS=120 # How long a run waits for another host to release the lock.
-readonly RESTART_LEASE_TTL_SECONDS=240 # Twice the wait, so that the lock is still valid after the longest wait.
-RESTART_LEASE_ID=''                    # The etcd lease with which this host requests the lock.
-
-# Acquires a cluster-wide lock in etcd, so that only one host at a time restarts its member.
-# The lock is best effort: if etcd cannot grant it, or the wait times out, the run continues without it.
-# Globals: RESTART_LEASE_ID
-take_restart_lock() {
-  require_effect leadership
-  local host_hash request
-  local REQUEST_TIMEOUT_SECONDS=${REQUEST_TIMEOUT_SECONDS}
-  if [[ -n ${RESTART_LEASE_ID} ]]; then
-    return 0
-  fi
-  # The lease ID is derived from the host name, so that a run can revoke the lease of an earlier run that was killed.
-  host_hash=$(sha1sum <<< "${CONF[HOST]}")
-  printf -v RESTART_LEASE_ID '%d' "0x${host_hash:0:15}"
-  release_restart_lock
-  if [[ -z ${HTTP_STATUS} ]]; then
-    return 0
-  fi
-  request="{\"ID\":\"${RESTART_LEASE_ID}\",\"TTL\":\"${RESTART_LEASE_TTL_SECONDS}\"}"
-  etcd_write_json "${CONF[ADDRESS]}" /v3/lease/grant "${request}" || return 0
-  at_exit release_restart_lock_anywhere
-  # While another host holds the lock, the request blocks and times out without a response.
-  if request_restart_lock || [[ -n ${HTTP_STATUS} ]]; then
-    return 0
-  fi
-  log_info "Another host may be restarting etcd. Waiting up to ${RESTART_LOCK_WAIT_SECONDS} s for it to finish ..."
-  REQUEST_TIMEOUT_SECONDS=${RESTART_LOCK_WAIT_SECONDS}
-  request_restart_lock || true
-}
-
-# Releases the restart lock and acquires it again with a new lease, because the previous lease may have expired.
-# Globals: RESTART_LEASE_ID
-renew_restart_lock() {
-  require_effect leadership
-  RESTART_LEASE_ID=''
-  take_restart_lock
-}
-
-# Sends one blocking request for the restart lock. The lock's name is "bundlegen", encoded in base64.
-request_restart_lock() {
-  require_effect leadership
-  etcd_write_json "${CONF[ADDRESS]}" /v3/lock/lock "{\"name\":\"YnVuZGxlZ2Vu\",\"lease\":\"${RESTART_LEASE_ID}\"}"
-}
-
-# Releases the restart lock by revoking this host's lease, if there is one. Errors are ignored.
-release_restart_lock() {
-  require_effect leadership
-  if [[ -n ${RESTART_LEASE_ID} ]]; then
-    etcd_write_json "${CONF[ADDRESS]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
-  fi
-}
-
-# Releases the restart lock through the first member that answers, because this run may have stopped the local one.
-release_restart_lock_anywhere() {
-  require_effect leadership
-  local member
-  [[ -n ${RESTART_LEASE_ID} ]] || return 0
-  release_restart_lock
-  for member in "${OTHER_MEMBERS[@]}"; do
-    [[ -z ${HTTP_STATUS} ]] || return 0
-    etcd_write_json "${MEMBER_ADDRESS[${member}]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
-  done
-}
-
-# Releases the restart lock through another member, because the local one has stopped.
-# Arguments: that member's address.
-# Globals: RESTART_LEASE_ID
-release_restart_lock_at() {
-  require_effect leadership
-  local address=$1
-  if [[ -n ${RESTART_LEASE_ID} ]]; then
-    etcd_write_json "${address}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
-    RESTART_LEASE_ID=''
-  fi
 }
 
 # Clears one alarm. etcd raises it again if its cause persists.

@@ -20,7 +20,6 @@ suspend_kubelet() {
 
 # Keeps kubelet suspended, even if something restarts it, until standard input is closed and no defragmentation is in
 # progress. It runs in a child, because etcd finishes a defragmentation even if the run is canceled or killed.
-# It then also releases the locks of that run.
 keep_kubelet_suspended() {
   require_effect suspend-kubelet
   local status=255
@@ -42,13 +41,6 @@ keep_kubelet_suspended() {
     sleep 2
   done
   signal_kubelet CONT
-  if [[ -e $(print_defragmentation_note_path) ]]; then
-    # Every run on this host has the same claim, so a later one must end first.
-    while is_run_in_progress; do
-      sleep 2
-    done
-    release_maintenance_locks
-  fi
 }
 
 # Sends a signal to kubelet, if it is running.
@@ -70,7 +62,7 @@ resume_kubelet() {
   exec {SUSPENSION_FD}>&-
   SUSPENSION_FD=''
   if is_defragmenting; then
-    log_info "When etcd has finished, kubelet will resume and the maintenance lock will be released."
+    log_info "When etcd has finished, kubelet will resume."
     return 0
   fi
   while is_kubelet_suspended; do

@@ -97,10 +97,33 @@ is_kubelet_upgrade_pending() {
   [[ ${executable##*/} == *kubelet* && ! /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]]
 }
 
-# Tests whether a restart would start a kubelet of another minor version, or might. That one derives another UID from
-# the same manifest, and kills the running Pod as an orphan (kubernetes pkg/kubelet/config/common.go, applyDefaults).
+# Tests whether the running etcd belongs to a Pod that kubelet has named after another hostname than the present one.
+has_pod_of_other_hostname() {
+  local container log_dir hostname
+  hostname=$(host_name)
+  find_etcd_processes
+  for container in "${ETCD_CONTAINERS[@]}"; do
+    for log_dir in "${POD_LOGS}"/kube-system_etcd-*_"${container%/*}"; do
+      if [[ -d ${log_dir} && ${log_dir} != */kube-system_etcd-"${hostname,,}"_* ]]; then
+        return 0
+      fi
+    done
+  done
+  return 1
+}
+
+# Tests whether a restart of kubelet may replace the running etcd, although its manifest stays the same.
+may_kubelet_recreate_pod() {
+  is_kubelet_upgrade_pending || has_pod_of_other_hostname
+}
+
+# Tests whether that is to be expected. Under another hostname or minor version, kubelet derives another UID from the
+# same manifest, and kills the running Pod as an orphan (kubernetes pkg/kubelet/config/common.go, applyDefaults).
 would_kubelet_restart_stop_etcd() {
   local running_version running_minor installed_minor
+  if has_pod_of_other_hostname; then
+    return 0
+  fi
   is_kubelet_upgrade_pending || return 1
   # This path also works for a binary that has been deleted.
   capture_first_line running_version \

@@ -54,17 +54,17 @@ is_healthy_reply() {
   [[ ${status} == 200 && ${body} =~ \"health\":\ ?\"?true ]]
 }
 
-# Probes the members up to five times, a second apart, while any reports itself unhealthy. This gives a leader
-# election time to finish.
+# Probes the members once a second while any reports itself unhealthy, for as long as a leader election may take.
 # Arguments: the members.
 # Globals: sets MEMBER_STATE and HEALTHY_MEMBER_COUNT.
 probe_members_after_election() {
-  local attempt
-  for attempt in 1 2 3 4 5; do
+  local attempt timeout_ms=1000
+  for ((attempt = 1; ; attempt++)); do
     probe_members "$@"
-    if [[ " ${MEMBER_STATE[*]} " != *' unhealthy '* || ${attempt} == 5 ]]; then
-      return 0
-    fi
+    [[ " ${MEMBER_STATE[*]} " == *' unhealthy '* ]] || return 0
+    # A member stands for election after up to twice this timeout, and the first attempts can fail.
+    parse_number timeout_ms "$(list_pod_flags "${POD_MANIFEST}" | select_flag_value election-timeout)" 1000 || true
+    ((attempt < 5 || attempt < 5 * timeout_ms / 1000)) || return 0
     sleep 1
   done
 }

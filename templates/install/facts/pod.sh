@@ -53,18 +53,20 @@ normalize_pod_manifest() {
     2> /dev/null || true
 }
 
-# Prints the variant of a generated Pod manifest that is installed. It gets longer probes, unless the installed manifest
-# is the same Pod without them, because they alone must not restart etcd.
+# Prints the variant of a generated Pod manifest that is installed. It gets a longer startup probe, unless the installed
+# manifest is the same Pod with other probes, because they alone must not restart etcd.
 # Arguments: manifest file.
 # Returns: 1 if print_with_restart_flags fails.
 render_restart_manifest() {
-  local manifest=$1 text
+  local manifest=$1 text probes variant
   text=$(print_with_restart_flags "${manifest}") || return 1
-  if is_same_pod "${ROOT}${POD_MANIFEST}" <(printf '%s\n' "${text}"); then
-    printf '%s\n' "${text}"
-  else
-    lengthen_probes <<< "${text}"
-  fi
+  for probes in none 'liveness|startup' startup; do
+    variant=$(lengthen_probes "${probes}" <<< "${text}")
+    if [[ ${probes} == startup ]] || is_same_pod "${ROOT}${POD_MANIFEST}" <(printf '%s\n' "${variant}"); then
+      break
+    fi
+  done
+  printf '%s\n' "${variant}"
 }
 
 # Prints a Pod manifest with --initial-cluster reduced to this member and --initial-cluster-state set to `existing`.

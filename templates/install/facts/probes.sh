@@ -1,17 +1,21 @@
 # shellcheck shell=bash
 # The time that kubelet's probes allow etcd.
 #
-# etcd answers no liveness probe while it defragments (etcd server/etcdserver/api/etcdhttp/health.go), and passes no
-# startup probe until it has loaded or received its database. kubeadm's manifest allows about one minute and four
-# minutes, which a large database exceeds. So the installer raises both thresholds in the manifest that it installs.
+# etcd passes no startup probe until it has loaded or received its database. kubeadm's manifest allows four minutes,
+# which a large database exceeds, so the installer raises that threshold. The liveness probe stays as it is, because it
+# is what restarts a hung etcd. etcd does not answer it while it defragments either (etcd
+# server/etcdserver/api/etcdhttp/health.go), so a defragmentation must fit into it, or suspend kubelet.
 
 readonly PROBE_FAILURE_THRESHOLD=100 # kubelet probes every 10 seconds.
 
 # Copies a Pod manifest from standard input, with PROBE_FAILURE_THRESHOLD in place of kubeadm's thresholds.
+# Arguments: the probes to lengthen, as a regular expression.
 lengthen_probes() {
-  awk -v threshold="${PROBE_FAILURE_THRESHOLD}" '
+  awk -v threshold="${PROBE_FAILURE_THRESHOLD}" -v probes="^($1)Probe:$" '
     /^ *[a-z]+Probe:$/ { probe = $1 }
-    probe $1 $2 ~ /^(livenessProbe:failureThreshold:8|startupProbe:failureThreshold:24)$/ { sub(/[0-9]+/, threshold) }
+    probe ~ probes && probe $1 $2 ~ /^(livenessProbe:failureThreshold:8|startupProbe:failureThreshold:24)$/ {
+      sub(/[0-9]+/, threshold)
+    }
     { print }'
 }
 

@@ -15,6 +15,21 @@ is_local_member_serving() {
   fi
 }
 
+# Tests whether the local etcd has a connection to a peer port, as every member has that votes. The kernel reports that
+# whatever a firewall admits now.
+has_peer_connection() {
+  local pid
+  local -a SOCKETS
+  has_command ss || return 0
+  read_sockets state established state syn-recv "dport = :${CONF[PEER_PORT]}"
+  for pid in $(list_etcd_pids); do
+    if [[ $(printf '%s\n' "${SOCKETS[@]}" -) == *" ${pid}"$'\n'* ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Prints what the serving local member holds, as a sentence without a period.
 describe_serving_member() {
   local cluster_id='' member_id='' revision='' bytes kib

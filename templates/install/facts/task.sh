@@ -12,13 +12,12 @@ IS_REVIVING=no         # Whether this run starts an installed member that is not
 #   moves-data     Any existing data is moved aside for a new member.
 #   replaces       The change was built to replace this host's member.
 #   keeps-version  etcd restarts, and is meant to keep its minor version.
-#   swaps-runtime  Binaries may be replaced under a running member, before the task itself checks the quorum.
 #   needs-leader   The member must be serving at the end.
 #   may-wait       The member may lack a leader at the end, even if it was serving before.
 declare -rA TASK_PROPERTIES=(
-  [create]='swaps-runtime'
-  [configure]='swaps-runtime keeps-version'
-  [upgrade]='swaps-runtime'
+  [create]=''
+  [configure]='keeps-version'
+  [upgrade]=''
   [trust]='keeps-version'
   [trust_now]='keeps-version may-wait'
   [join]='needs-leader'

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Early warnings from etcd: the size of the database, reclaimable space, the maintenance lock, and the disk's speed.
+# Early warnings from etcd: the size of the database, reclaimable space, the cluster lock, and the disk's speed.
 
 # etcd recommends that 99% of WAL fsyncs take less than 10 ms, but many healthy hosts miss that under load. So the
 # check warns only if most fsyncs are slow, or if over 1% stall, which is when etcd's own alert rules fire. The minimum
@@ -104,28 +104,15 @@ print_reclaim_hint() {
   printf 'To reclaim space, run this on every host: %s' "$(print_tool_command maintain)"
 }
 
-# Records the "maintenance" verdict, which warns if a killed bundlegen-maintain has left its lock behind.
-# Call report_member_list first.
+# Records the "maintenance" verdict, which names another host that holds the cluster lock. It never warns, because a
+# lock that was left behind expires.
 report_maintenance_lock() {
-  local id name
-  if ! fetch_maintenance_claims; then
-    record_not_checked maintenance "cannot read the maintenance lock$(describe_refusal)" \
+  if ! fetch_lock_claims "${CONF[ADDRESS]}"; then
+    record_not_checked maintenance "cannot read the cluster lock$(describe_refusal)" \
       "Try again when etcd accepts API requests."
-    return 0
+  elif [[ -n ${LOCK_HOLDER} ]]; then
+    record_verdict maintenance ok "$(describe_lock_holder), or has left it behind"
   fi
-  for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
-    # The claim of a former member blocks nobody.
-    name=${MEMBER_NAME_BY_ID[${id}]-}
-    [[ -n ${name} ]] || continue
-    if [[ ${name} == "${CONF[HOST]}" ]] && is_run_in_progress; then
-      record_verdict maintenance ok "bundlegen-maintain is running on this host"
-    elif [[ ${name} != "${CONF[HOST]}" ]] && has_recent_maintenance_date "${id}"; then
-      record_verdict maintenance ok "${name} has held the maintenance lock for less than an hour"
-    else
-      record_verdict maintenance warning "an interrupted bundlegen-maintain on ${name} has left its lock behind" \
-        "To release it, run this on ${name}: $(print_tool_command maintain --scheduled)"
-    fi
-  done
 }
 
 # Records the "disk-latency" verdict, which warns if more than half of the WAL fsyncs since etcd started took over 32

@@ -90,35 +90,6 @@ report_unit_problems() {
   fi
 }
 
-# Asks the gate. Call it after all other checks.
-# Records the "peers" verdict: whether new connections reach the other members. It appears only with --before-reboot.
-# Records the "quorum" verdict: whether the other members would keep the quorum during a reboot, and no bundle or
-# maintenance is in progress. It appears only with --before-reboot.
-report_stop_for_reboot() {
-  # assess_quorum probes etcd's list of voters, which must not replace the results for the members of the bundle.
-  local HEALTH_REASON ETCD_REPORTED_FAULT FAILED_PROBE HEALTHY_MEMBER_COUNT id CURRENT_CHECK=quorum downtime=none
-  local FAILURE_VERDICT=failed
-  local -A MEMBER_STATE=()
-  local -a VOTERS=()
-  if [[ ${DOWNTIME} == yes ]]; then
-    downtime=small
-  fi
-  judge_stop "${downtime}"
-  record_not_applicable peers "this member is not serving"
-  if [[ ${QUORUM_STATE} == none ]] && ! has_check_problem quorum; then
-    fail_check "the cluster has no quorum:${UNHEALTHY_VOTERS}"
-  elif is_run_in_progress || is_defragmenting; then
-    fail_check "a bundle or maintenance is running on this host" "Wait for it to finish."
-  fi
-  for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
-    if [[ ${MEMBER_NAME_BY_ID[${id}]-${CONF[HOST]}} != "${CONF[HOST]}" ]] && has_recent_maintenance_date "${id}"; then
-      fail_check "${MEMBER_NAME_BY_ID[${id}]} holds the maintenance lock, and may pause to defragment" \
-        "Wait for it to finish. If it was interrupted, run this there: $(print_tool_command maintain --scheduled)"
-    fi
-  done
-  pass_check_by_default quorum "${QUORUM_MESSAGE}"
-}
-
 # Prints the last line of the report for --before-reboot.
 print_reboot_result() {
   local unchecked

@@ -75,6 +75,10 @@ report_member_health() {
         # etcd serves on the loopback address, so the fault may be on the way to the member's own address.
         NEXT_STEP_HINT+=$'\n'$(print_network_hint)
       fi
+      if [[ ${code} == not-responding || ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]] \
+        && [[ -n $(list_etcd_pids) ]]; then
+        NEXT_STEP_HINT=$(print_restart_hint)$'\n'${NEXT_STEP_HINT}
+      fi
       PROBLEM_CODE=${code} record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
       NEXT_STEP_HINT=''
       ;;

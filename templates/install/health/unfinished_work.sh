@@ -5,7 +5,7 @@
 readonly UNFINISHED_WORK='
 running              describe_running_work             disrupts
 defragmenting        describe_running_defragmentation  disrupts
-suspended-kubelet    describe_suspended_kubelet        disrupts
+suspended-kubelet    describe_suspended_kubelet        endangers
 unfinished-rollback  describe_unfinished_rollback      disrupts
 stopped-for-restore  describe_stop_for_restore         disrupts
 unfinished-install   describe_unfinished_install       disrupts

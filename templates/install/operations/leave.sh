@@ -34,9 +34,6 @@ leave_cluster() {
     problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, withdraw this change"
     problem+=" ($(print_withdraw_command)), then $(print_remove_by_hint)"
   fi
-  if [[ -n ${RESTART_LEASE_ID} && -n ${healthy_address} ]]; then
-    release_restart_lock_at "${healthy_address}"
-  fi
   if [[ -n ${problem} ]]; then
     printf -v "${error_var}" '%s' "${problem}"
     return 1
@@ -50,13 +47,15 @@ leave_cluster() {
   fi
 }
 
-# Passes the gate before the `leave` task. A refusal does not prevent the removal, whose reason may be that very
-# obstacle. The member then keeps running until it has been removed, and leave_cluster protects the quorum.
+# Passes the gate before the `leave` task. An obstacle does not prevent the removal, whose reason it may be.
+# The member then keeps running until it has been removed, and leave_cluster protects the quorum.
 # Globals: MAY_SEND_CLIENTS_AWAY
 pass_gate_for_removal() {
   is_live_system && is_local_member_serving || return 0
-  if can_stop_member none kubelet; then
+  if can_stop_member removal; then
     MAY_SEND_CLIENTS_AWAY=yes
+  elif [[ ${STOP_CHECK} == lock ]]; then
+    refuse_stop
   elif [[ ${STOP_CHECK} != quorum ]]; then
     warn "etcd might not return if the removal fails, so it runs until it is removed, and some requests may fail"
   fi
@@ -117,6 +116,8 @@ remove_this_member() {
     fi
     fail "${leave_error}" "No file was changed on this host."
   fi
+  # The keys that this needs are gone when the run ends.
+  release_cluster_lock
   if ((${#journal_dirs[@]} > 0)); then
     give_up_ca_key
     run_rollback removed "" "${journal_dirs[@]}"

@@ -40,7 +40,6 @@ remove_own_member() {
   elif [[ ${OWN_MEMBER_ID} != "${member_id}" ]]; then
     REJOIN_ERROR="the member list has changed" hint='Run this command again.'
   elif [[ -z ${member_id} ]] || remove_member "${PEER_ADDRESS}" "${member_id}"; then
-    release_restart_lock_at "${PEER_ADDRESS}"
     clear_alarms_of_former_members "${PEER_ADDRESS}"
     return 0
   else

@@ -9,12 +9,12 @@ NO_ETCD=no # --no-etcd: do not bring back an etcd that ran here before bundlegen
 # If etcd has to restart, it passes the gate.
 # Arguments: the directories of the journals to roll back, newest first.
 require_safe_rollback() {
-  local problem peer_certificate=${CONF[PKI_DIR]}/etcd/peer.crt previous_certificate
+  local problem
   (($# > 0)) || return 0
   load_rollback_state "$@"
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     warn_if_quorum_will_be_lost "$@"
-    confirm_end_of_service
+    confirm_removal_of_member
     return 0
   fi
   confirm_rollback_of_restore "$@"
@@ -25,17 +25,14 @@ require_safe_rollback() {
   if problem=$(explain_rollback_trust_failure "$@"); then
     refuse "${problem}" "First roll back the later changes on the other hosts."
   fi
+  # An uninstall returns an adopted member to the site, which may renew its certificates.
+  [[ ${VERB} == uninstall ]] || require_valid_previous_certificate "${CONF[PKI_DIR]}/etcd/peer.crt"
   prepare_rollback_wait "$@"
   if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
     require_previous_etcd_image
   fi
   require_tools
   require_safe_stop_for_rollback "$@"
-  previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
-  if [[ -f ${previous_certificate} ]] \
-    && ! openssl x509 -noout -checkend 0 -in "${previous_certificate}" > /dev/null 2>&1; then
-    warn "the previous certificates have expired, so this member will be unreachable after the rollback"
-  fi
 }
 
 # Exits if the container runtime no longer has the image of the previous etcd Pod, as after a post-upgrade cleanup.
@@ -51,45 +48,29 @@ require_previous_etcd_image() {
   fi
 }
 
-# Exits if the rollback stops etcd, and the gate refuses. Call prepare_rollback_wait first.
+# Exits if the rollback stops etcd or changes kubelet's files, and the gate refuses. Call prepare_rollback_wait first.
 # Arguments: the directories of the journals to roll back, newest first.
-# Globals: sets DEFERRED_GATE.
+# Globals: sets ROLLBACK_STOP_KIND.
 require_safe_stop_for_rollback() {
-  local downtime=small path
-  local -a waived=()
+  local kind=rollback path RESTARTS_KUBELET=yes
   local -A NEXT_FILES=()
   load_restart_decision "${!#}"
   if ! would_rollback_stop_etcd; then
-    if [[ ${VERB} == @(rollback|uninstall) ]] && has_restart_effect kubelet "${!ORIGINAL_FILES[@]}" \
-      && needs_rollback_quorum_check && ! can_restart_changed_kubelet; then
-      refuse_stop
-    fi
-    return 0
-  fi
-  # A bundle that finishes the rollback of another one has other files than this host. For lack of a quorum, it exits
-  # with EXIT_FAILED in roll_back_journals.
-  if [[ ${VERB} != @(rollback|uninstall) ]]; then
-    downtime=any waived=(host)
-  fi
-  if ! needs_rollback_quorum_check; then
-    downtime=outage
-  fi
-  if [[ " ${JOURNALED_CHANGES[*]} " == *'-restore '* ]]; then
-    waived+=(data peers)
+    has_restart_effect kubelet "${!ORIGINAL_FILES[@]}" && needs_rollback_quorum_check || return 0
+    kind=kubelet
+  elif ! needs_rollback_quorum_check; then
+    kind=outage_rollback
+  elif [[ ${VERB} != @(rollback|uninstall) ]]; then
+    # A bundle that finishes the rollback of another one has other files than this host. For lack of a quorum, it exits
+    # with EXIT_FAILED in roll_back_journals.
+    kind=resumed_rollback
   fi
   for path in "${!ORIGINAL_FILES[@]}"; do
     NEXT_FILES[${path}]=${ORIGINAL_FILES[${path}]}
   done
-  if [[ ${RUNTIME_CHANGES} == yes ]]; then
-    waived+=(trial)
-  elif has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}"; then
-    # The present files may be the reason for the rollback. try_restored_kubelet tries the previous ones.
-    DEFERRED_GATE=("${downtime}" "${waived[@]}" host images data)
-    waived+=(trial)
-  elif [[ ${EXPECTED_RESTART} != pod ]] && ! needs_kubelet_restart; then
-    waived+=(kubelet)
-  fi
-  require_safe_stop "${downtime}" "${waived[@]}"
+  [[ ${EXPECTED_RESTART} == pod ]] || needs_kubelet_restart || RESTARTS_KUBELET=no
+  require_safe_stop "${kind}"
+  ROLLBACK_STOP_KIND=${kind}
 }
 
 # Tests whether the rollback stops a running etcd, or starts a kubelet of another version, which may do that.
@@ -97,7 +78,7 @@ would_rollback_stop_etcd() {
   if [[ -z $(list_etcd_pids) ]]; then
     return 1
   elif [[ ${EXPECTED_RESTART} == no ]]; then
-    [[ ${UNITS_TOUCHED} == yes ]] && is_kubelet_upgrade_pending
+    [[ ${UNITS_TOUCHED} == yes ]] && may_kubelet_recreate_pod
   elif is_expected_etcd_running; then
     return 1
   fi
@@ -144,6 +125,16 @@ require_quorum_after_pending_rollback() {
     prepare_rollback_wait "${PENDING_JOURNALS[@]}"
     require_safe_stop_for_rollback "${PENDING_JOURNALS[@]}"
   fi
+}
+
+# Asks before a rollback removes a member that serves. Without a terminal, that needs --yes.
+confirm_removal_of_member() {
+  if [[ ${VERB} == rollback && ! -t 0 && ${ASSUME_YES} == no ]] && ! has_interrupted_transaction \
+    && ! has_unfinished_rollback && is_live_system && is_local_member_serving; then
+    die "${EXIT_USAGE}" "this rollback removes the member ${CONF[HOST]} and moves its data aside; nothing was changed" \
+      "$(describe_serving_member)." "To remove it, run the same command again with --yes."
+  fi
+  confirm_end_of_service
 }
 
 # On a terminal, prints what a serving member holds and asks whether to stop it, unless --yes was given.

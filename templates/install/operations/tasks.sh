@@ -61,13 +61,12 @@ readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_if_neede
 # In a new or restored cluster, nothing serves yet. Whatever etcd does not need is done while kubelet starts the Pod.
 readonly FOUNDING_STEPS="reload_units apply_profile require_safe_restart ${RESTART_STEPS} activate_bundlegen_units"
 
-# The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
-# any file, because from then on any restart of etcd loads the new CA.
+# The install steps of each task, in order. Each step is a function.
 declare -rA TASK_STEPS=(
   [create]="${FILE_STEPS} create_data_dir move_data_back ${FOUNDING_STEPS}"
   [configure]="${FILE_STEPS} create_data_dir ${GATE_STEPS} ${RESTART_STEPS}"
   [upgrade]="take_pre_change_snapshot ${FILE_STEPS} ${GATE_STEPS} record_previous_etcd_version ${RESTART_STEPS}"
-  [trust]="take_pre_change_snapshot require_quorum_for_restart ${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
+  [trust]="take_pre_change_snapshot ${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [trust_now]="${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [join]="${FILE_STEPS} create_data_dir ${GATE_STEPS} join_cluster install_pod_manifest start_kubelet
     promote_to_voter"
@@ -77,8 +76,7 @@ declare -rA TASK_STEPS=(
   [move]="${FILE_STEPS} ${GATE_STEPS} update_member_peer_url ${RESTART_STEPS}"
   [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data write_start_record ${FOUNDING_STEPS}
     generate_next_keys judge_restore_test"
-  [adopt]='place_files reload_units activate_bundlegen_units apply_profile require_safe_kubelet_restart
-    adopt_pod_manifest start_kubelet'
+  [adopt]="place_files ${GATE_STEPS} adopt_pod_manifest start_kubelet"
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
 

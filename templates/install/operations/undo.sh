@@ -121,7 +121,7 @@ remove_etcd_pod() {
   ORIGINAL_FILES[${POD_MANIFEST}]=${original_manifest:-absent}
 }
 
-# Tests whether the cluster keeps its quorum during the rollback, and takes the restart lock if etcd has to restart.
+# Tests whether the cluster keeps its quorum during the rollback, and takes the cluster lock if etcd has to restart.
 # Call prepare_rollback_wait first.
 # Globals: those of can_stop_member
 can_roll_back_with_quorum() {
@@ -129,7 +129,7 @@ can_roll_back_with_quorum() {
     return 0
   fi
   # The rest of the gate has been passed, by this rollback or by the install that it undoes.
-  can_stop_member small restart
+  can_stop_member undo
 }
 
 # Rolls back the open transaction after an error or a signal, writes a receipt, and reports the result.

@@ -1,52 +1,94 @@
 # shellcheck shell=bash
-# The passage through the gate (checks/gate.sh), immediately before a planned stop of etcd:
+# The gate, which every planned stop or pause of etcd passes, and every restart of kubelet with changed files.
 #
-#   restart lock, known obstacles, restart of kubelet if the run needs one, trial Pod, peers, handover, quorum
+#   known obstacles -> lock, quorum -> kubelet -> trial Pod -> handover -> lock again, quorum again -> stop
+#
+# The caller names its kind of stop, and checks/gate.sh lists what that kind is asked. Not knowing is not permission: a
+# running etcd stops only if the others show that they can spare it, if it evidently has no vote, or if the kind accepts
+# the downtime. Only a member that is in service is asked whether it would start again, so nothing holds back a repair.
 
-readonly STALE_LOCK_SECONDS=60 # After a trial of this length, too little of the restart lock's lease may be left.
-
-DEFERRED_GATE=() # The arguments with which a rollback passes the gate again, after it has restored kubelet's files.
+ROLLBACK_STOP_KIND='' # The kind of stop with which a rollback passes the gate again, after it has restored the files.
 
 # Tests whether this member may stop now. Call it last before the stop, because it ends with the quorum.
-# Arguments: those of judge_stop. `--ignore restart` waives every question but that of the quorum.
-# Globals: those of find_stop_obstacle, assess_quorum and try_next_start.
+# Arguments: the kind of stop.
+# Globals: those of passes and assess_quorum.
 can_stop_member() {
-  local downtime=$1 started_at now
-  local -a waived=("${@:2}")
+  local STOP_KIND=$1 HAS_HANDED_OVER=no
+  if ! is_local_member_in_service; then
+    passes ask_for_turn
+    return
+  fi
   if [[ " ${IGNORED_CHECKS[*]-} " == *' restart '* ]]; then
-    waived+=(restart)
-  fi
-  if [[ ${downtime} != outage ]]; then
-    take_restart_lock
-  fi
-  if [[ " ${waived[*]} " != *' '@(restart|trial|containers)' '* ]] && is_local_member_in_service; then
-    get_uptime_seconds started_at
-    if find_stop_obstacle "${downtime}" "${waived[@]}" peers || ! try_next_start " ${waived[*]} "; then
-      return 1
-    fi
-    get_uptime_seconds now
-    if [[ ${downtime} != outage ]] && ((now - started_at > STALE_LOCK_SECONDS)); then
-      renew_restart_lock
-    fi
-    # Only the disks, the peers and the quorum are left. The trial has not used the data disk.
-    waived+=(host images kubelet containers data)
-  fi
-  if find_stop_obstacle "${downtime}" "${waived[@]}"; then
+    passes ask_for_turn || return 1
+  elif ! passes report_start_obstacles || ! passes ask_for_turn; then
     return 1
+  elif is_asked trial; then
+    try_next_start && passes report_changing_obstacles || return 1
   fi
-  if [[ ${downtime} != outage && ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum \
-    && ! is_downtime_accepted "${downtime}"; then
-    STOP_CHECK=quorum STOP_ERROR=${QUORUM_MESSAGE} STOP_HINT=${QUORUM_HINT}
-    return 1
+  # A member's health shows only that it reaches the leader. So members that cannot reach each other look healthy for as
+  # long as this one leads.
+  if [[ ${STOP_KIND} != kubelet && ${QUORUM_STATE} == kept && $(print_accepted_downtime) != outage ]] \
+    && hand_over_leadership; then
+    HAS_HANDED_OVER=yes
   fi
+  passes ask_for_turn
+}
+
+# Asks only the gate's last questions: whether this run has the lock, and the cluster can spare this member now.
+# Arguments: the kind of stop.
+can_spare_member() {
+  local STOP_KIND=$1
+  passes ask_for_turn
+}
+
+# Takes or confirms the lock, and then records whether the quorum holds. Where no etcd runs, nothing is stopped.
+# Globals: those of assess_quorum.
+ask_for_turn() {
+  [[ -n $(list_etcd_pids) && $(print_accepted_downtime) != outage ]] || return 0
+  if ((${#MEMBERS[@]} == 1)) || ! is_local_member_serving; then
+    assess_quorum
+    # A member without a vote is absent already, and a sole member has nobody to take turns with.
+    if [[ ${MAY_BE_VOTING} == no ]] || ((${#VOTERS[@]} == 1)); then
+      report_quorum_without_member
+      return 0
+    fi
+  fi
+  wait_for_cluster_lock || return 0
+  assess_quorum
+  if [[ ${QUORUM_STATE} == unknown ]] && ((${#ORIGINAL_FILES[@]} > 0)); then
+    # The members may reject the certificates that a rollback is about to replace.
+    KEY_SOURCE=earlier assess_quorum
+  fi
+  report_quorum_without_member
+}
+
+# Records the "lock" verdict: whether this host has got the cluster lock, with which the members take turns. In
+# bundlegen-health, it appears only with --before-reboot.
+# Returns: 1 if the run must not go on.
+wait_for_cluster_lock() {
+  local status=0 hint="If you are sure that no other member is being stopped, run the same command with --ignore lock."
+  if [[ " ${IGNORED_CHECKS[*]-} " == *' lock '* ]]; then
+    record_not_checked lock "--ignore skips the cluster lock" "Run the command without --ignore lock."
+    return 0
+  fi
+  take_cluster_lock "${STOP_KIND}" || status=$?
+  if ((status == 0)); then
+    record_verdict lock ok "this host holds the cluster lock"
+    return 0
+  elif ((status == 1)); then
+    hint="Run the same command again later. It takes over a lock that is not renewed for ${CLAIM_EXPIRY_SECONDS} s."
+  elif [[ $(print_accepted_downtime) == any ]]; then
+    warn "${LOCK_ERROR}, so another member may stop at the same time"
+    return 0
+  fi
+  record_verdict lock failed "${LOCK_ERROR}" "${hint}"
+  return 1
 }
 
 # Does what the next start of etcd will need while etcd still serves: restarts kubelet, and lets it start a trial Pod.
-# Arguments: the questions that do not apply, each surrounded by spaces.
 # Globals: on failure, sets STOP_ERROR, STOP_HINT, and STOP_CHECK to `kubelet-start` or `trial`.
 try_next_start() {
-  local waived_list=$1
-  if [[ ${waived_list} != *' kubelet '* ]]; then
+  if is_asked kubelet; then
     if can_restart_kubelet_beside_etcd; then
       if ! try_kubelet_restart; then
         STOP_CHECK=kubelet-start STOP_ERROR='kubelet does not keep running, so etcd was not stopped'
@@ -67,7 +109,8 @@ try_next_start() {
     return 0
   elif [[ ${TRIAL_FAULT} == trial ]]; then
     warn "the next start of etcd could not be tried: ${TRIAL_ERROR}" "${TRIAL_HINT}"
-  elif [[ ${waived_list} != *' etcd '* || (${TRIAL_FAULT} == kubelet && ${TRIAL_ERROR,,} != *image*) ]]; then
+  elif is_asked etcd || [[ ${TRIAL_FAULT} == kubelet && ${TRIAL_ERROR,,} != *image* ]]; then
+    # A restore replaces the Pod, so only kubelet's other errors count. Its preflight has judged the new Pod's images.
     STOP_CHECK=trial STOP_ERROR="etcd was not stopped, because it would not start again: ${TRIAL_ERROR}"
     STOP_HINT=${TRIAL_HINT}
     return 1
@@ -82,92 +125,55 @@ can_restart_kubelet_beside_etcd() {
 }
 
 # Exits unless can_stop_member succeeds. Use it only before the first change.
-# Arguments: those of can_stop_member.
+# Arguments: the kind of stop.
 require_safe_stop() {
-  can_stop_member "$@" || refuse_stop
+  can_stop_member "$1" || refuse_stop
 }
 
-# Exits with the reason why can_stop_member has failed. After a failure of kubelet, the host is no longer unchanged.
+# Exits with the reason why the gate has refused. After a failure of kubelet, the host is no longer unchanged.
+# Arguments: optionally what the run has left undone, if it may have changed something else.
 refuse_stop() {
+  local outcome=${1:-nothing was changed} status=${EXIT_PREFLIGHT}
   local -a hints=("${STOP_HINT}")
-  if [[ ${STOP_CHECK} != quorum ]]; then
-    hints+=('To stop etcd anyway, run the same command with --ignore restart.')
-  fi
+  case ${STOP_CHECK} in
+    lock) status=${EXIT_LOCKED} ;;
+    quorum | other-members) ;;
+    *) hints+=('To stop etcd anyway, run the same command with --ignore restart.') ;;
+  esac
   if [[ ${STOP_CHECK} == kubelet-start ]]; then
     fail "${STOP_ERROR}" "${hints[@]}"
   elif [[ ${HAS_RESTARTED_KUBELET} == yes ]]; then
-    die "${EXIT_PREFLIGHT}" "${STOP_ERROR}; kubelet was restarted, and nothing else was changed" "${hints[@]}"
+    outcome='kubelet was restarted, and nothing else was changed'
   fi
-  refuse "${STOP_ERROR}" "${hints[@]}"
+  PROBLEM_CODE=${STOP_CHECK} die "${status}" "${STOP_ERROR}; ${outcome}" "${hints[@]}"
 }
 
-# Stops kubelet just after the gate. If that has taken a while, asks about the quorum again, and exits with EXIT_FAILED
-# unless etcd may still stop.
-# Arguments: the accepted downtime.
-stop_kubelet_while_quorum_holds() {
-  local downtime=$1 started_at now
-  get_uptime_seconds started_at
-  control_unit kubelet.service stop || true
-  get_uptime_seconds now
-  if ((now - started_at > 1)) && find_stop_obstacle "${downtime}" restart; then
-    restart_kubelet
-    fail "etcd was not stopped: ${STOP_ERROR}" "${STOP_HINT}"
-  fi
-}
-
-# The gate as a step of an install. Exits with EXIT_FAILED if this run restarts etcd, and etcd must not stop.
+# The gate as a step of an install. Exits with EXIT_FAILED if this run restarts etcd or kubelet, and must not.
 # Globals: those of can_stop_member, detect_expected_restart and stop_outgoing_kubelet.
 require_safe_restart() {
-  local downtime=small
-  # Reading the WAL takes seconds, and the preflight has just done it.
-  local -a waived=(host images data)
+  local kind RESTARTS_KUBELET=yes
   local -A NEXT_FILES=()
-  if ! is_etcd_restart_needed; then
-    require_safe_kubelet_restart
-    return 0
-  fi
-  if [[ ${TASK} == @(trust_now|move) ]]; then
-    # The other members already reject this member's certificates or its address.
-    downtime=outage
-  elif [[ ${IS_ENDING_OUTAGE} == yes ]]; then
-    downtime=any
-  fi
-  load_rollback_state "${JOURNAL_DIR}"
-  detect_expected_restart
-  if [[ ${RUNTIME_CHANGES} == yes ]]; then
-    # With another runtime, kubelet would start a second etcd next to the running one.
-    waived+=(trial)
-  elif is_local_member_in_service; then
-    foresee_next_pod
-    if ! needs_kubelet_restart; then
-      waived+=(kubelet)
+  kind=$(print_install_stop_kind)
+  if [[ ${kind} == kubelet ]]; then
+    has_journaled_kubelet_file || return 0
+  else
+    load_rollback_state "${JOURNAL_DIR}"
+    detect_expected_restart
+    if [[ ${RUNTIME_CHANGES} == no ]] && is_local_member_in_service; then
+      foresee_next_pod
+      needs_kubelet_restart || RESTARTS_KUBELET=no
     fi
   fi
-  if ! can_stop_member "${downtime}" "${waived[@]}"; then
+  if ! can_stop_member "${kind}"; then
     if [[ ${STOP_CHECK} == trial && ${TRIAL_FAULT} == etcd ]]; then
       note_failure_code etcd-crashed
     fi
     fail "${STOP_ERROR}" "${STOP_HINT}"
   fi
-  if [[ ${WAS_MEMBER_SERVING} == yes && ${RUNTIME_CHANGES} == no ]] && would_kubelet_restart_stop_etcd; then
+  if [[ ${kind} != kubelet && ${WAS_MEMBER_SERVING} == yes && ${RUNTIME_CHANGES} == no ]] \
+    && would_kubelet_restart_stop_etcd; then
     stop_outgoing_kubelet
   fi
-}
-
-# The gate of an install that is not meant to restart etcd. Exits with EXIT_FAILED if it has changed kubelet's files,
-# and kubelet must not restart.
-require_safe_kubelet_restart() {
-  if has_journaled_kubelet_file && ! can_restart_changed_kubelet; then
-    fail "${STOP_ERROR}" "${STOP_HINT}"
-  fi
-}
-
-# Takes the restart lock, and tests whether kubelet may restart with changed files, which can end a serving member.
-# Globals: those of find_kubelet_restart_obstacle.
-can_restart_changed_kubelet() {
-  is_local_member_in_service || return 0
-  take_restart_lock
-  ! find_kubelet_restart_obstacle
 }
 
 # Generates the Pod manifest that this install is about to write.
@@ -183,16 +189,18 @@ foresee_next_pod() {
   fi
 }
 
-# Passes the gate with the files of kubelet that a rollback has restored, if it could not try them before.
+# Passes the gate with the files of kubelet that a rollback has restored, which it could not try before.
 # Globals: sets KUBELET_STATE_BEFORE, and those of can_stop_member.
 # Returns: 1, after printing an error, if etcd must not stop.
 try_restored_kubelet() {
+  local HAS_RESTORED_FILES=yes
   local -A NEXT_FILES=()
-  if ((${#DEFERRED_GATE[@]} > 0)) && is_local_member_in_service; then
+  if [[ -n ${ROLLBACK_STOP_KIND} && ${RUNTIME_CHANGES} == no ]] \
+    && has_restart_effect 'kubelet runtime' "${!ORIGINAL_FILES[@]}" && is_local_member_in_service; then
     NEXT_FILES[${POD_MANIFEST}]=${ORIGINAL_FILES[${POD_MANIFEST}]-${POD_MANIFEST}}
     # systemd does not notice a restored file that is older than the one that it replaces.
     reload_systemd || true
-    if ! can_stop_member "${DEFERRED_GATE[@]}"; then
+    if ! can_stop_member "${ROLLBACK_STOP_KIND}"; then
       report_rollback_error "${STOP_ERROR}" "${STOP_HINT}"
       return 1
     fi

@@ -119,9 +119,7 @@ start_kubelet() {
     && { has_journaled_kubelet_file || { is_etcd_in_back_off && ! would_swap_stop_kubelet; }; }; then
     needs_restart=yes
   fi
-  if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no && ${WAS_MEMBER_SERVING} == yes ]]; then
-    restart_kubelet_beside_member
-  elif [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
+  if [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
     restart_kubelet
   fi
   if [[ ${HAS_UPGRADED_KUBELET} == yes && ${EXPECTED_RESTART} == no ]]; then
@@ -181,12 +179,12 @@ start_idle_kubelet() {
 }
 
 # Waits up to about 20 seconds to see whether a kubelet of another version stops the running etcd container.
-# Otherwise, the old container would pass the health check, and the restart lock would be released too early.
+# Otherwise, the old container would pass the health check, and the cluster lock would be released too early.
 wait_for_upgraded_kubelet() {
   local running_pids polls_left=40
   running_pids=$(list_etcd_pids)
   [[ -n ${running_pids} ]] || return 0
-  log_info "  kubelet was upgraded since it last started; waiting to see whether it restarts etcd"
+  log_info "  kubelet has a new version or hostname; waiting to see whether it restarts etcd"
   while [[ $(list_etcd_pids) == "${running_pids}" ]] && ((polls_left-- > 0)); do
     sleep 0.5
   done
@@ -213,13 +211,6 @@ restart_kubelet() {
   request_kubelet_restart || fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
 }
 
-# Restarts kubelet while etcd is meant to keep running. Exits unless kubelet comes back and admits the member's Pod.
-# Globals: those of request_kubelet_restart
-restart_kubelet_beside_member() {
-  try_kubelet_restart || fail "kubelet does not keep running" "Last lines of its log:" "$(kubelet_log 5)"
-  wait_for_admission || fail "${ADMISSION_ERROR}" "$(print_admission_remedy)"
-}
-
 # Restarts kubelet with its present files, and waits until it has come back.
 # Globals: those of request_kubelet_restart
 # Returns: 1 if it has not.
@@ -237,7 +228,7 @@ try_kubelet_restart() {
 # Globals: HAS_RESTARTED_KUBELET, HAS_UPGRADED_KUBELET, KUBELET_RESTART_BASELINE
 # Returns: 1 if systemd reports a failure.
 request_kubelet_restart() {
-  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && is_kubelet_upgrade_pending; then
+  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && may_kubelet_recreate_pod; then
     HAS_UPGRADED_KUBELET=yes
   fi
   control_unit kubelet.service restart || return 1
@@ -397,12 +388,18 @@ stop_kubelet_and_etcd() {
 }
 
 # Stops kubelet and etcd while the Pod manifest stays in place. Exits with EXIT_FAILED if either keeps running.
-# Arguments: optionally the accepted downtime, as for judge_stop.
+# Arguments: optionally the kind of stop that has passed the gate, which is asked again if kubelet is slow to stop.
 stop_member_processes() {
-  local downtime=${1:-any} state_before
+  local kind=${1-} state_before started_at now
   state_before=$(kubelet_state active)
-  if [[ ${downtime} != any ]]; then
-    stop_kubelet_while_quorum_holds "${downtime}"
+  if [[ -n ${kind} ]]; then
+    get_uptime_seconds started_at
+    control_unit kubelet.service stop || true
+    get_uptime_seconds now
+    if ((now - started_at > 1)) && ! can_spare_member "${kind}"; then
+      restart_kubelet
+      fail "etcd was not stopped: ${STOP_ERROR}" "${STOP_HINT}"
+    fi
   fi
   if ! stop_kubelet_and_etcd; then
     # The signal takes effect later, and the member would then stay down without kubelet.

@@ -1,13 +1,9 @@
 # shellcheck shell=bash
 # The steps of a member's install and rollback that concern the binaries in its bundle. Without them, they do nothing.
 
-# Prepares for replacing binaries. Takes the restart lock first, because a service that happens to restart would use
-# the new files at once. Exits if that would endanger the quorum.
+# Prepares for replacing binaries.
 prepare_for_binaries() {
   has_managed_binaries || return 0
-  if has_task_property swaps-runtime && ((${#OUTDATED_BINARIES[@]} > 0)); then
-    require_quorum_for_restart
-  fi
   journal_append units
   journal_runtime_dirs
 }

@@ -66,8 +66,9 @@ repair_idle_image_store() {
 # Arguments: the state of kubelet, for mark_store_reset.
 stop_pods_for_repair() {
   local kubelet_activity=$1
-  if [[ -n $(list_etcd_pids) ]] && ! can_stop_member small host images containers kubelet; then
-    refuse "the repair restarts etcd, but ${STOP_ERROR}" "${STOP_HINT}"
+  if ! can_stop_member image_repair; then
+    STOP_ERROR="the repair restarts etcd, but ${STOP_ERROR}"
+    refuse_stop
   fi
   keep_open_database
   mark_store_reset "${kubelet_activity}" || refuse "cannot write to ${CONF[CONTAINERD_ROOT]}"

@@ -175,25 +175,3 @@ note_kubelet_refusal() {
 print_trial_files_hint() {
   printf 'To find files that have changed or expired, and their remedy, run: %s' "${SUDO}${CONF[HEALTH_COMMAND]}"
 }
-
-# Records the "restart" verdict: whether kubelet starts a trial Pod, whose etcd answers over TLS. That Pod is a copy of
-# the member's, with scratch data and loopback addresses. It appears only with --before-reboot.
-report_trial_pod() {
-  local CURRENT_CHECK=restart FAILURE_VERDICT=failed
-  if ! is_local_member_in_service; then
-    record_not_applicable restart "this member is not serving"
-    return 0
-  fi
-  CURRENT_CHECK=disk report_stalled_dir
-  if ((FAILED_CHECK_COUNT > 0)) || is_run_in_progress; then
-    record_not_applicable restart "another check forbids a reboot"
-  elif [[ " ${IGNORED_CHECKS[*]-} " == *' restart '* ]]; then
-    record_not_checked restart "--ignore skips the trial Pod" "Run the command without --ignore restart."
-  elif try_next_pod; then
-    pass_check_by_default restart "kubelet has started a trial Pod, and its etcd has answered"
-  elif [[ ${TRIAL_FAULT} == trial ]]; then
-    record_not_checked restart "${TRIAL_ERROR}" "${TRIAL_HINT}"
-  else
-    fail_check "${TRIAL_ERROR}" "${TRIAL_HINT}"
-  fi
-}

@@ -81,20 +81,10 @@ require_space_to_unseal() {
   fi
 }
 
-# Sees to it that no plain copy outlasts its purpose: one that a power cut has left, and the prepared one once an
-# install has succeeded or the restore is called off. Take the lock first.
-clean_up_unsealed_snapshots() {
-  remove_temporary_snapshot
-  if [[ ${VERB} == @(rollback|uninstall) ]]; then
-    remove_unsealed_snapshot "${PREPARED_SNAPSHOT_NAME}"
-  elif [[ ${VERB} == install ]]; then
-    at_exit remove_spent_snapshot
-  fi
-}
-
-# Deletes the prepared copy if this run has succeeded. After a failure, the next attempt needs it.
+# Deletes the prepared copy if this rollback or uninstall has undone a change, or has called the restore off.
 remove_spent_snapshot() {
-  if ((RUN_EXIT_STATUS == 0)); then
+  if ((${#ROLLED_BACK_CHANGES[@]} > 0)) \
+    || [[ ${RUN_EXIT_STATUS} == 0 && -z ${ROLLBACK_TARGET} && (${VERB} == uninstall || ${TASK} == restore) ]]; then
     remove_unsealed_snapshot "${PREPARED_SNAPSHOT_NAME}"
   fi
 }

@@ -14,6 +14,9 @@ do_health() {
     require_usable_report_file
   fi
   retry "${WAIT:-0}" 2 run_health_checks || exit_code=${EXIT_UNHEALTHY}
+  if has_check_problem lock; then
+    exit_code=${EXIT_LOCKED}
+  fi
   if [[ -n ${METRICS_FILE} ]]; then
     write_health_metrics
   fi
@@ -61,8 +64,7 @@ run_health_checks() {
   fi
   if [[ ${NEXT_START_VERDICT} == failed ]]; then
     report_units
-    EFFECT_ROW=before-reboot report_trial_pod
-    report_stop_for_reboot
+    EFFECT_ROW=before-reboot report_stop_for_reboot
   fi
   withdraw_unfounded_passes
   point_to_unfinished_work

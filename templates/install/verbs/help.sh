@@ -92,7 +92,7 @@ Options for snapshot:
 
 Options for stop:
   --local                 Change no file, and prepare no restore.
-  --accept-downtime       With --local, stop a serving member even if the others cannot spare it.
+  --accept-downtime       With --local, stop a running member even if the others cannot spare it.
   --yes                   Do not ask on a terminal before stopping a serving member.
 
 Options for rejoin:
@@ -138,7 +138,7 @@ OPTIONS
                           bundlegen-health also waits for the first boot.
   --before-reboot         Fail on a known obstacle to the next start, or unless the other members
                           keep the quorum meanwhile. Implies --cluster. It cannot prove that
-                          this host will boot.
+                          this host will boot. It takes the cluster lock, so reboot at once.
   --accept-downtime       With --before-reboot, accept that a cluster of one or two members is
                           unavailable during the reboot.
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
@@ -184,7 +184,7 @@ OPTIONS
   --no-snapshot           Do not save a snapshot first.
   --accept-downtime       Proceed even if the other members do not form a quorum. The cluster is
                           then unavailable until the defragmentation has finished.
-  --wait SECONDS          How long to wait for maintenance on other members (default: 900).
+  --wait SECONDS          How long to wait for the cluster lock (default: 900).
 
 EXIT STATUS
   0   Success, or nothing to do.

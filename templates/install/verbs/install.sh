@@ -31,6 +31,7 @@ do_install() {
   require_preflight_pass
   # The preflight can still change the task.
   select_task_effects
+  require_turn_for_install
   stage_restored_data
   if ! has_task_property no-restart; then
     keep_open_database
@@ -54,6 +55,15 @@ do_install() {
   commit_transaction
   record_install
   report_new_install
+}
+
+# Takes the lock before an install that will pass the gate changes anything. A service that happens to restart would
+# load the new files at once. Exits if the cluster cannot spare this member.
+require_turn_for_install() {
+  if is_live_system && [[ ${TASK_STEPS[${TASK}]} == *require_safe_restart* ]] \
+    && { is_etcd_restart_needed || would_install_restart_kubelet; }; then
+    can_spare_member "$(print_install_stop_kind)" || refuse_stop
+  fi
 }
 
 # Announces the install and opens its transaction.
@@ -99,7 +109,7 @@ finish_interrupted_run() {
   local journal_dir=${HOST_STATE_DIR}/transaction
   if find_pending_rollback; then
     # The subshell keeps the effects of that rollback out of this run's receipt.
-    (trap release_restart_lock EXIT && require_quorum_after_pending_rollback && finish_pending_rollback) || exit
+    (trap release_cluster_lock EXIT && require_quorum_after_pending_rollback && finish_pending_rollback) || exit
     # The rollback may have replaced an installed key.
     load_host_keys
   elif has_journal_entry "${journal_dir}" commit && is_journal_of_this_bundle "${journal_dir}"; then
@@ -115,6 +125,7 @@ finish_interrupted_run() {
 record_install() {
   local exit_code=${DATA_DIFFERENCE:+${EXIT_UNHEALTHY}}
   give_up_ca_key
+  remove_unsealed_snapshot "${PREPARED_SNAPSHOT_NAME}"
   offer_next_keys
   write_receipt "${exit_code:-0}" installed
   close_transaction

@@ -1,8 +1,7 @@
 # shellcheck shell=bash
 # The "maintain" verb, which is installed as bundlegen-maintain. It reclaims space in the local member's database.
 
-readonly MAINTENANCE_WAIT_SECONDS=900   # The default for --wait: how long to wait for other members' maintenance.
-readonly MAX_UNCONTESTED_ATTEMPTS=30    # How often to try for the lock while no other member claims it.
+readonly MAINTENANCE_WAIT_SECONDS=900   # The default for --wait: how long to wait for the cluster lock.
 readonly DISARM_BELOW_PERCENT=90        # NOSPACE is cleared once every database is below this share of the quota.
 readonly DEFRAGMENTATION_RESERVE_MIB=64 # Space for one more WAL file.
 
@@ -25,14 +24,14 @@ MEASURED_VERSION=''
 
 # Implements the "maintain" verb: compacts if needed, defragments the local member, and clears NOSPACE if there is room.
 do_maintain() {
-  local own_id
-  require_maintainable_member own_id
-  release_abandoned_claims "${own_id}"
+  local LOCK_WAIT_SECONDS
+  parse_number LOCK_WAIT_SECONDS "${WAIT}" "${MAINTENANCE_WAIT_SECONDS}" || true
+  require_maintainable_member
   if [[ ${SCHEDULED} == yes ]]; then
-    maintain_on_schedule "${own_id}"
+    maintain_on_schedule
     return 0
   fi
-  begin_maintenance "${own_id}"
+  begin_maintenance
   suspend_kubelet
   compact_if_needed
   defragment_local_member "${MANUAL_DEFRAGMENTATION_SECONDS}"
@@ -41,10 +40,8 @@ do_maintain() {
 }
 
 # Does the work of the timer, which leaves kubelet alone. It acts only if there is enough to gain, and enough time.
-# Arguments: the local member's ID.
 maintain_on_schedule() {
   local EFFECT_ROW=scheduled-maintain
-  local own_id=$1
   if ! needs_compaction && ! is_defragmentation_worthwhile; then
     log_info "Nothing to do: $(describe_database)."
     return 0
@@ -54,7 +51,7 @@ maintain_on_schedule() {
   elif ! needs_compaction; then
     require_time_for_defragmentation
   fi
-  begin_maintenance "${own_id}"
+  begin_maintenance
   compact_if_needed
   if has_nospace_alarm || is_defragmentation_worthwhile; then
     require_time_for_defragmentation
@@ -63,26 +60,14 @@ maintain_on_schedule() {
   finish_maintenance
 }
 
-# Saves a snapshot if one is needed, and takes both locks. Exits unless the cluster can then spare this member.
-# Arguments: the local member's ID.
+# Takes the lock, and saves a snapshot if one is needed. Exits unless the cluster can spare this member.
 begin_maintenance() {
-  local own_id=$1
-  # The snapshot comes before the locks, because it may take longer than they last.
+  require_turn_for_maintenance first
+  # Another member may have compacted the history or cleared the alarm during the wait.
+  require_maintainable_member
   if is_defragmentation_risky && [[ ${TAKE_SNAPSHOT} == yes ]]; then
-    # A member that holds the lock may be pausing, which is a reason to wait for it and none to refuse.
-    if ((${#MAINTENANCE_CLAIMANTS[@]} == 0)); then
-      require_quorum_during_defragmentation
-    fi
     take_defragmentation_snapshot
   fi
-  wait_for_maintenance_lock "${own_id}"
-  take_restart_lock
-  # This handler precedes that of the restart lock, which asks only the local member.
-  at_exit release_maintenance_locks
-
-  # Another member may have compacted the history or cleared the alarm during the wait.
-  require_maintainable_member own_id
-  require_quorum_during_defragmentation
   log_info "Maintaining ${CONF[HOST]}: $(describe_database) ..."
 }
 
@@ -104,9 +89,6 @@ take_defragmentation_snapshot() {
 compact_if_needed() {
   needs_compaction || return 0
   compact_history "${MEASURED_REVISION}" || die_maintenance_failed "compact the history"
-  # A compaction can outlast the restart lock, and another member may have stopped meanwhile.
-  renew_restart_lock
-  require_quorum_during_defragmentation
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
 }
 
@@ -213,26 +195,24 @@ is_defragmentation_worthwhile() {
 }
 
 # Exits unless the local member is a voter that has a leader, and no alarm other than NOSPACE is active.
-# Arguments: the variable that receives the local member's ID.
 # Globals: loads the member list, and sets ACTIVE_ALARMS and the MEASURED_* variables.
 require_maintainable_member() {
-  local _result=$1 _own_id _alarm _hint="To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
+  local alarm hint="To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
   if ! has_known_leader "${CONF[ADDRESS]}"; then
     # With authentication, etcd's HTTP gateway rejects every client certificate that has a common name.
     if [[ ${HTTP_BODY} == *@(CommonName|'user name'|'permission denied')* ]]; then
       refuse "etcd has authentication enabled, which this command does not support" "$(print_manual_maintenance)"
     fi
-    refuse "this member does not respond or has no leader" "${_hint}"
+    refuse "this member does not respond or has no leader" "${hint}"
   fi
-  if ! fetch_member_list "${CONF[ADDRESS]}" || ! find_member_id "${LOCAL_PEER_URL}" _own_id; then
-    refuse "this host is not a voting member of a cluster that has a quorum" "${_hint}"
+  if ! fetch_member_list "${CONF[ADDRESS]}" || ! find_member_id "${LOCAL_PEER_URL}" _; then
+    refuse "this host is not a voting member of a cluster that has a quorum" "${hint}"
   fi
-  fetch_alarms "${CONF[ADDRESS]}" || refuse "cannot read etcd's alarms" "${_hint}"
-  for _alarm in "${ACTIVE_ALARMS[@]}"; do
-    [[ ${_alarm} == *:NOSPACE ]] || refuse "etcd has raised the alarm ${_alarm#*:}" "${_hint}"
+  fetch_alarms "${CONF[ADDRESS]}" || refuse "cannot read etcd's alarms" "${hint}"
+  for alarm in "${ACTIVE_ALARMS[@]}"; do
+    [[ ${alarm} == *:NOSPACE ]] || refuse "etcd has raised the alarm ${alarm#*:}" "${hint}"
   done
-  measure_database "${CONF[ADDRESS]}" || refuse "cannot read the size of the database" "${_hint}"
-  printf -v "${_result}" '%s' "${_own_id}"
+  measure_database "${CONF[ADDRESS]}" || refuse "cannot read the size of the database" "${hint}"
 }
 
 # Prints the etcdctl commands that do the work of this verb, one step per line.
@@ -250,67 +230,19 @@ print_manual_maintenance() {
   printf 'After the last member, if the database was full, run: %s alarm disarm' "${etcdctl}"
 }
 
-# Acquires the maintenance lock. Exits with EXIT_LOCKED when --wait expires, and with EXIT_UNHEALTHY if etcd keeps
-# failing the requests.
-# Arguments: the local member's ID.
-wait_for_maintenance_lock() {
-  local own_id=$1 started_at now attempt announced_holder='' holder hint='' limit uncontested_attempts=0
-  parse_number limit "${WAIT}" "${MAINTENANCE_WAIT_SECONDS}" || true
-  get_uptime_seconds started_at
-  # The first attempt only makes the claim.
-  for ((attempt = 0; ; attempt++)); do
-    if try_maintenance_lock "${own_id}"; then
-      return 0
-    fi
-    uncontested_attempts=$((uncontested_attempts + 1))
-    if [[ -n ${MAINTENANCE_HOLDER} ]]; then
-      uncontested_attempts=0
-    elif ((uncontested_attempts >= MAX_UNCONTESTED_ATTEMPTS)); then
-      die_maintenance_failed "grant the maintenance lock"
-    fi
-    if [[ -n ${MAINTENANCE_HOLDER} && ${MAINTENANCE_HOLDER} != "${announced_holder}" ]]; then
-      announced_holder=${MAINTENANCE_HOLDER}
-      holder=${MEMBER_NAME_BY_ID[${MAINTENANCE_HOLDER}]-another host}
-      hint="If bundlegen-maintain was killed on ${holder}, wait for up to an hour, or release its lock: "
-      hint+=$(print_tool_command etcdctl role delete "${MAINTENANCE_CLAIM_PREFIX}${MAINTENANCE_HOLDER}")
-      log_info "Waiting up to ${limit} s for maintenance on ${holder} to finish ..."
-      log_info "  ${hint}"
-    fi
-    get_uptime_seconds now
-    if ((attempt > 0 && now - started_at >= limit)); then
-      die "${EXIT_LOCKED}" \
-        "could not get the maintenance lock within ${limit} s; the database was not defragmented" \
-        "${hint:-Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster}"
-    fi
-    if ((attempt > 0)); then
-      sleep 1
-    fi
-  done
-}
-
-# Exits unless the other members keep a quorum while the local member pauses, or the operator accepts the downtime.
-require_quorum_during_defragmentation() {
-  local override
-  override="To accept the downtime, run: $(print_tool_command maintain --accept-downtime)"
-  assess_quorum
-  case ${QUORUM_STATE} in
-    kept) ;;
-    small)
-      # A cluster of this size cannot avoid the pause, and with NOSPACE it already rejects all writes.
-      if [[ ${DOWNTIME} != yes ]] && ! has_nospace_alarm; then
-        refuse_defragmentation "a ${#VOTERS[@]}-member cluster is unavailable while a member defragments" "${override}"
-      fi
-      ;;
-    lost)
-      if [[ ${DOWNTIME} != yes ]]; then
-        refuse_defragmentation "${QUORUM_MESSAGE}" "${QUORUM_HINT}" "${override}"
-      fi
-      ;;
-    *)
-      refuse_defragmentation "cannot confirm that the cluster has a quorum:${UNHEALTHY_VOTERS}" \
-        "To find the cause, run: ${SUDO}${CONF[HEALTH_COMMAND]} --cluster"
-      ;;
-  esac
+# Exits unless the gate lets this member pause.
+# Arguments: `first`, or `last` immediately before the pause.
+require_turn_for_maintenance() {
+  local DOWNTIME=${DOWNTIME}
+  # A cluster of this size cannot avoid the pause, and with NOSPACE it already rejects all writes.
+  if has_nospace_alarm && ((VOTER_COUNT < 3)); then
+    DOWNTIME=yes
+  fi
+  if [[ $1 == last ]]; then
+    can_stop_member maintenance
+  else
+    can_spare_member maintenance
+  fi || refuse_stop 'the database was not defragmented'
 }
 
 # Exits with EXIT_UNHEALTHY after a request has failed, quoting etcd's reason.
@@ -356,9 +288,7 @@ defragment_local_member() {
   local seconds=$1 size_before=${MEASURED_FILE_BYTES} earlier_pids HEALTH_REASON='waiting for etcd to serve again'
   require_defragmentation_space
   require_no_snapshot_stream
-  if [[ ${QUORUM_STATE} == kept ]] && ! hand_over_and_check_quorum && [[ ${DOWNTIME} != yes ]]; then
-    refuse_defragmentation "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
-  fi
+  require_turn_for_maintenance last
   require_no_snapshot_stream
   earlier_pids=$(list_etcd_pids)
   defragment_database "${seconds}" || die_defragmentation_failed "${earlier_pids}"

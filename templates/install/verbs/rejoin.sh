@@ -26,8 +26,6 @@ recreate_member() {
   fi
   if is_local_member_serving; then
     is_serving=yes
-    # Two serving members must not each count on the other.
-    take_restart_lock
   fi
   require_capable_peers "${is_serving}"
   require_admission
@@ -36,7 +34,9 @@ recreate_member() {
   keep_open_database
   if [[ ${is_serving} == yes ]]; then
     require_incoming_peer_connections
-    require_safe_stop none data
+  fi
+  if [[ -n $(list_etcd_pids) ]]; then
+    require_safe_stop rejoin
     # The gate overwrites the loaded member list and may transfer the leadership, so query the peers again.
     survey_peers || refuse "${REJOIN_ERROR}" "${REJOIN_HINT}"
   fi

@@ -20,4 +20,5 @@ do_shutdown() {
   fi
   find_etcd_processes
   end_etcd_processes "${ETCD_PIDS[@]}" || warn "etcd is still running after SIGKILL"
+  mark_claim_as_rebooting
 }

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # The "stop" verb. It precedes a restore on every host or, with --local, only stops the member.
 
-readonly ELECTION_SECONDS=5 # How long a member without a leader has to find one, before the others are asked.
+# The checks of a restore that can pass only after `stop` has run on every host.
+readonly CHECKS_AFTER_STOP='stopped newcomer quorum'
 
 # Implements the `stop` verb.
 do_stop() {
@@ -12,9 +13,9 @@ do_stop() {
   fi
 }
 
-# Stops kubelet and etcd without changing any file. Exits if the gate refuses to stop a serving member.
+# Stops kubelet and etcd without changing any file. Exits if the gate refuses.
 stop_locally() {
-  local member is_serving=yes is_stuck=no downtime=any
+  local kind=local_stop is_stuck=no
   # kubelet may run other Pods on a machine that is not a member.
   if ! is_same_host_installed && ! is_own_manifest && [[ -z $(list_etcd_pids) ]]; then
     if grep -q -s -x etcd /proc/[0-9]*/comm; then
@@ -23,82 +24,26 @@ stop_locally() {
     log_info "No member of ${CONF[CLUSTER]} is installed or running on this machine; nothing was changed."
     return 0
   fi
-  if ! is_local_member_serving; then
-    # etcd may exit during the wait for an election, which would lose a database that was deleted.
-    keep_open_database
-    has_leader_after_election || is_serving=no
+  # A step of a recovery gives this member up, or repairs it next.
+  if [[ -n ${EXPECTED_DATA} ]]; then
+    kind=recovery
   fi
-  if [[ ${is_serving} == yes ]]; then
-    if [[ ${DOWNTIME} != yes ]]; then
-      downtime=none
-    fi
-    require_safe_local_stop "${downtime}"
-  elif [[ -n $(list_etcd_pids) ]]; then
+  if [[ -n $(list_etcd_pids) ]] \
+    && { ! is_local_member_serving || [[ ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]]; }; then
     is_stuck=yes
+    # etcd may exit while the gate waits for an election, which would lose a database that was deleted.
+    keep_open_database
   fi
+  confirm_end_of_service
+  require_safe_stop "${kind}"
   watch_run stop
   keep_open_database
   log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  stop_member_processes "${downtime}"
+  stop_member_processes "${kind}"
   if [[ ${is_stuck} == yes ]]; then
     note_restart
   fi
-  for member in "${VOTERS[@]}"; do
-    if [[ ${member} != "${CONF[HOST]}" && ${MEMBER_STATE[${member}]-} == healthy ]]; then
-      release_restart_lock_at "${MEMBER_ADDRESS[${member}]}"
-      break
-    fi
-  done
   log_info "kubelet and etcd are stopped until the next boot. To start them again, run: ${SUDO}systemctl start kubelet"
-}
-
-# Tests whether a running member serves after an election, in which its vote may be needed. With --accept-downtime, the
-# quorum does not matter.
-has_leader_after_election() {
-  local timeout_ms seconds=0
-  [[ ${DOWNTIME} != yes && -n $(list_etcd_pids) ]] || return 1
-  if retry "${ELECTION_SECONDS}" 0.5 is_local_member_serving; then
-    return 0
-  elif is_vote_needed; then
-    parse_number timeout_ms "$(list_pod_flags "${POD_MANIFEST}" | select_flag_value election-timeout)" 1000 || true
-    # A member stands for election after up to twice this timeout, and the first attempts can fail.
-    seconds=$((ELECTION_SECONDS + 5 * timeout_ms / 1000))
-  fi
-  retry "${seconds}" 0.5 is_local_member_serving
-}
-
-# Tests whether the other members have no quorum of their own, but enough of them are reachable to form one with this
-# member.
-is_vote_needed() {
-  local serving_count reachable_count quorum=$((${#MEMBERS[@]} / 2 + 1))
-  parse_number serving_count "$(count_other_members_where has_known_leader "${MEMBERS[@]}")" || true
-  ((serving_count < quorum)) || return 1
-  parse_number reachable_count "$(count_other_members_where is_peer_port_open "${MEMBERS[@]}")" || true
-  ((reachable_count + 1 >= quorum))
-}
-
-# Asks for confirmation, and exits unless the serving member passes the gate.
-# Arguments: the accepted downtime.
-require_safe_local_stop() {
-  local downtime=$1
-  local -a waived=()
-  # A step of a recovery gives this member up, or repairs it next.
-  if [[ -n ${EXPECTED_DATA} ]]; then
-    waived=(restart)
-  fi
-  # The quorum is asked about first, so that a refusal waits neither for the user nor for the lock.
-  if ! find_stop_obstacle "${downtime}" restart; then
-    confirm_end_of_service
-    if can_stop_member "${downtime}" "${waived[@]}"; then
-      return 0
-    fi
-  fi
-  if [[ ${STOP_CHECK} == quorum ]]; then
-    STOP_ERROR="$(describe_serving_member), and this host finds no quorum without it among the voters (${VOTERS[*]})"
-    STOP_ERROR+=${UNHEALTHY_VOTERS:+:}${UNHEALTHY_VOTERS}
-    STOP_HINT='To make the cluster unavailable anyway, run the same command with --accept-downtime.'
-  fi
-  refuse_stop
 }
 
 # Removes the Pod manifest and stops etcd in preparation for a restore.
@@ -106,7 +51,6 @@ require_safe_local_stop() {
 # Globals: sets TRANSACTION_STATE.
 stop_for_restore() {
   local rollback_command
-  local -a waived=(host images etcd data peers)
   rollback_command=$(print_bundle_command rollback)
   if is_moving_in; then
     die_usage "this bundle starts a new cluster, so there is no member to stop"
@@ -123,9 +67,8 @@ stop_for_restore() {
   else
     # Do not stop a member that could not be restored afterward.
     watch_run stop
-    gather_payload
-    clear_verdicts
-    run_checks host-keys release history unfinished binaries restorer images data-dir snapshot edits restart
+    run_preflight "${CHECKS_AFTER_STOP}"
+    run_checks restart
     print_check_problems
     ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
     if is_local_member_serving; then
@@ -136,10 +79,7 @@ stop_for_restore() {
       fi
     fi
     keep_open_database
-    if is_runtime_restored_by_run; then
-      waived+=(containers)
-    fi
-    require_safe_stop outage "${waived[@]}"
+    require_safe_stop restore
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     remember_unlock_code

@@ -6,7 +6,8 @@
 #   CODE      The code of the problem (see core/problems.sh).
 #   FUNCTION  Prints the problem in one line, and then the remedy. It returns 1 if the host has no such work. It may
 #             read only this host's own records, because etcd may not answer.
-#   EFFECT    `disrupts` if the work can explain why the member or the API server fails, and otherwise `harmless`.
+#   EFFECT    `disrupts` if the work can explain why the member or the API server fails, `endangers` if it is also
+#             a danger that no process will end, which fails the check, and otherwise `harmless`.
 
 # The checks whose problems unfinished work can cause. Their own remedies would guess, or work against it.
 readonly DISRUPTED_CHECKS='files destinations timers kubelet container data member member-list network api-server'
@@ -20,7 +21,7 @@ DISRUPTING_WORK='' # The description of the first work that can explain other pr
 # names the command that finishes it.
 # Globals: sets DISRUPTING_WORK.
 report_unfinished_work() {
-  local row code describer effect text
+  local row code describer effect text verdict
   local -a rows
   DISRUPTING_WORK=''
   mapfile -t rows <<< "${UNFINISHED_WORK}"
@@ -29,8 +30,10 @@ report_unfinished_work() {
     if [[ -z ${code} ]] || ! text=$("${describer}"); then
       continue
     fi
-    PROBLEM_CODE=${code} record_verdict unfinished warning "${text%%$'\n'*}" "${text#*$'\n'}"
-    if [[ ${effect} == disrupts && -z ${DISRUPTING_WORK} ]]; then
+    verdict=warning
+    [[ ${effect} != endangers ]] || verdict=failed
+    PROBLEM_CODE=${code} record_verdict unfinished "${verdict}" "${text%%$'\n'*}" "${text#*$'\n'}"
+    if [[ ${effect} != harmless && -z ${DISRUPTING_WORK} ]]; then
       DISRUPTING_WORK=${text%%$'\n'*}
     fi
     # The other records may belong to the run that is in progress.

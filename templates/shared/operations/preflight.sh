@@ -8,8 +8,8 @@ require_ignorable_check() {
   if [[ ${VERB} == hygiene ]]; then
     prefix=hygiene
   fi
-  # These report what may or may not forbid a reboot, and have no preflight check.
-  if [[ ${VERB} == health && ${name} == @(address|containers|files|members|units) ]]; then
+  # These concern the gate or a reboot, and have no preflight check.
+  if [[ ${name} == lock || (${VERB} == health && ${name} == @(address|containers|files|members|units)) ]]; then
     return 0
   fi
   if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
@@ -21,14 +21,17 @@ require_ignorable_check() {
 }
 
 # Discards earlier verdicts, then runs the checks of the current task and records their verdicts without printing them.
+# Arguments: optionally the checks to leave out, separated by spaces.
 run_preflight() {
-  local name
+  local skipped_checks=${1-} name
   if [[ ${CHECKS[${TASK}]} == *' binaries '* ]]; then
     gather_payload
   fi
   clear_verdicts
   for name in ${CHECKS[${TASK}]}; do
-    if ! is_live_system && ! has_check_property "${name}" tree; then
+    if [[ " ${skipped_checks} " == *" ${name} "* ]]; then
+      continue
+    elif ! is_live_system && ! has_check_property "${name}" tree; then
       record_not_checked "${name}" "it needs a running system" "Run the preflight on that host, without --root."
     elif has_check_property "${name}" keys && ! has_bundle_keys; then
       record_unavailable_keys "${name}"

@@ -109,6 +109,18 @@ run_rollback() {
   report_kept_host_keys
 }
 
+# Exits if the rollback would put an expired certificate back. A run that was interrupted can always
+# be rolled back, because another bundle needs that. Call load_rollback_state first.
+# Arguments: the path of the certificate.
+require_valid_previous_certificate() {
+  local path=$1 previous=${ORIGINAL_FILES[$1]-}
+  if [[ -f ${previous} ]] && ! has_unfinished_rollback && ! has_interrupted_transaction \
+    && ! openssl x509 -noout -checkend 0 -in "${previous}" &> /dev/null; then
+    refuse "the previous ${path} has expired, so the rollback would cut this host off from etcd" \
+      "To undo a setting, edit the specification and build the next change, which keeps valid certificates."
+  fi
+}
+
 # Exits if the rollback would change a file outside the allowed destinations. Call load_rollback_state first.
 require_allowed_rollback_paths() {
   local path

@@ -81,7 +81,7 @@ select_journals_of_newest_change() {
         if [[ ${header} == *" ${CHANGE}" ]]; then
           printf -v "${outcome_variable}" '%s' repair-undone
           log_info "This undoes only the rerun of ${CHANGE}. The change was first installed by a different bundle."
-          log_info "Then, to roll back ${CHANGE} itself, run: ${INSTALLED_COMMAND} rollback"
+          log_info "$(print_rollback_hint "Then, to roll back ${CHANGE} itself, run")"
         fi
         return 0
       fi
@@ -102,7 +102,7 @@ select_journals_of_newest_change() {
         "Roll back the newer changes first: ${INSTALLED_COMMAND} rollback --to ${CONF[CHANGE]}"
     fi
   done
-  log_info "The newest change on this host is ${CHANGE}. To roll it back, run: ${INSTALLED_COMMAND} rollback"
+  log_info "The newest change on this host is ${CHANGE}. $(print_rollback_hint 'To roll it back, run')"
   log_info "To roll back all changes, run: ${INSTALLED_COMMAND} uninstall"
 }
 

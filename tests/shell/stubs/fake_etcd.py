@@ -20,7 +20,7 @@ Files in /var/stub:
     members: The member list, which membership requests update.
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
     auth: If it is not empty, the gateway refuses all requests, as it does after `etcdctl auth enable`.
-    roles: The names in the role list.
+    roles: The names in the role list, which all members share, and which requests update.
     metrics: Additional lines for /metrics. The word INCREASING stands for a value that grows.
     release: A version such as 3.6.14, whose response formats all members use instead of those of 3.5.
     cluster-version: If it exists, the versions are those of versions.py.
@@ -95,6 +95,19 @@ def handle_alarm_request(request):
         (STUB / "alarms").write_text("".join(f"{member_id} {kind}\n" for member_id, kind in kept))
     entries = [{"alarm": kind} | ({"memberID": member_id} if int(member_id) else {}) for member_id, kind in alarms]
     return json.dumps({"header": {}, "alarms": entries})
+
+
+def handle_role_request(action, request):
+    """Return the status and the response. Like every request through Raft, it needs a leader."""
+    if mode() in ("waiting", "mute", "lagging"):
+        return 503, '{"message":"etcdserver: request timed out"}'
+    file = STUB / "roles"
+    roles = file.read_text().split() if file.exists() else []
+    if action == "list":
+        return 200, json.dumps({"header": {}, "roles": sorted(roles)})
+    roles = [*roles, request["name"]] if action == "add" else [role for role in roles if role != request["role"]]
+    file.write_text(" ".join(roles))
+    return 200, '{"header":{}}'
 
 
 def cluster_version():
@@ -189,8 +202,8 @@ class Handler(socketserver.StreamRequestHandler):
     def post(self, body):
         if setting("auth"):
             self.reply(400, AUTH_REFUSAL)
-        elif self.path == "/v3/auth/role/list" and setting("roles"):
-            self.reply(200, json.dumps({"roles": setting("roles").split()}))
+        elif self.path.startswith("/v3/auth/role/"):
+            self.reply(*handle_role_request(self.path.rpartition("/")[2], json.loads(body)))
         elif self.path == "/v3/kv/range" and b'"key":"AA=="' in body:
             has_read = mode() not in ("waiting", "mute", "lagging")
             self.reply(*((200, '{"header":{}}') if has_read else (503, '{"message":"etcdserver: request timed out"}')))
@@ -214,13 +227,6 @@ class Handler(socketserver.StreamRequestHandler):
             # The snapshot is streamed without a Content-Length, and ends when the connection closes.
             self.begin(200)
             self.wfile.write((STUB / "snapshot").read_bytes())
-        elif (responses := setting("keys")) and self.path.startswith(("/v3/lease/", "/v3/lock/")):
-            # Each line of the file is the response to one request.
-            answer, _, rest = responses.partition("\n")
-            (STUB / "keys").write_text(rest)
-            with (STUB / "keys-asked").open("a") as file:
-                file.write(f"{self.path} {''.join(body.decode().split())}\n")
-            self.reply(200, answer)
         elif self.path in DEFAULT_RESPONSES:
             name, default = DEFAULT_RESPONSES[self.path]
             if mode() in ("waiting", "mute"):

@@ -206,7 +206,7 @@ def _do_by_hand(model: Model, machine: Machine, description: str) -> None:
         machine.obstacle = "" if machine.obstacle == "known" else machine.obstacle
     elif description.startswith(("Allow TCP ports", "Repair the network")):
         machine.is_cut_off = False
-    elif description.startswith("Find out why etcd answers no read"):
+    elif description.startswith("First restart etcd"):
         machine.is_stalled = False
     elif description.startswith("Switch off etcd authentication"):
         model.has_authentication = False

@@ -409,8 +409,7 @@ def operate(site):
     site.assume("is_defragmentation_risky")
     for options in ((), ("--scheduled",)):
         site.host.set_stub("alarms", f"{LOCAL_MEMBER_ID} NOSPACE\n")
-        site.before("add_maintenance_role", f"echo bundlegen-maintain-{LOCAL_MEMBER_ID} > /var/stub/roles")
-        for name, text in (("roles", "root"), ("compaction", "{}"), ("defragment", "{}")):
+        for name, text in (("compaction", "{}"), ("defragment", "{}")):
             site.host.set_stub(name, text)
         site.run(payload, "maintain", *options)
     site.replace_open_database()

@@ -119,7 +119,7 @@ def second_ca_round_scenario(*rotated_peers):
 # For each operation: the scenario, the installer's arguments, and the verb that reverts the run (empty if none does).
 OPERATION_SCENARIOS = {
     "create": (prepare_create, ("install", "--wait", "20"), "rollback"),
-    "rollback": (prepare_rollback, ("rollback",), "install"),
+    "rollback": (prepare_rollback, ("rollback", "--yes"), "install"),
     "bake": (prepare_bake, ("bake",), ""),
     "configure": (member_scenario(configure_payload, members=THREE_MEMBERS), ("install",), "rollback"),
     "renew": (member_scenario(renew_payload, members=THREE_MEMBERS), ("install",), "rollback"),

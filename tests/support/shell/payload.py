@@ -40,7 +40,13 @@ DAY = 86400
 NOW = int(time.time())  # Fixed for the test run, so that equal payloads have identical bytes.
 
 
-SHORT_TIMEOUTS = {"REQUEST_TIMEOUT_SECONDS": 3, "PEER_DISCOVERY_SECONDS": 5, "CERT_RELOAD_SECONDS": 5}
+SHORT_TIMEOUTS = {
+    "REQUEST_TIMEOUT_SECONDS": 3,
+    "PEER_DISCOVERY_SECONDS": 5,
+    "CERT_RELOAD_SECONDS": 5,
+    "LOCK_WAIT_SECONDS": 2,
+    "LOCK_FAILURE_SECONDS": 5,
+}
 """Shortened installer timeouts, in seconds. stubs/sleep shortens the polling intervals."""
 LONG_TIMEOUTS = {"SYNC_TRIAL_WAIT_SECONDS": 30}
 """Extended timeouts, so that busy CPUs cause no warning."""
