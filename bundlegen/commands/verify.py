@@ -110,7 +110,9 @@ def _print_result(result: PathVerification, console: Console) -> None:
             console.warn(line)
     if not result["good"]:
         return
-    voucher = result["vouchedBy"]
+    # Nothing vouches for a file that is absent.
+    lacks_payload = any(finding["where"] == layout.PAYLOAD_FILE for finding in result["findings"])
+    voucher = None if lacks_payload else result["vouchedBy"]
     reason = f"; it {origin.describe_voucher(voucher)}" if voucher else "; see the warnings for what was not checked"
     has_signature = any(finding["where"] == layout.SIGNATURE_FILE for finding in result["findings"])
     unchecked = "The signer was not checked." if has_signature else "No signature was checked."

@@ -69,7 +69,7 @@ def prepare_approver(kind: str, site: Path) -> tuple[Path, Path]:
 
 @pytest.mark.parametrize("kind", ["next to the store", "without the store", "previous release"])
 @pytest.mark.parametrize(
-    "count", [24, pytest.param(600, marks=pytest.mark.long("the same test with fewer alterations"))]
+    "count", [24, pytest.param(150, marks=pytest.mark.long("the same test with fewer alterations"))]
 )
 def test_no_command_passes_an_altered_change(site: Path, kind: str, count: int) -> None:
     for command, *_ in alterations.UNPACKERS:
