@@ -84,7 +84,7 @@ def test_local_stop_refuses_a_member_whose_vote_a_slow_election_needs(running: R
             installer = f"/var/lib/bundlegen/{running.cluster.name}/bundle/install.sh"
             result = host.exec(["bash", installer, "stop", "--local", "--yes"], check=False)
         assert (result.returncode, list_etcd_pids(host)) == (11, pids), result.stderr
-        assert "finds no quorum without it" in " ".join(result.stderr.split())
+        assert "would lose its quorum" in " ".join(result.stderr.split())
     finally:
         slow.exec(["pkill", "-CONT", "--exact", "etcd"])
         down.exec(["systemctl", "start", "kubelet"])

@@ -122,7 +122,7 @@ def test_base_bundle_is_listed_in_checksums_and_record(build_dir: Path, change: 
 
 def test_build_without_base_produces_same_host_bundles(build_dir: Path, tmp_path: Path) -> None:
     shutil.copytree(build_dir, tmp_path / "copy", ignore=shutil.ignore_patterns("out"))
-    plain = build(tmp_path / "copy")
+    plain = build(tmp_path / "copy", "--replace")
     assert not (plain / "base.run").exists()
     assert json.loads((plain / "change.json").read_bytes())["base"] is None
     for host in HOSTS:

@@ -52,7 +52,8 @@ def test_control_planes_alter_only_the_change_id_in_member_bundles(tmp_path: Pat
     before = read_host_bundle(build(tmp_path), "infra0")
     clear_history(tmp_path / "pki/prod")
     write_cluster_spec(tmp_path, **CONTROL_PLANE_FIELDS)
-    after = read_host_bundle(build(tmp_path, "--replace"), "infra0")
+    (tmp_path / "out").rename(tmp_path / "earlier")
+    after = read_host_bundle(build(tmp_path), "infra0")
     assert {name for name, _ in before.files.items() ^ after.files.items()} == {"bundle.conf"}
     assert {key for key, _ in before.conf.items() ^ after.conf.items()} - {"HISTORY_STARTED_AT"} == {"CHANGE_ID"}
 

@@ -294,7 +294,7 @@ def test_flags_are_read_again_after_the_manifest_has_changed():
 
 def test_file_that_was_edited_since_it_was_read_is_not_replaced():
     setup = """
-    real_programs readlink cp cat mv rm sha256sum; given require_site_file flush_paths
+    real_programs readlink cp cat mv rm; given require_site_file flush_paths; stub sha256 'cat "$1"'
     replace() { echo linked > new; overwrite_site_file site new; }; echo original > site
     """
     table = {

@@ -55,7 +55,7 @@ def test_restart_of_a_changed_or_upgraded_kubelet_requires_a_quorum(three):
     simulate_kubelet_upgrade(three)
     assert "quorum" in three.expect_refusal(change)
     three.set_stub("infra1/mode", "")
-    assert "kubelet was upgraded" in three.expect_exit(0, change)
+    assert "kubelet has a new version" in three.expect_exit(0, change)
     three.set_stub("infra1/mode", "waiting")
     three.expect_refusal(change, "rollback")
 
