@@ -11,11 +11,12 @@ import pytest
 from bundlegen.bundle import install_script
 from tests.support.shell.functions import run_with_functions
 
-# Each of etcd's roles is a file in the current directory.
+# Each of etcd's roles is a file in the current directory, which the child that renews a claim must therefore not leave.
 HARNESS = r"""
 source <(sed '$d' install.sh)
 CONF=([HOST]=infra0 [ADDRESS]=192.0.2.1 [HEALTH_COMMAND]=health)
 sleep() { command sleep 0.02; }
+cd() { :; }
 print_tool_command() { echo "$*"; }
 etcd_write_json() {
   local role count=0
@@ -239,6 +240,19 @@ def test_claim_is_renewed_while_its_run_lives_or_etcd_defragments(start, tmp_pat
         wait_until(is_renewed)
         (tmp_path / "defragmenting").unlink()
     wait_until(lambda: not keeper.exists())
+
+
+@pytest.mark.parametrize(
+    ("purpose", "wait", "age", "waits"),
+    [("reboot", "", 0, False), ("reboot", "9", 0, True), ("reboot", "", 3600, True), ("restart", "", 0, True)],
+)
+def test_only_a_check_before_a_reboot_refuses_at_once_if_it_loses_the_race(start, purpose, wait, age, waits):
+    """The other host's claim appears together with this one's."""
+    script = f"""
+    add_claim() {{ : > "${{CLAIM_PREFIX}}reboot-{int(time.time()) - age}.1.1-infra1"; printf -v "$1" own; }}
+    WAIT={wait} LOCK_WAIT_SECONDS=1; take_cluster_lock {purpose}"""
+    status, output = finish(start(script))
+    assert (status, "Waiting" in output) == (1, waits)
 
 
 def test_timer_acts_only_when_there_is_enough_to_gain(start):

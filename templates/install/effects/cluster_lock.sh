@@ -46,6 +46,10 @@ take_cluster_lock() {
       fi
     elif [[ ${holder} != "$(describe_lock_holder)" ]]; then
       holder=$(describe_lock_holder) limit=${LOCK_WAIT_SECONDS}
+      # A check before a reboot would only outlast the claim of a host that is slow to shut down.
+      if [[ ${purpose} == reboot && -z ${WAIT} ]] && is_claim_recent; then
+        limit=0
+      fi
       ((limit == 0)) || log_info "${holder}. Waiting up to ${limit} s ..."
     fi
     get_uptime_seconds now

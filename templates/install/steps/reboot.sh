@@ -7,7 +7,7 @@
 report_stop_for_reboot() {
   # assess_quorum probes etcd's list of voters, which must not replace the results for the members of the bundle.
   local HEALTH_REASON ETCD_REPORTED_FAULT='' FAILED_PROBE HEALTHY_MEMBER_COUNT CURRENT_CHECK=quorum
-  local STOP_KIND=reboot FAILURE_VERDICT=failed LOCK_WAIT_SECONDS=${LOCK_WAIT_SECONDS} QUORUM_STATE=''
+  local STOP_KIND=reboot FAILURE_VERDICT=failed QUORUM_STATE=''
   local -A MEMBER_STATE=()
   local -a VOTERS=()
   report_trial_pod
@@ -18,10 +18,6 @@ report_stop_for_reboot() {
   if is_run_in_progress || is_defragmenting; then
     fail_check "a bundle or maintenance is running on this host" "Wait for it to finish."
   elif has_passed_health_checks; then
-    # Waiting would only outlast the claim of a host that is slow to shut down. An old claim has to be watched expire.
-    if fetch_lock_claims_anywhere && is_claim_recent && [[ -z ${WAIT} ]]; then
-      LOCK_WAIT_SECONDS=0
-    fi
     ask_for_turn
   fi
   if [[ -z ${QUORUM_STATE} ]]; then
