@@ -74,7 +74,8 @@ def test_duplicate_function_is_detected(script: str) -> None:
 
 def test_every_global_that_shared_code_uses_is_defined(script: str) -> None:
     member_globals = list_globals("\n".join(install_script.load_script_parts().values()))
-    used = set(re.findall(r"\b[A-Z][A-Z0-9_]+\b", strip_comments(script)))
+    # The form ${NAME-} allows for a variable that is not set.
+    used = set(re.findall(r"\b[A-Z][A-Z0-9_]+\b(?!-\})", strip_comments(script)))
     assert (used & member_globals) - list_globals(script) == set()
 
 

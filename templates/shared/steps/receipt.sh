@@ -111,7 +111,7 @@ print_receipt_body() {
   json_printf '  "machineId": %s,\n  "hostname": %s,\n' "$(machine_id)" "$(host_name)"
   json_printf '  "operator": %s,\n' "${SUDO_USER-}"
   # After any other run, the level may be that of a preflight check, or that of a rollback.
-  if [[ ${outcome} == installed && ${PHASE_TIMINGS} == *'"health":'* ]] && is_live_system; then
+  if [[ ${outcome} == installed && ${PHASE_TIMINGS} == *'"health":'* && -n ${HEALTH_LEVEL-} ]] && is_live_system; then
     json_printf '  "health": %s,\n' "${HEALTH_LEVEL-}"
   fi
   printf '  "undone": ' && json_list "${ROLLED_BACK_CHANGES[@]}"
