@@ -24,6 +24,10 @@ from bundlegen.system.text import sanitize_line, truncate_list
 MAX_FILE_BYTES: Final = 16 << 20
 _HIDDEN: Final = "is a hidden file, which is read only if you specify it"
 
+# Any program writes JSON files, so only the directory or the time in the name marks a receipt. The record of a change
+# counts too, so that a drive on which no host has left a receipt yet is reported as incomplete, not as a wrong path.
+_RECEIPT_PATH: Final = rf".*/(({layout.RECEIPTS_DIR}/|\d{{8}}T\d{{6}}Z-)[^/]*\.json|{re.escape(layout.RECORD_JSON)})"
+
 
 class _KindInfo(NamedTuple):
     singular: str
@@ -33,8 +37,7 @@ class _KindInfo(NamedTuple):
 
 _KINDS: Final[dict[Kind, _KindInfo]] = {
     "report": _KindInfo("a report", "reports", rf".*{re.escape(layout.REPORT_SUFFIX)}"),
-    # Any program writes JSON files, so only the directory or the time in the name marks a receipt.
-    "receipt": _KindInfo("a receipt", "receipts", rf".*/({layout.RECEIPTS_DIR}/|\d{{8}}T\d{{6}}Z-)[^/]*\.json"),
+    "receipt": _KindInfo("a receipt", "receipts", _RECEIPT_PATH),
     "enrollment": _KindInfo("an enrollment file", "enrollment files", rf".*{re.escape(layout.ENROLLMENT_SUFFIX)}"),
 }
 

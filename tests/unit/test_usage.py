@@ -215,7 +215,7 @@ def test_specification_stands_for_its_cluster() -> None:
     assert parse("status").clusters == ()
     assert parse("status", "other.yaml", "third").clusters == ("other", "third")
     assert parse("unlock-codes").clusters == ("here",)
-    assert parse("reconcile", "other.yaml", "usb", "--output", "o").change_dir == Path("o/other")
+    assert parse("reconcile", "other.yaml", "usb").cluster_specs == (Path("other.yaml"),)
 
 
 def test_help_lists_every_command_once_and_starts_with_the_first_three() -> None:
