@@ -115,7 +115,7 @@ def _print_result(result: PathVerification, console: Console) -> None:
     voucher = None if lacks_payload else result["vouchedBy"]
     reason = f"; it {origin.describe_voucher(voucher)}" if voucher else "; see the warnings for what was not checked"
     has_signature = any(finding["where"] == layout.SIGNATURE_FILE for finding in result["findings"])
-    unchecked = "The signer was not checked." if has_signature else "No signature was checked."
+    unchecked = "The signer was not checked." if has_signature else "No signature was found."
     lines = [f"Signed by {result['signedBy']}." if result["signedBy"] else unchecked]
     if result["attachable"]:
         lines.append("No secret is readable in these files.")

@@ -29,7 +29,7 @@ RISKS: Final[Mapping[str, tuple[Level, str]]] = {
     "kubelet-restart": ("Medium", _KUBELET_RESTART),
     "distrust": ("Medium", "any client that still uses its old certificate loses access to etcd"),
     "ca-key-deletion": ("Medium", "{} deletes its copy of the CA key for good"),
-    "no-snapshots": ("Medium", "the scheduled snapshots end"),
+    "no-snapshots": ("Medium", "the scheduled snapshots end, and the existing ones stay"),
     "no-signatures": ("Medium", "the hosts no longer require a signature"),
     "api-outage": ("Medium", "the only API server restarts"),
     "test": ("Low", "only the spare machine changes"),

@@ -137,7 +137,7 @@ def read_first_page(change: Path) -> dict[str, str]:
 def test_risk_names_each_effect_that_no_rollback_undoes(built_change: Path) -> None:
     risk = read_first_page(built_change)["Risk"]
     assert risk.startswith("Medium: etcd restarts")
-    assert "infra0 deletes its copy of the CA key for good. The scheduled snapshots end." in risk
+    assert "infra0 deletes its copy of the CA key for good. The scheduled snapshots end," in risk
 
 
 def test_change_that_restarts_nothing_is_not_able_to_stop_anything(tmp_path: Path) -> None:
