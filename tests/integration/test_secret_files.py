@@ -33,7 +33,10 @@ def test_world_readable_secret_is_used_or_refused_with_a_remedy_that_works_on_it
     for name, content in (("passphrase", PASSPHRASE.encode()), ("ca", CERTIFICATE + KEY)):
         (tmp_path / "secret" / name).write_bytes(content)
         (tmp_path / "secret" / name).chmod(0o644)
-    cases = [({}, ("--ca-passphrase-file", "secret/passphrase")), ({"ca": {"certificate": "secret/ca"}}, ())]
+    cases = [
+        ({"encryptCaKey": True}, ("--ca-passphrase-file", "secret/passphrase")),
+        ({"ca": {"certificate": "secret/ca"}}, ()),
+    ]
     for index, (pki, options) in enumerate(cases):
         write_pki_spec(tmp_path, **pki)
         if remedies is None:
