@@ -121,8 +121,8 @@ class Pki(SpecSection):
     encrypt_ca_key: bool | None = Field(
         default=None,
         exclude=True,
-        description="Whether the CA key must have a passphrase. A generated CA then gets one, and every build warns "
-        "about a key without one. `false` decrypts nothing. Default: only with `--encrypt-ca-key`.",
+        description="Whether the CA key must have a passphrase. A generated CA then gets one, and planned changes "
+        "refuse a key without one. `false` decrypts nothing. Default: only with `--encrypt-ca-key`.",
     )
     encryption_algorithm: EncryptionAlgorithm = Field(
         default="RSA-2048", description="Key algorithm and size, as in kubeadm's encryptionAlgorithm."
