@@ -54,8 +54,9 @@ def review_snapshot(
     if summary is not None:
         earlier = history if restore_test_of else plan.prior_history
         origin = _find_origin(summary, earlier, store)
-        is_foreign = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, earlier))
-        summary = summary.model_copy(update={"origin": origin, "has_foreign_members": is_foreign})
+        # Unknown names and addresses only raise a doubt. A refusal needs the proof that the IDs give.
+        is_doubtful = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, earlier))
+        summary = summary.model_copy(update={"origin": origin, "has_foreign_members": is_doubtful})
         # A move-in and a restore test replace no data, and a recorded change was decided when it was first built.
         if origin == "foreign" and not (settings.accept_loss or plan.moves_in or plan.existing_entry is not None):
             raise ConflictError(
@@ -97,10 +98,11 @@ def _read_summary(path: Path, plan: Plan, store: Path) -> RestoredSnapshot:
 
 
 def _find_origin(summary: SnapshotSummary, history: History, store: Path) -> SnapshotOrigin:
-    """Return whether a snapshot has the ID of a member with which a change has started or restored the cluster.
+    """Return ``own`` if a snapshot has the ID of a member with which a change has started or restored the cluster.
 
     Those IDs follow from the token. Members that join later get IDs that the store cannot know, but etcd remembers the
-    first ones even after they were removed.
+    first ones even after they were removed. Without such an ID, the snapshot is ``foreign`` only if the history knows
+    every start of the cluster. Otherwise, its origin is ``unknown``.
     """
     info = store_json.load_store_info(store / STORE_JSON, store.name)
     if info is None or not summary.member_ids or not history.builds:

@@ -55,7 +55,7 @@ class Quirk(Enum):
     UNSAFE_MAINTENANCE = auto()
     """Its installer's nightly maintenance can ruin a member."""
     NO_SAFE_MAINTENANCE = auto()
-    """Its installer has that maintenance or an older one, so it is no remedy."""
+    """Its installer predates the repair of the nightly maintenance, so running it does not make a member safe."""
     OPTIONAL_PROTECTIONS = auto()
     """It has no default protections, only those that were asked for."""
 
