@@ -316,6 +316,8 @@ def test_local_stop_needs_a_spare_member_before_and_after_it_takes_the_lock():
         "silent": "watch_run stop_member_processes note_restart",
         "silent; down m2": "refused",
         "silent; down m2; DOWNTIME=yes": "watch_run stop_member_processes note_restart",
+        "stub require_safe_stop 'show ${REQUEST_TIMEOUT_SECONDS}; exit'": "6",
+        "silent; FAILED_PROBE=metrics; stub require_safe_stop 'show ${REQUEST_TIMEOUT_SECONDS}; exit'": "2",
         "leaderless; down m2": "watch_run stop_member_processes note_restart",
         "leaderless; down m2; given list_etcd_pids": "watch_run stop_member_processes",
         "declining": "declined",

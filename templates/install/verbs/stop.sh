@@ -3,6 +3,7 @@
 
 # The checks of a restore that can pass only after `stop` has run on every host.
 readonly CHECKS_AFTER_STOP='stopped newcomer quorum'
+readonly HUNG_TIMEOUT_SECONDS=2
 
 # Implements the `stop` verb.
 do_stop() {
@@ -15,7 +16,7 @@ do_stop() {
 
 # Stops kubelet and etcd without changing any file. Exits if the gate refuses.
 stop_locally() {
-  local kind=local_stop is_stuck=no
+  local kind=local_stop is_stuck=no REQUEST_TIMEOUT_SECONDS=${REQUEST_TIMEOUT_SECONDS}
   # kubelet may run other Pods on a machine that is not a member.
   if ! is_same_host_installed && ! is_own_manifest && [[ -z $(list_etcd_pids) ]]; then
     if grep -q -s -x etcd /proc/[0-9]*/comm; then
@@ -31,6 +32,11 @@ stop_locally() {
   if [[ -n $(list_etcd_pids) ]] \
     && { ! is_local_member_serving || [[ ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]]; }; then
     is_stuck=yes
+    if [[ ${FAILED_PROBE} == metrics ]]; then
+      # A dozen more requests to a hung etcd would take longer than kubelet needs to end it. Silence permits nothing.
+      log_info "etcd does not answer. Asking whether the cluster can spare it ..."
+      REQUEST_TIMEOUT_SECONDS=${HUNG_TIMEOUT_SECONDS}
+    fi
     # etcd may exit while the gate waits for an election, which would lose a database that was deleted.
     keep_open_database
   fi
