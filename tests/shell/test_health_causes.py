@@ -156,6 +156,16 @@ def test_cluster_with_a_learner_is_not_called_healthy(three):
     assert "learners" in three.expect_exit(0, Payload(members=THREE_MEMBERS))
 
 
+def test_member_that_the_guard_holds_back_gets_the_remedy_of_the_guard():
+    setup = """
+    PATH=/usr/bin:/bin HEALTH_LEVEL=down FAILED_PROBE=client; prints kubelet_state activating; stub record_verdict 'show "$4"'
+    without has_outdated_certificate_mount is_stopped_for_restore find_runtime_start_error
+    prints find_kubelet_exit_cause 'etcd must not start: a reason'
+    kubelet_log() { printf '%s\\n' 'etcd must not start: a' earlier 'etcd must not start: b' remedy Failed; }
+    """
+    assert_decisions("report_diagnosis", setup, {"": "remedy"})
+
+
 def test_control_plane_fails_if_kubelet_would_not_restart_the_api_server():
     setup = """
     given has_api_server_manifest is_kubelet_running; prints print_kubelet_service_pid 7

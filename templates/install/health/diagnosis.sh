@@ -33,6 +33,9 @@ Then run: ${SUDO}systemctl start kubelet"
     if [[ ${error} == *'kubelet server cert'* && -e /var/lib/kubelet/pki/kubelet.key ]]; then
       fix_hint='Move /var/lib/kubelet/pki aside, so that kubelet re-creates it.'
       fix_hint+=" Then run: ${SUDO}systemctl restart kubelet"
+    elif [[ ${error} == 'etcd must not start'* ]]; then
+      # bundlegen-guard logs its remedy on the next line.
+      fix_hint=$(kubelet_log 40 | grep -a -A 1 '^etcd must not start' | tail -n 1) || true
     else
       fix_hint+=$'\n'$(print_drop_in_hint kubelet)
     fi
