@@ -162,7 +162,7 @@ class Handler(socketserver.StreamRequestHandler):
             entries = [{"id": int(entry["ID"]), **entry} for entry in json.loads(members()).get("members", ())]
             for entry in entries:
                 del entry["ID"]
-            self.wfile.write(json.dumps(entries, separators=(",", ":")).encode())
+            self.wfile.write(json.dumps(entries, separators=(",", ":")).encode() + b"\n")
 
     def get(self):
         if self.path == "/health":

@@ -263,7 +263,8 @@ class DiagnosedSite:
     def assert_clean(self) -> None:
         """Assert that every member passes its health check, and that nothing forbids its reboot."""
         for host in self.spec["hosts"]:
-            self.on(host["name"], f"{HEALTH} --before-reboot --accept-downtime --wait 60")
+            # No reboot follows, so each check would keep the next one waiting for the lock.
+            self.on(host["name"], f"{HEALTH} --before-reboot --accept-downtime --ignore lock --wait 60")
 
     def copy_files(self, source: str, paths: str) -> Callable[[str], None]:
         """Save files of a machine, and return a function that puts them on another one."""
