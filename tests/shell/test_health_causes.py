@@ -158,7 +158,8 @@ def test_cluster_with_a_learner_is_not_called_healthy(three):
 
 def test_member_that_the_guard_holds_back_gets_the_remedy_of_the_guard():
     setup = """
-    PATH=/usr/bin:/bin HEALTH_LEVEL=down FAILED_PROBE=client; prints kubelet_state activating; stub record_verdict 'show "$4"'
+    PATH=/usr/bin:/bin HEALTH_LEVEL=down FAILED_PROBE=client; prints kubelet_state activating
+    stub record_verdict 'show "$4"'
     without has_outdated_certificate_mount is_stopped_for_restore find_runtime_start_error
     prints find_kubelet_exit_cause 'etcd must not start: a reason'
     kubelet_log() { printf '%s\\n' 'etcd must not start: a' earlier 'etcd must not start: b' remedy Failed; }
