@@ -4,15 +4,13 @@ PYTEST := .venv/bin/python -m pytest
 # The tests can run only the programs that .ci/setup installs.
 DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 E2E_TESTS := tests/e2e
-# Together, these start etcd, restart it in its Pod and in a new one, and stop it.
-KUBELET_TESTS := $(patsubst %,tests/e2e/test_%.py,cluster configure rotate_ca restore undo bare_host programs real_readers)
 # These depend on how etcd stops, defragments, hashes its data and lays out its files.
 ETCD_TESTS := $(patsubst %,tests/e2e/test_%.py,stopping maintain routine_care timers divergence)
 ETCD_TESTS += $(patsubst %,tests/e2e/test_%.py,backup data_snapshot snapshot_contents)
 SPEC := cluster.yaml
 
-.PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
-.PHONY: test-long-status test-older-kubernetes
+.PHONY: help setup demo test test-release test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
+.PHONY: test-scheduled test-status
 .PHONY: quick test-rest test-versions test-etcd test-default-versions mutate mutate-installer picture
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
@@ -41,17 +39,17 @@ test-rest: ## run the other tests that are not marked long; CI runs them after m
 	@.ci/setup test
 	@.ci/test rest
 
-test-long: ## run the shards of the long tests that this commit has not passed (needs root): make test-long [SHARDS=...]
+test-release: ## run the tests that a release needs and this commit has not passed yet, CI's included (needs root)
 	@.ci/setup test
-	@.venv/bin/python -m tests.shards run $(SHARDS)
+	@.venv/bin/python -m tests.suites run release
 
-test-long-status: ## list the shards that have passed on this commit
-	@.ci/setup demo
-	@.venv/bin/python -m tests.shards status
+test-scheduled: ## do the same for all other long tests (needs root; takes hours): make test-scheduled [STAGES=...]
+	@.ci/setup test
+	@.venv/bin/python -m tests.suites run $(or $(STAGES),scheduled)
 
-test-older-kubernetes: ## run the end-to-end tests that depend on kubelet or kubeadm with older versions (needs root)
-	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e E2E_TESTS='$(KUBELET_TESTS)'
-	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.22.4 $(MAKE) e2e E2E_TESTS='$(KUBELET_TESTS)'
+test-status: ## list this commit's results of the two targets above
+	@.ci/setup dev
+	@.venv/bin/python -m tests.suites status release scheduled
 
 test-vm: ## run the tests on a real kernel in QEMU (needs root; slow without KVM)
 	@.ci/setup vm
@@ -121,9 +119,10 @@ dist-oldest: ## build dist/ in Debian 11 for older systems, and test it in Debia
 	.ci/dist-oldest
 	.ci/try-bare dist/bundlegen-*-linux-$$(uname -m) bullseye bookworm
 
-release: ## record HEAD as the release of this version, and start the next one: make release NEXT=X.Y.Z
-	@.ci/setup demo
-	@.venv/bin/python -m tests.shards status || echo "release: warning: HEAD is not known to pass the long tests" >&2
+release: ## record HEAD as the release of this version, and start the next one: make release NEXT=X.Y.Z [UNTESTED=yes]
+	@.ci/setup dev
+	@.venv/bin/python -m tests.suites status release || [ "$(UNTESTED)" = yes ] \
+	  || { echo "release: HEAD has not passed the tests; run make test-release, or add UNTESTED=yes" >&2; exit 1; }
 	.venv/bin/python .ci/release.py $(NEXT)
 
 clean: ## remove build and test artifacts, but never bundles, a PKI store or .venv

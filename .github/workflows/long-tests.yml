@@ -9,25 +9,20 @@ permissions:
   contents: read
 
 jobs:
-  shard:
+  stage:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        shard:
-          - workstation
-          - shell-1
-          - shell-2
-          - hosts-1
-          - hosts-2
-          - hosts-3
-          - hosts-4
-          - hosts-5
-          - hosts-6
-          - recovery-1
-          - recovery-2
-          - older-kubernetes
+        stage:
+          - long
+          - journeys
+          - variants
+          - host-variants
+          - recovery
+          - kubernetes-1.31
+          - kubernetes-1.22
     container:
       # Some long tests need Debian's packer, which Debian 13 does not have.
       image: debian:12
@@ -40,18 +35,18 @@ jobs:
           apt-get install --no-install-recommends --yes ca-certificates git make python3
       - uses: actions/checkout@v6
         with:
-          # The compatibility tests run the earlier releases from the history.
+          # The compatibility tests run the previous release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - name: Run the shard
+      - name: Run the stage
         env:
-          SHARDS: ${{ matrix.shard }}
+          STAGES: ${{ matrix.stage }}
         run: |
           git config --global --add safe.directory "${GITHUB_WORKSPACE}"
-          make test-long
+          make test-scheduled
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:
-          name: ${{ matrix.shard }}
-          path: .shards/*
+          name: ${{ matrix.stage }}
+          path: .test-results
           include-hidden-files: true

@@ -17,7 +17,6 @@ from tests.e2e.rig.hardening import Hardening
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
-from tests.shards import SLOWEST_MODULES
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
 from tests.support.e2e.controllers import assert_controllers_act
 from tests.support.e2e.data_comparison import assert_same_data
@@ -26,6 +25,14 @@ from tests.support.e2e.running_cluster import RunningCluster, start_cluster, sta
 from tests.support.e2e.site_preparation import prepare_for_delivery
 
 BootHosts = Callable[..., list[Host]]
+
+SLOWEST_MODULES = (
+    # With their long tests, these are the slowest of all.
+    *("life_ca", "diagnose", "life", "move_in", "birth", "host_systems", "life_kubernetes", "bare_host_life"),
+    # The modules of the default run, slowest first.
+    *("restore", "rotate_ca", "host_keys", "control_plane", "bare_host", "remove", "configure", "undo"),
+)
+"""The modules that start first, so that all workers finish at about the same time."""
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -89,6 +89,12 @@ def test_table_of_what_runs_as_root_names_every_unit() -> None:
     assert set(listed) == units - started_by_timers
 
 
+def test_manual_states_the_size_of_the_installer_to_the_nearest_thousand_lines() -> None:
+    size = round(install_script.build_install_script().count(b"\n"), -3)
+    stated = re.findall(r"entire script, of about\s([\d,]+)\slines", text_of(Path("docs/installer.md")))
+    assert stated == [f"{size:,}"]
+
+
 def test_generated_command_reference_has_every_option_and_verb() -> None:
     page = render_generated_pages()["command-reference"]
     script = install_script.build_install_script().decode()

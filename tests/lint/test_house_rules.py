@@ -48,7 +48,8 @@ def test_paths_in_the_development_guide_exist() -> None:
     assert [pattern for pattern in patterns if not any(any(place.glob(pattern)) for place in places)] == []
 
 
-def test_main_paths_exist() -> None:
-    """A renamed file would otherwise leave ``make test`` unnoticed."""
-    paths = re.findall(r"^[^#\n]+", text_of(Path("tests/main-paths.txt")), re.MULTILINE)
+@pytest.mark.parametrize("name", ["main-paths.txt", "release-paths.txt"])
+def test_listed_paths_exist(name: str) -> None:
+    """A renamed file would otherwise leave ``make test`` or ``make test-release`` unnoticed."""
+    paths = re.findall(r"^[^#\n]+", text_of(Path("tests", name)), re.MULTILINE)
     assert [path for path in paths if not (ROOT / "tests" / path).exists()] == []

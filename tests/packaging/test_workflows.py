@@ -61,9 +61,9 @@ def test_script_of_a_job_runs_its_steps_with_their_environment(tmp_path: Path) -
     assert [path for path, script in scripts.items() if "${{" in script] == []
     for name in ("apt-get", "git", "chown"):
         write_stub(tmp_path, name)
-    write_stub(tmp_path, "make", 'echo "$CI $SHARDS"; exit 7')
-    result = run_script(tmp_path, "sh", "-c", scripts[Path("bookworm/long-tests-shard.sh")])
-    assert (result.returncode, result.stdout) == (7, "true workstation\n")
+    write_stub(tmp_path, "make", 'echo "$CI $STAGES"; exit 7')
+    result = run_script(tmp_path, "sh", "-c", scripts[Path("bookworm/long-tests-stage.sh")])
+    assert (result.returncode, result.stdout) == (7, "true long\n")
     programs = [line.split()[0] for line in read_calls(tmp_path).splitlines()]
     assert programs == ["apt-get", "apt-get", "git", "chown", "git", "make"]
 
