@@ -9,20 +9,10 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.commands.printed_steps import format_item, format_step
-from bundlegen.commands.recovery_visits import Visit, list_visits
-from bundlegen.commands.shared_findings import is_same_but_for_host, merge_sentences
-from bundlegen.recovery.result import (
-    KnownLoss,
-    Loss,
-    MachineRow,
-    NoLoss,
-    Outcome,
-    Overview,
-    Place,
-    Recovery,
-    Strategy,
-)
+from bundlegen.commands.recovery_visits import list_visits
+from bundlegen.recovery.result import KnownLoss, Loss, MachineRow, NoLoss, Outcome, Overview, Recovery, Strategy
+from bundlegen.recovery.sentences import merge_sentences
+from bundlegen.steps import OperatorStep, StepOutput, convert_step_to_json, format_item, format_step
 from bundlegen.system.text import format_timestamp
 
 
@@ -32,31 +22,6 @@ class DiagnosisFinding(TypedDict):
     host: str | None
     kind: str
     message: str
-
-
-class DiagnosisFetch(TypedDict):
-    """A file to copy from ``source`` on the host to ``destination`` on the workstation."""
-
-    source: str
-    destination: str
-
-
-class DiagnosisStep(TypedDict):
-    """One step: copy the files in ``copy`` to /root on the host, run ``command`` there, and fetch ``fetch``.
-
-    ``command`` is null if only a person can do the step. Continue only after one of ``exitCodes``. ``host`` and
-    ``address`` are set if ``place`` is ``host``, but ``host`` is null for a machine that is no host of the cluster.
-    """
-
-    place: Place
-    host: str | None
-    address: str | None
-    description: str
-    copy: list[str]
-    command: str | None
-    expected: str
-    exitCodes: list[int]
-    fetch: list[DiagnosisFetch]
 
 
 class DiagnosisClaim(TypedDict):
@@ -121,7 +86,7 @@ class DiagnoseOutput(TypedDict):
     unusedFiles: list[DiagnosisUnusedFile]
     missingReports: list[str]
     notes: list[str]
-    steps: list[DiagnosisStep]
+    steps: list[StepOutput]
 
 
 def convert_to_json(cluster: str, recovery: Recovery) -> DiagnoseOutput:
@@ -161,20 +126,7 @@ def convert_to_json(cluster: str, recovery: Recovery) -> DiagnoseOutput:
         "unusedFiles": [{"file": item.name, "reason": item.reason} for item in recovery.unused_files],
         "missingReports": list(recovery.missing_reports),
         "notes": [*(loss.basis if loss else ()), *recovery.notes],
-        "steps": [
-            {
-                "place": step.place,
-                "host": step.target.name or None if step.target else None,
-                "address": step.target.address if step.target else None,
-                "description": step.description,
-                "copy": [str(path) for path in step.copy],
-                "command": step.full_command,
-                "expected": step.expected,
-                "exitCodes": list(step.exit_codes),
-                "fetch": [{"source": item.source, "destination": str(item.destination)} for item in step.fetch],
-            }
-            for step in recovery.steps
-        ],
+        "steps": [convert_step_to_json(step) for step in recovery.steps],
     }
 
 
@@ -187,7 +139,7 @@ def _classify_loss(loss: Loss) -> Literal["none", "some", "unknown"]:
 def format_recovery(cluster: str, recovery: Recovery) -> Iterator[str]:
     """Yield the lines of the diagnosis. Every line that is indented by four spaces is a complete command."""
     as_of = "an unknown time" if recovery.as_of is None else format_timestamp(recovery.as_of)
-    hosts = [row.target for row in recovery.overview.machines]
+    hosts = [row.target.name for row in recovery.overview.machines]
     visits = list_visits(cluster, recovery.steps)
     if recovery.outcome == "healthy":
         advice = "But read the notes." if recovery.has_warnings else "The reports show nothing to do."
@@ -230,11 +182,10 @@ def summarize_recovery(cluster: str, recovery: Recovery) -> str:
     return f"The plan for {cluster} may lose data. First read what would be lost, above."
 
 
-def _format_answers(overview: Overview, visits: Sequence[Visit]) -> Iterator[str]:
+def _format_answers(overview: Overview, visits: Sequence[OperatorStep]) -> Iterator[str]:
     downtime = overview.downtime
-    for number, visit in enumerate(visits, start=1):
-        if visit.host_step is not None and visit.host_step is overview.downtime_step:
-            downtime = downtime._replace(detail=f"from step {number}")
+    if overview.downtime_step is not None:
+        downtime = downtime._replace(detail=f"from step {visits.index(overview.downtime_step) + 1}")
     answers = {
         "Serving:": overview.serving,
         "Steps stop it:": downtime,
@@ -254,15 +205,10 @@ def _format_machines(machines: Sequence[MachineRow]) -> Iterator[str]:
     yield from ("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
 
 
-def _is_repetition(visit: Visit, other: Visit) -> bool:
-    """Return whether a step is described like another one, except for its host."""
-    if len(visit.targets) != 1 or len(other.targets) != 1:
-        return False
-    targets = (*visit.targets, *other.targets)
-    if targets[0] == targets[1] or not all(target.name for target in targets):
-        return False
-    first, second = (f"{item.description} {item.expected}" for item in (visit, other))
-    return is_same_but_for_host(first, second, targets)
+def _is_repetition(visit: OperatorStep, other: OperatorStep) -> bool:
+    """Return whether a step is described like one on another host."""
+    hosts = {step.target for step in (visit, other) if step.target and step.target.name}
+    return len(hosts) == 2 and (visit.description, visit.expected) == (other.description, other.expected)
 
 
 def _describe_loss(loss: Loss) -> str:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from bundlegen.commands.printed_steps import PrintedStep
 from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit
 from bundlegen.record.visit import MOUNT_POINT as MOUNT_POINT
+from bundlegen.steps import OperatorStep
 from bundlegen.system.invocation import quote_path
 from bundlegen.system.prose import Remark
 
@@ -24,9 +24,9 @@ def format_copy_command(directory: Path, drive_directory: str) -> str:
     return f"cp -rT {quote_path(directory)} {drive_directory}"
 
 
-def make_copy_step(directory: Path, drive_directory: str, description: str = "Copy it to a USB drive.") -> PrintedStep:
+def make_copy_step(directory: Path, drive_directory: str, description: str = "Copy it to a USB drive.") -> OperatorStep:
     """Return the step that copies a directory to the drive."""
-    return PrintedStep(description, [Remark(DRIVE_NOTE), format_copy_command(directory, drive_directory)])
+    return OperatorStep(description, [Remark(DRIVE_NOTE), format_copy_command(directory, drive_directory)])
 
 
 def list_checked_visits(script: str, drive_directory: str, checksum: str, arguments: str) -> list[str]:

@@ -16,7 +16,6 @@ from bundlegen.change.store_location import list_enrollment_warnings, require_ex
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.drive import list_script_lines, make_copy_step
 from bundlegen.commands.options import OPTIONS
-from bundlegen.commands.printed_steps import PrintedStep, format_steps
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.host_files import enrollment_import
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
@@ -28,6 +27,7 @@ from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.steps import OperatorStep, format_steps
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
@@ -216,8 +216,8 @@ def _list_enrollment_steps(
     )
     steps = [
         make_copy_step(directory, drive),
-        PrintedStep(f"Run it on {targets}, and write down the key fingerprint that it prints.", lines),
-        PrintedStep(
+        OperatorStep(f"Run it on {targets}, and write down the key fingerprint that it prints.", lines),
+        OperatorStep(
             "Import the public keys from the drive, and compare the fingerprints:",
             [f"{Command('enroll', SPEC, drive, without=('--sign-key',))}"],
         ),

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout, packer
-from bundlegen.commands.printed_steps import PrintedStep, format_steps
 from bundlegen.plan.hints import list_output_options, make_withdraw_command
 from bundlegen.plan.model import Plan
 from bundlegen.plan.protections import keep_protections
@@ -19,6 +18,7 @@ from bundlegen.procedure.preparation import describe_member_ports
 from bundlegen.procedure.rolling import format_stop_command
 from bundlegen.record.formatting import join_with_and
 from bundlegen.spec.model import Cluster, HostSpec
+from bundlegen.steps import OperatorStep, format_steps
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
@@ -49,7 +49,7 @@ def format_image_steps(cluster: Cluster, history: History, directory: Path, *, h
     """
     is_signed = cluster.trust is not None or (history.latest is not None and history.latest.request.signed)
     key = _list_key_words(is_signed=is_signed)
-    steps = [] if has_base else [PrintedStep("Write the base bundle:", [f"{Command('packer', SPEC, '--base', *key)}"])]
+    steps = [] if has_base else [OperatorStep("Write the base bundle:", [f"{Command('packer', SPEC, '--base', *key)}"])]
     first = len(steps) + 1
     if _is_running(history):
         clone_steps = _list_next_image_steps(cluster, history, is_signed=is_signed)
@@ -75,12 +75,12 @@ def _is_running(history: History) -> bool:
     )
 
 
-def _list_baking_steps(directory: Path) -> list[PrintedStep]:
+def _list_baking_steps(directory: Path) -> list[OperatorStep]:
     """Return the steps that build an image with the qemu builder."""
     # These options override the variable file, which may still name the directory of an earlier change.
     variables = f"-var change_folder=../{layout.BASE_BUNDLE_NAME} -var name_suffix=-$(date +%Y%m%d-%H%M%S)"
     return [
-        PrintedStep(
+        OperatorStep(
             "Create an SSH key for the build and a file for your variables, unless they exist:",
             [
                 f"cd {quote_path(directory / 'qemu')}",
@@ -88,27 +88,29 @@ def _list_baking_steps(directory: Path) -> list[PrintedStep]:
                 f"test -e {_VARIABLES_FILE} || cp {layout.PACKER_EXAMPLE} {_VARIABLES_FILE}",
             ],
         ),
-        PrintedStep("With Packer 1.7 or later, install the builder's plugin:", ["packer init plugins"]),
-        PrintedStep(
+        OperatorStep("With Packer 1.7 or later, install the builder's plugin:", ["packer init plugins"]),
+        OperatorStep(
             f"Edit {_VARIABLES_FILE}, then build the image. The suffix keeps it apart from earlier images:",
             [f"packer build -var-file={_VARIABLES_FILE} {variables} .", "cd -"],
         ),
     ]
 
 
-def _list_enrollment_steps(history: History) -> list[PrintedStep]:
+def _list_enrollment_steps(history: History) -> list[OperatorStep]:
     """Return the steps in which clones with host keys form a new cluster. ``enroll`` prints the rest."""
     latest = history.latest
     remarks = [Remark(f"The bundles of {latest.name} are already built. {_IMPORT_FIRST}")] if latest else []
     return [
-        PrintedStep("Boot a clone with each host's address.", remarks),
-        PrintedStep("Enroll the clones, and continue with the steps that this prints:", [f"{Command('enroll', SPEC)}"]),
+        OperatorStep("Boot a clone with each host's address.", remarks),
+        OperatorStep(
+            "Enroll the clones, and continue with the steps that this prints:", [f"{Command('enroll', SPEC)}"]
+        ),
     ]
 
 
 def _list_first_boot_steps(
     cluster: Cluster, history: History, cluster_output: Path, *, is_signed: bool
-) -> list[PrintedStep]:
+) -> list[OperatorStep]:
     """Return the steps in which clones form a new cluster at their first boot."""
     key, first = _list_key_words(is_signed=is_signed), history.latest
     is_sealed = _is_sealed(cluster) if first is None else first.request.seal
@@ -116,14 +118,14 @@ def _list_first_boot_steps(
         withdrawn = history.last_withdrawn
         command = "restore" if withdrawn and withdrawn.request.operation == "restore" else "build"
         heading = f"Build the bundles. {_SKIP_DRIVE}" if command == "restore" else "Build the bundles."
-        build = PrintedStep(heading, [f"{Command(command, SPEC, *_list_thin_words(cluster), *key)}"])
+        build = OperatorStep(heading, [f"{Command(command, SPEC, *_list_thin_words(cluster), *key)}"])
     else:
         lines: list[str] = [Remark(_IMPORT_FIRST)]
         if rebuild := _list_thin_rebuild_commands(first.name, first.request, cluster):
             lines += [Remark("Otherwise, leave out the binaries and images, which the clones have:"), *rebuild]
-        build = PrintedStep(f"The bundles are in {cluster_output / first.name}.", lines)
+        build = OperatorStep(f"The bundles are in {cluster_output / first.name}.", lines)
     return [
-        PrintedStep("Boot a clone with each host's address."),
+        OperatorStep("Boot a clone with each host's address."),
         build,
         *([_make_code_step(cluster, cluster.hosts, "each clone")] if is_sealed else []),
         _make_delivery_step("each clone", is_signed=is_signed),
@@ -131,28 +133,28 @@ def _list_first_boot_steps(
     ]
 
 
-def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: bool) -> list[PrintedStep]:
+def _list_next_image_steps(cluster: Cluster, history: History, *, is_signed: bool) -> list[OperatorStep]:
     """Return the steps that move one member of a running cluster to a clone."""
     key = _list_key_words(is_signed=is_signed)
     has_verifier = history.latest is not None and bool(history.latest.spec.get("trust"))
-    stop = PrintedStep(
+    stop = OperatorStep(
         "Do the remaining steps for one member at a time. Stop the member, and then switch its machine off:",
         [f"sudo {format_stop_command(cluster.name, has_verifier=has_verifier)}"],
     )
     health_command = f"sudo {layout.HEALTH_COMMAND} --cluster --wait 300"
-    wait = PrintedStep("On the clone, wait until the cluster is healthy:", [health_command])
+    wait = OperatorStep("On the clone, wait until the cluster is healthy:", [health_command])
     if cluster.pki.has_host_keys:
         return [
             stop,
-            PrintedStep("Boot a clone with the member's address, and enroll it:", [f"{Command('enroll', SPEC)}"]),
-            PrintedStep("Build its bundle, and follow the printed steps.", _list_member_builds(cluster, key, thin=())),
+            OperatorStep("Boot a clone with the member's address, and enroll it:", [f"{Command('enroll', SPEC)}"]),
+            OperatorStep("Build its bundle, and follow the printed steps.", _list_member_builds(cluster, key, thin=())),
             wait,
         ]
     code_step = _make_code_step(cluster, cluster.hosts, "the clone", "Run only the line for its member.")
     return [
         stop,
-        PrintedStep("Boot a clone with the member's address."),
-        PrintedStep("Build its bundle.", _list_member_builds(cluster, key, thin=_list_thin_words(cluster))),
+        OperatorStep("Boot a clone with the member's address."),
+        OperatorStep("Build its bundle.", _list_member_builds(cluster, key, thin=_list_thin_words(cluster))),
         *([code_step] if _is_sealed(cluster) else []),
         _make_delivery_step("the clone", is_signed=is_signed),
         wait,
@@ -173,21 +175,21 @@ def _is_sealed(cluster: Cluster) -> bool:
     return keep_protections(Request(), None, cluster).seal
 
 
-def _make_code_step(cluster: Cluster, hosts: Sequence[HostSpec], clones: str, note: str = "") -> PrintedStep:
+def _make_code_step(cluster: Cluster, hosts: Sequence[HostSpec], clones: str, note: str = "") -> OperatorStep:
     """Return the step with one complete command for each host, so that no code can go to another host."""
     deliveries = (
         f"grep '^{host.name} ' {_CODES_FILE} | ssh {host.address} sudo dd status=none of={_UNLOCK_FILE}"
         for host in hosts
     )
-    return PrintedStep(
+    return OperatorStep(
         f"Give {clones} its unlock code, for example over SSH. Keep the code off the bundle's drive. {note}".rstrip(),
         [f"{Command('unlock-codes', cluster.name, '--file', _CODES_FILE)}", *deliveries, f"rm {_CODES_FILE}"],
     )
 
 
-def _make_delivery_step(clones: str, host: str = "HOST", *, is_signed: bool) -> PrintedStep:
+def _make_delivery_step(clones: str, host: str = "HOST", *, is_signed: bool) -> OperatorStep:
     signature = f", along with {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if is_signed else ""
-    return PrintedStep(
+    return OperatorStep(
         f"Give {clones} its bundle, {layout.bundle_name(host)} in the change directory{signature}.",
         [
             Remark(f"Put it {_DESTINATIONS}."),
@@ -198,8 +200,8 @@ def _make_delivery_step(clones: str, host: str = "HOST", *, is_signed: bool) -> 
     )
 
 
-def _make_receipt_step(cluster: Cluster, drives: Sequence[str], *remarks: Remark) -> PrintedStep:
-    return PrintedStep(
+def _make_receipt_step(cluster: Cluster, drives: Sequence[str], *remarks: Remark) -> OperatorStep:
+    return OperatorStep(
         f"Copy the files in {layout.state_dir(cluster.name)}/receipts from each clone to receipts/, and import them.",
         [f"{Command('reconcile', SPEC, 'receipts', *drives)}", *remarks],
     )
@@ -240,7 +242,7 @@ def list_clones(plan: Plan, change_directory: Path) -> list[str]:
     return [host.name for host in plan.cluster.hosts if host.name not in kept]
 
 
-def make_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequence[str]) -> PrintedStep | None:
+def make_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequence[str]) -> OperatorStep | None:
     """Return what takes the place of a kind of step for ``clones``, or nothing if they do not need it.
 
     ``drives`` has the directory with the receipts of the other hosts, if there are any.
@@ -249,7 +251,7 @@ def make_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequen
     subject = names if len(clones) == 1 else f"each of {names}"
     if kind == "prepare-hosts":
         ports = describe_member_ports(cluster.ports.client, cluster.ports.peer)
-        return PrintedStep(f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}.")
+        return OperatorStep(f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}.")
     if kind == "unlock-codes" and plan.request.seal:
         return _make_code_step(cluster, [host for host in cluster.hosts if host.name in clones], subject)
     if kind == "bundle":

@@ -11,7 +11,6 @@ from bundlegen import layout
 from bundlegen.change.build import BuildResult
 from bundlegen.commands.drive import make_copy_step
 from bundlegen.commands.image_steps import list_clones, make_clone_step
-from bundlegen.commands.printed_steps import PrintedStep, format_step
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.procedure.preparation import describe_code_step
@@ -24,6 +23,7 @@ from bundlegen.record.visit import (
     name_drive_directory,
 )
 from bundlegen.spec.load import find_allowed_signers_file
+from bundlegen.steps import OperatorStep, format_step
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 from bundlegen.system.prose import Remark
 
@@ -48,21 +48,23 @@ def format_next_steps(result: BuildResult, snapshot: str | None, finished_hosts:
         for host in result.record.hosts
         if host.unlock_code == "needed" and host.name not in (*clones, *finished_hosts)
     ]
-    steps: list[tuple[int, PrintedStep]] = []
+    steps: list[tuple[int, OperatorStep]] = []
     for number, step in enumerate(procedure.required_steps, start=1):
         hosts = [host for host in clones if step.place == "workstation" or host in step.hosts]
         if hosts and (clone_step := make_clone_step(step.kind, result.plan, hosts, [drive] * uses_drive)):
             steps.append((number, clone_step))
         if step.kind == "unlock-codes":
             if asking_hosts:
-                steps.append((number, PrintedStep(describe_code_step(asking_hosts), [f"{make_codes_command(result)}"])))
+                steps.append(
+                    (number, OperatorStep(describe_code_step(asking_hosts), [f"{make_codes_command(result)}"]))
+                )
             continue
         if clones and (step.kind == "import-receipts" or (step.kind == "copy-files" and not uses_drive)):
             continue
         done = (*clones, *finished_hosts) if step.kind in _KINDS_OF_AN_INSTALL else ()
         if actions := tuple(action for action in step.actions if action.host not in done):
             commands = _format_actions(step.model_copy(update={"actions": actions}), result, drive, snapshot)
-            steps.append((number, PrintedStep(f"{step.description} {step.note}".rstrip(), [*commands])))
+            steps.append((number, OperatorStep(f"{step.description} {step.note}".rstrip(), [*commands])))
     lines = [""]
     if clones:
         lines += [f"These steps are for clones of the golden image. For other machines, follow {record}.", ""]

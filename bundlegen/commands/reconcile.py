@@ -24,7 +24,6 @@ from bundlegen.output.public_files import replace_public_file, write_metrics
 from bundlegen.reader.attachments import open_attachments
 from bundlegen.reader.change_files import load_change_files
 from bundlegen.record import files, metrics
-from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.receipts import (
     HostOutcome,
     ReconcileResult,
@@ -33,6 +32,7 @@ from bundlegen.record.receipts import (
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status.changes import ChangeLog
 from bundlegen.status.cluster_status import load_bundle_expiries
+from bundlegen.steps import OpenStepOutput, convert_open_step_to_json, describe_open_step
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -62,8 +62,8 @@ class ReconcileOutput(TypedDict):
     contradictions: list[str]
     passedOver: list[str]
     earlierChanges: dict[str, list[HostOutcome]]
-    missingSteps: list[OpenStep]
-    unconfirmedSteps: list[OpenStep]
+    missingSteps: list[OpenStepOutput]
+    unconfirmedSteps: list[OpenStepOutput]
     closingPage: str | None
     closingPages: list[str]
 
@@ -280,8 +280,8 @@ def _build_json_output(
         "earlierChanges": {
             name: [outcome.to_json_data() for outcome in hosts] for name, hosts in result.earlier_hosts.items()
         },
-        "missingSteps": [step.to_json_data() for step in result.open_steps.missing],
-        "unconfirmedSteps": [step.to_json_data() for step in result.open_steps.unconfirmed],
+        "missingSteps": [convert_open_step_to_json(step) for step in result.open_steps.missing],
+        "unconfirmedSteps": [convert_open_step_to_json(step) for step in result.open_steps.unconfirmed],
         "closingPage": str(pages[state.change]) if state.change in pages else None,
         "closingPages": [str(page) for page in pages.values()],
     }

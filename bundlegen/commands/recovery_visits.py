@@ -7,17 +7,17 @@ ordinary change: the files of each round go to the drive first, run from there, 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.commands import drive
-from bundlegen.commands.printed_steps import PrintedStep
 from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_command, format_directory_command
 from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
-from bundlegen.recovery.result import HOST_DIR, FileRun, RecoveryStep, Target
+from bundlegen.recovery.result import HOST_DIR
+from bundlegen.steps import FileRun, OperatorStep, Target
 from bundlegen.system.invocation import Command, quote_path
 from bundlegen.system.prose import Remark
 
@@ -34,15 +34,7 @@ _REPORT_DESCRIPTION: Final = (
 )
 
 
-@dataclass(frozen=True)
-class Visit(PrintedStep):
-    """A printed step of a recovery, with the machines on which it is the same, and the step that it stands for."""
-
-    targets: tuple[Target, ...] = ()
-    host_step: RecoveryStep | None = field(default=None, compare=False)
-
-
-def list_visits(cluster: str, steps: Sequence[RecoveryStep]) -> list[Visit]:
+def list_visits(cluster: str, steps: Sequence[OperatorStep]) -> list[OperatorStep]:
     """Return the steps with the commands for a drive and sudo, and with those that fill and empty the drive."""
     return list(_Drive(cluster).follow(steps))
 
@@ -68,7 +60,7 @@ class _Drive:
         self._receipt_dirs: dict[Target | None, str] = {}
         self._checked_machines: set[Target | None] = set()
 
-    def follow(self, steps: Sequence[RecoveryStep]) -> Iterator[Visit]:
+    def follow(self, steps: Sequence[OperatorStep]) -> Iterator[OperatorStep]:
         """Yield the steps of each stay at the workstation, and of each round to the hosts."""
         rounds_left = sum(not is_at_workstation for is_at_workstation, _ in groupby(steps, key=_is_at_workstation))
         for is_at_workstation, group in groupby(steps, key=_is_at_workstation):
@@ -79,21 +71,21 @@ class _Drive:
             note = "" if self._directories or self._has_loose_dir else f" {DRIVE_NOTE}"
             visits = _merge_reports([visit for step in group for visit in self._adapt_host_step(step)])
             if self._outbound:
-                yield Visit(f"Prepare the USB drive.{note}", tuple(self._outbound), _WORKSTATION)
+                yield OperatorStep(f"Prepare the USB drive.{note}", tuple(self._outbound), _WORKSTATION)
                 self._outbound.clear()
             yield from visits
             yield from self._unload(is_last=not rounds_left)
 
-    def _unload(self, *, is_last: bool) -> Iterator[Visit]:
+    def _unload(self, *, is_last: bool) -> Iterator[OperatorStep]:
         commands = [f"(umask 077; cp {self._loose_dir}/{path.name} {quote_path(path)})" for path in self._inbound]
         self._inbound.clear()
         if commands:
-            yield Visit("Copy the hosts' files from the drive.", tuple(commands), _WORKSTATION)
+            yield OperatorStep("Copy the hosts' files from the drive.", tuple(commands), _WORKSTATION)
         if is_last and (paths := [*[self._loose_dir] * self._has_loose_dir, *self._snapshots]):
             description = "Delete these files from the drive, because they may have secrets."
-            yield Visit(description, (f"rm -r {' '.join(paths)}",), _WORKSTATION)
+            yield OperatorStep(description, (f"rm -r {' '.join(paths)}",), _WORKSTATION)
 
-    def _adapt_workstation_step(self, step: RecoveryStep) -> Visit:
+    def _adapt_workstation_step(self, step: OperatorStep) -> OperatorStep:
         command = step.command
         if (original := step.bundlegen_command) is not None:
             words: list[str | Path] = []
@@ -102,9 +94,9 @@ class _Drive:
                 if isinstance(adapted, str) or adapted not in words:
                     words.append(adapted)
             command = str(Command(original.name, *words, without=original.without))
-        return Visit(step.description, (command,) if command else (), _WORKSTATION, step.expected)
+        return replace(step, lines=(command,) if command else (), where=_WORKSTATION)
 
-    def _adapt_host_step(self, step: RecoveryStep) -> Iterator[Visit]:
+    def _adapt_host_step(self, step: OperatorStep) -> Iterator[OperatorStep]:
         """Yield the step as a person does it, unless only a program needs it."""
         if step.purpose == "pack-receipts" and step.target in self._receipt_dirs:
             self._results[step.fetch[0].destination] = Path(self._receipt_dirs[step.target])
@@ -119,8 +111,8 @@ class _Drive:
                 description += " Write down the key fingerprint that it prints."
         elif step.purpose == "optional-check":
             description = f"Optional: {description}"
-        targets = (step.target,) if step.target else ()
-        yield Visit(description, tuple(lines), _name_machines(targets) or _PLACES[step.place], expected, targets, step)
+        where = _name_machine(step.target) if step.target else _PLACES[step.place]
+        yield replace(step, description=description, lines=lines, where=where, expected=expected)
 
     def _name_directory(self, run: FileRun) -> str:
         return name_drive_directory(self._cluster, run.file.parent.name)
@@ -130,7 +122,7 @@ class _Drive:
             self._has_loose_dir = True
             self._outbound[f"(umask 077; mkdir -p {self._loose_dir})"] = None
 
-    def _deliver_files(self, step: RecoveryStep) -> Iterator[str]:
+    def _deliver_files(self, step: OperatorStep) -> Iterator[str]:
         """Put the files of a step on the drive, and yield the commands that copy those which it expects in /root."""
         run = step.run
         if run is not None and run.file.parent not in self._directories:
@@ -153,7 +145,7 @@ class _Drive:
                     self._outbound[f"cp {quote_path(path)} {self._loose_dir}/"] = None
                 yield format_visit(f"install -m 600 {self._loose_dir}/{path.name} {HOST_DIR}/")
 
-    def _format_command(self, step: RecoveryStep) -> Iterator[str]:
+    def _format_command(self, step: OperatorStep) -> Iterator[str]:
         if step.run is not None:
             for line in self._format_run(step, step.run):
                 yield (
@@ -164,7 +156,7 @@ class _Drive:
         elif step.full_command is not None:
             yield format_visit(step.full_command)
 
-    def _format_run(self, step: RecoveryStep, run: FileRun) -> Iterator[str]:
+    def _format_run(self, step: OperatorStep, run: FileRun) -> Iterator[str]:
         """Yield the line that runs a file from the drive, or two of them if the state of the machine is unknown."""
         directory = self._name_directory(run)
         if run.leaves_receipt and run.writes_back:
@@ -194,7 +186,7 @@ class _Drive:
         yield from drive.list_checked_visits(run.file.name, directory, _CHECKSUM, arguments)
         yield Remark(_CHECKSUM_NOTE)
 
-    def _collect_files(self, step: RecoveryStep) -> Iterator[str]:
+    def _collect_files(self, step: OperatorStep) -> Iterator[str]:
         """Yield the commands that put the results of a step on the drive, unless it leaves them there by itself."""
         for source, destination in step.fetch:
             if step.run is not None and step.run.writes_back:
@@ -208,22 +200,21 @@ class _Drive:
             yield format_visit(f"umask 022; cat {source} > {self._loose_dir}/{destination.name}")
 
 
-def _name_machines(targets: Sequence[Target]) -> str:
-    return ", ".join(f"{name} ({address})" if name else address for name, address in targets)
+def _name_machine(target: Target) -> str:
+    return f"{target.name} ({target.address})" if target.name else target.address
 
 
-def _is_at_workstation(step: RecoveryStep) -> bool:
+def _is_at_workstation(step: OperatorStep) -> bool:
     return step.place == "workstation"
 
 
-def _merge_reports(visits: Sequence[Visit]) -> list[Visit]:
+def _merge_reports(visits: Sequence[OperatorStep]) -> list[OperatorStep]:
     """Make one step of the consecutive ones that write a report with the same commands."""
-    merged: list[Visit] = []
+    merged: list[OperatorStep] = []
     for visit in visits:
-        is_report = visit.host_step is not None and visit.host_step.purpose == "report"
-        if is_report and merged and replace(merged[-1], targets=visit.targets, where=visit.where) == visit:
-            targets = (*merged[-1].targets, *visit.targets)
-            merged[-1] = replace(visit, targets=targets, where=_name_machines(targets))
+        is_report = bool(merged) and merged[-1].purpose == visit.purpose == "report"
+        if is_report and (merged[-1].description, merged[-1].lines) == (visit.description, visit.lines):
+            merged[-1] = replace(visit, target=None, where=f"{merged[-1].where}, {visit.where}")
         else:
             merged.append(visit)
     return merged

@@ -11,7 +11,6 @@ from bundlegen import layout
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.drive import list_script_lines, make_copy_step
-from bundlegen.commands.printed_steps import PrintedStep, format_steps
 from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
@@ -20,6 +19,7 @@ from bundlegen.payload.stored import StoredArchive
 from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
+from bundlegen.steps import OperatorStep, format_steps
 from bundlegen.store import history_file
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
@@ -70,10 +70,10 @@ def run(arguments: Arguments, console: Console) -> int:
         script_lines.append(Remark("Write down the key fingerprint that it prints, because a recovery may need it."))
     steps = [
         make_copy_step(directory, drive),
-        PrintedStep(
+        OperatorStep(
             "Run it on every member and control plane that you can reach, and on each new machine.", script_lines
         ),
-        PrintedStep(
+        OperatorStep(
             "Diagnose the cluster from the drive. Add --lost HOST for each host whose machine is gone:",
             [f"{Command('diagnose', SPEC, drive)}"],
         ),

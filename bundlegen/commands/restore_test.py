@@ -13,10 +13,10 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build import build_json_output
 from bundlegen.commands.build_request import build_request, build_settings
 from bundlegen.commands.drive import make_copy_step
-from bundlegen.commands.printed_steps import PrintedStep, format_step
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.visit import format_step_visit, name_drive_directory
+from bundlegen.steps import OperatorStep, format_step
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command, quote_path
 from bundlegen.system.prose import Remark
@@ -72,5 +72,5 @@ def _describe_test(result: BuildResult) -> Iterator[str]:
             lines = [f"rm -r {quote_path(result.directory)} {drive}"]
         elif command := step.actions[0].command:
             lines = [Remark("On the spare machine:"), format_step_visit(step, command, drive)]
-        yield from format_step(number, PrintedStep(f"{step.description} {step.note}".rstrip(), lines))
+        yield from format_step(number, OperatorStep(f"{step.description} {step.note}".rstrip(), lines))
     yield from ("", f"The record of the test: {result.directory / layout.RECORD_MARKDOWN}")

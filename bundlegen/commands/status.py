@@ -17,10 +17,10 @@ from bundlegen.errors import EXIT_OK, StoreError, VerificationError
 from bundlegen.output.public_files import write_metrics
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import metrics
-from bundlegen.record.open_steps import OpenStep, describe_open_step
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.status import cluster_status
 from bundlegen.status.changes import ChangeLog, ChangeStatus
+from bundlegen.steps import OpenStepOutput, convert_open_step_to_json, describe_open_step
 from bundlegen.store import discovery
 from bundlegen.store.snapshots import RestoreProof
 from bundlegen.system import clock
@@ -66,8 +66,8 @@ class ClusterStatusOutput(TypedDict):
     hosts: list[HostStatusOutput]
     missingFiles: list[str]
     unmetPreconditions: list[str]
-    missingSteps: list[OpenStep]
-    unconfirmedSteps: list[OpenStep]
+    missingSteps: list[OpenStepOutput]
+    unconfirmedSteps: list[OpenStepOutput]
     lastProvenRestore: RestoreProof | None
     changes: list[ChangeStatus] | None
 
@@ -311,9 +311,9 @@ def _build_cluster_json(
         ],
         "missingFiles": list(cluster.missing_files),
         "unmetPreconditions": list(cluster.unmet_preconditions),
-        "missingSteps": [step.to_json_data() for step in cluster.open_steps.missing],
+        "missingSteps": [convert_open_step_to_json(step) for step in cluster.open_steps.missing],
         "lastProvenRestore": _convert_restore_proof(cluster.restore_proof),
-        "unconfirmedSteps": [step.to_json_data() for step in cluster.open_steps.unconfirmed],
+        "unconfirmedSteps": [convert_open_step_to_json(step) for step in cluster.open_steps.unconfirmed],
         "changes": [change.to_json_data() for change in _list_changes(cluster)] if is_named else None,
     }
 

@@ -19,26 +19,17 @@ from jinja2 import TemplateError
 from bundlegen import layout
 from bundlegen.errors import BundlegenError
 from bundlegen.plan.operations.narrative import render_operation_narrative
-from bundlegen.record.open_steps import (
-    NO_RECEIPT_REASON,
-    OpenStep,
-    OpenSteps,
-    check_steps,
-    describe_open_step,
-    list_follow_up_steps,
-)
+from bundlegen.record.open_steps import NO_RECEIPT_REASON, OpenSteps, check_steps, list_follow_up_steps
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.visit import format_step_visit, name_drive_directory
 from bundlegen.status.changes import ChangeLog, HostRun
+from bundlegen.steps import OperatorStep, describe_open_step
 from bundlegen.store.entries import ID_LENGTH, HistoryEntry, ReceiptEntry
 from bundlegen.system.files import read_small_file
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line
 
-_UNKNOWN_FOLLOW_UP: Final = OpenStep(
-    where="any machine",
-    description="The last steps in CHANGE.md, such as the backup of the store.",
-    reason=NO_RECEIPT_REASON,
-    command=None,
+_UNKNOWN_FOLLOW_UP: Final = OperatorStep(
+    "The last steps in CHANGE.md, such as the backup of the store.", where="any machine", reason=NO_RECEIPT_REASON
 )
 _MAX_PAGE_BYTES: Final = 64 << 20
 _HEALTH_WORDS: Final = {"cluster": "healthy", "member": "serving, but not all peers", "waiting": "waiting for quorum"}

@@ -37,7 +37,7 @@ from bundlegen.record.receipts import (
 )
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.store.entries import FurtherStep, HistoryEntry, ReceiptEntry, is_no_op_run
+from bundlegen.store.entries import HistoryEntry, ReceiptEntry, StoredStep, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.history_file import load_history
 from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
@@ -122,7 +122,7 @@ def _check_steps_of_record(record: ChangeRecord, result: ReconcileResult) -> Ope
     return find_open_steps(steps, record.number, runs, earlier_builds)
 
 
-def _list_steps_of_record(record: ChangeRecord) -> tuple[FurtherStep, ...]:
+def _list_steps_of_record(record: ChangeRecord) -> tuple[StoredStep, ...]:
     return list_further_steps(record) if record.procedure.steps else (UNRECORDED_STEPS,)
 
 

@@ -9,15 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from pydantic import Field
-
-from bundlegen.record.comparison import RecordModel
 from bundlegen.record.formatting import join_with_and
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.record.visit import format_step_visit, name_drive_directory
-from bundlegen.store.entries import STEP_VERBS, FurtherStep, HistoryEntry, ReceiptEntry
+from bundlegen.steps import OperatorStep
+from bundlegen.store.entries import STEP_VERBS, HistoryEntry, ReceiptEntry, StoredStep
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.lineage import list_payload_digests
 from bundlegen.store.receipt_order import order_receipts
@@ -33,43 +31,31 @@ _REASONS: Final = {
 NO_RECEIPT_REASON: Final = "it leaves no receipt"
 
 
-class OpenStep(RecordModel):
-    """A required step without a receipt that confirms it."""
-
-    where: str = Field(description="the names of the hosts, or words for machines that the specification does not list")
-    description: str
-    reason: str
-    command: str | None = Field(description="the command that does the step and leaves a receipt, if there is one")
-
-
 class OpenSteps(NamedTuple):
     """The missing and the unconfirmed steps of a change."""
 
-    missing: tuple[OpenStep, ...] = ()
-    unconfirmed: tuple[OpenStep, ...] = ()
+    missing: tuple[OperatorStep, ...] = ()
+    unconfirmed: tuple[OperatorStep, ...] = ()
 
 
-def list_further_steps(record: ChangeRecord) -> tuple[FurtherStep, ...]:
+def list_further_steps(record: ChangeRecord) -> tuple[StoredStep, ...]:
     """Return the required steps that the receipts of the installs do not imply. A repeated verb counts once."""
-    steps: dict[tuple[str, str], FurtherStep] = {}
+    steps: dict[tuple[str, str], StoredStep] = {}
     directory = name_drive_directory(record.cluster, record.change)
     for step in record.procedure.steps:
         if step.bundle_verb in STEP_VERBS:
             steps |= {(item.where, item.verb): item for item in _split_by_host(step, directory)}
         elif not (step.optional or step.bundle_verb or STEP_KINDS[step.kind].is_implied or _is_next_task(record, step)):
             where = _name_place(step)
-            steps[where, step.description] = FurtherStep(where=where, description=step.description)
+            steps[where, step.description] = StoredStep(where=where, description=step.description)
     return tuple(steps.values())
 
 
-def list_follow_up_steps(record: ChangeRecord) -> list[OpenStep]:
+def list_follow_up_steps(record: ChangeRecord) -> list[OperatorStep]:
     """Return the steps that follow the change, such as the backup. They leave no receipt, and affect no verdict."""
     steps = [step for step in record.procedure.steps if _is_next_task(record, step)]
     steps += [step for step in record.procedure.completion if step.kind != "import-receipts"]
-    return [
-        OpenStep(where=_name_place(step), description=step.description, reason=NO_RECEIPT_REASON, command=None)
-        for step in steps
-    ]
+    return [OperatorStep(step.description, where=_name_place(step), reason=NO_RECEIPT_REASON) for step in steps]
 
 
 def _name_place(step: Step) -> str:
@@ -81,17 +67,17 @@ def _is_next_task(record: ChangeRecord, step: Step) -> bool:
     return record.operation == "create" and step.kind == "copy-credentials" and not step.hosts
 
 
-def _split_by_host(step: Step, directory: str) -> Iterable[FurtherStep]:
+def _split_by_host(step: Step, directory: str) -> Iterable[StoredStep]:
     outcome = "linked" if step.bundle_verb == "link" else "upgraded" if step.bundle_options else "applied"
     for action in step.actions:
         command = format_step_visit(step, action.command or "", directory)
-        yield FurtherStep(
+        yield StoredStep(
             where=action.host, description=step.description, command=command, verb=step.bundle_verb, outcome=outcome
         )
 
 
 def find_open_steps(
-    steps: Iterable[FurtherStep], number: int, runs: Sequence[ReceiptEntry], earlier_builds: Collection[str]
+    steps: Iterable[StoredStep], number: int, runs: Sequence[ReceiptEntry], earlier_builds: Collection[str]
 ) -> OpenSteps:
     """Compare the further steps of a change with the runs on its hosts.
 
@@ -119,7 +105,7 @@ def find_open_steps(
     return OpenSteps(tuple(missing), tuple(unconfirmed))
 
 
-def check_steps(history: History, change: HistoryEntry, steps: Sequence[FurtherStep]) -> OpenSteps:
+def check_steps(history: History, change: HistoryEntry, steps: Sequence[StoredStep]) -> OpenSteps:
     """Compare further steps of a change with the imported receipts. Those of a replaced build do not count."""
     hosts, digests = {step.where for step in steps if step.verb}, list_payload_digests(change)
     later_numbers = {later.number for later in history.changes if later.number > change.number}
@@ -135,7 +121,7 @@ def check_steps(history: History, change: HistoryEntry, steps: Sequence[FurtherS
     return find_open_steps(steps, change.number, order_receipts(receipts, ReceiptEntry.get_chain_link), earlier_builds)
 
 
-def _find_outcome(step: FurtherStep, number: int, runs: Iterable[ReceiptEntry]) -> str:
+def _find_outcome(step: StoredStep, number: int, runs: Iterable[ReceiptEntry]) -> str:
     """Return the outcome of the run that decides about a step on one host, or an empty string if there is none."""
     outcome = ""
     for run in runs:
@@ -149,11 +135,5 @@ def _find_outcome(step: FurtherStep, number: int, runs: Iterable[ReceiptEntry]) 
     return outcome
 
 
-def _make_open_step(step: FurtherStep, reason: str) -> OpenStep:
-    return OpenStep(where=step.where, description=step.description, reason=reason, command=step.command or None)
-
-
-def describe_open_step(step: OpenStep) -> str:
-    """Return one line that names a step, and the command that does it."""
-    line = f"on {step.where}: {step.description.removesuffix('.')} ({step.reason})."
-    return f"{line} Run there: {step.command}" if step.command else line
+def _make_open_step(step: StoredStep, reason: str) -> OperatorStep:
+    return OperatorStep(step.description, where=step.where, reason=reason, command=step.command or None)

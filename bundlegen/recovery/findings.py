@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -14,6 +15,7 @@ from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.values import quote_host_word
 from bundlegen.recovery.inputs.verdicts import Check
 from bundlegen.recovery.result import Finding, GivenUpData
+from bundlegen.recovery.sentences import HostSentence
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.store.ways_out import format_before_rebuild, list_ways_out
@@ -22,6 +24,7 @@ from bundlegen.system.text import format_timestamp, truncate_list
 
 _MAX_REPORT_AGE_HOURS: Final = 24
 
+_NUMBER: Final = re.compile(r"[\w-]*\d[\w-]*")
 _MOVED_ASIDE: Final = "in a directory with .bundlegen-TIME in its name"
 
 
@@ -43,7 +46,7 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
     for member in survey.members:
         yield from _list_member_findings(runbook, member)
     for target in survey.former_members:
-        message = f"{target.name} was to be removed, but etcd still lists it."
+        message: str = HostSentence("", target.name, " was to be removed, but etcd still lists it.")
         if target.name in survey.abandoned_members:
             message = (
                 f"{target.name} was lost while it was being added, and etcd admits no other member until it is "
@@ -63,6 +66,10 @@ def list_findings(runbook: Runbook) -> Iterator[Finding]:
         yield from _list_control_plane_findings(runbook, machine)
 
 
+def _describe_host(kind: str, before: str, host: str, after: str, *, is_consequence: bool = False) -> Finding:
+    return Finding(host, kind, HostSentence(before, host, after), is_consequence)
+
+
 def _is_ca_key_lost(survey: Survey) -> bool:
     """Return whether neither the store nor a report has the key of the generated CA that the hosts use."""
     installations = [report.installed for report in survey.reports if report.installed]
@@ -73,7 +80,7 @@ def _is_ca_key_lost(survey: Survey) -> bool:
 def _list_member_findings(runbook: Runbook, member: Member) -> Iterator[Finding]:
     survey, name, causes = runbook.survey, member.name, []
     if member.report and survey.has_lowered_quota(member.report):
-        causes.append(Finding(name, "quota", f"{name} has edited files and a lower quota than others."))
+        causes.append(_describe_host("quota", "", name, " has edited files and a lower quota than others."))
     if member.is_startable or member.condition in (Condition.MOVED, Condition.SUSPECT):
         is_failing = member.condition is not Condition.SERVING
         causes += _list_machine_findings(runbook, runbook.get_member_machine(member), is_failing=is_failing)
@@ -86,7 +93,9 @@ def _list_member_findings(runbook: Runbook, member: Member) -> Iterator[Finding]
             is_explained = etcd.error_class in ("disk", "full-disk") and member.report.has_failed("disk", "data-dir")
         # The steps wait for a stalled member, so the operator must know of it whatever the cause is.
         is_explained &= member.condition is not Condition.STALLED
-        yield Finding(name, member.state, f"{name} {member.reason}.", member.is_startable and is_explained)
+        yield _describe_host(
+            member.state, "", name, f" {member.reason}.", is_consequence=member.is_startable and is_explained
+        )
     yield from causes
 
 
@@ -96,21 +105,21 @@ def _list_machine_findings(runbook: Runbook, machine: Machine, *, is_failing: bo
         return
     if problems.needs_mount(report):
         # Whatever else the report shows may be the effect of that.
-        yield from (Finding(name, "unmounted", f"{path} is not mounted on {name}.") for path in report.unmounted)
+        yield from (_describe_host("unmounted", f"{path} is not mounted on ", name, ".") for path in report.unmounted)
         return
-    yield from (Finding(name, "check", f"{unit} is masked on {name}.") for unit in report.masked_units)
+    yield from (_describe_host("check", f"{unit} is masked on ", name, ".") for unit in report.masked_units)
     if has_expired_certificates(report, runbook.site.now):
-        yield Finding(name, "expired", f"A certificate on {name} has expired, by the workstation's clock.")
+        yield _describe_host("expired", "A certificate on ", name, " has expired, by the workstation's clock.")
     if report.interrupted_change:
-        yield Finding(name, "interrupted", f"A run of {report.interrupted_change} on {name} has not finished.")
+        yield _describe_host("interrupted", f"A run of {report.interrupted_change} on ", name, " has not finished.")
     elif report.installed and (missed := runbook.list_missed_changes(machine)):
         names = ", ".join(truncate_list([change.name for change in missed]))
-        yield Finding(name, "missed-change", f"{name} does not have {names} installed.")
+        yield _describe_host("missed-change", "", name, f" does not have {names} installed.")
     if report.installed and not report.has_payload:
         problem = "the report could not find all binaries and images"
         if report.find_problem("runtime"):
             problem = "the container runtime does not answer"
-        yield Finding(name, "payload", f"On {name}, {problem}.", is_consequence=report.has_code("runtime-error"))
+        yield _describe_host("payload", "On ", name, f", {problem}.", is_consequence=report.has_code("runtime-error"))
     damage = problems.list_damage(report)
     if problems.has_foreign_certificates(report) or (report.data and is_failing):
         damage += [check for check in report.checks if check not in damage and check.edited_paths]
@@ -120,29 +129,29 @@ def _list_machine_findings(runbook: Runbook, machine: Machine, *, is_failing: bo
         # The member's own finding quotes the error with which etcd has exited.
         if check.name != "diagnosis" or not report.etcd.error_class:
             is_consequence = check.kind == "symptom" and has_expired_certificates(report, runbook.site.now)
-            yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".', is_consequence)
+            yield Finding(name, "check", _quote_text(name, check), is_consequence)
 
 
 def _list_control_plane_findings(runbook: Runbook, machine: Machine) -> Iterator[Finding]:
     name, report = machine.target.name, machine.report
     if report is None:
         if name in runbook.survey.lost:
-            yield Finding(name, "control-plane", f"{name} is lost.")
+            yield _describe_host("control-plane", "", name, " is lost.")
         return
     yield from _list_machine_findings(runbook, machine)
     api_server = report.api_server
     if error := runbook.survey.find_client_error(report):
-        yield Finding(name, "check", f'The check etcd on {name} reports: "{error.text}".')
+        yield Finding(name, "check", _quote_text(name, error))
     if report.installed is None:
-        yield Finding(name, "control-plane", f"{name} has no record of a bundle.")
+        yield _describe_host("control-plane", "", name, " has no record of a bundle.")
     elif api_server is not None and api_server.is_parked:
-        yield Finding(name, "control-plane", f"The manifest of the API server on {name} was moved away.")
+        yield _describe_host("control-plane", "The manifest of the API server on ", name, " was moved away.")
     elif api_server is not None and not report.is_kubelet_active:
-        yield Finding(name, "control-plane", f"kubelet is not running on {name}.")
+        yield _describe_host("control-plane", "kubelet is not running on ", name, ".")
     elif problems.needs_api_server_restart(report):
-        yield Finding(name, "control-plane", f"The API server on {name} fails, and is older than its etcd CA file.")
+        yield _describe_host("control-plane", "The API server on ", name, " fails, and is older than its etcd CA file.")
     elif api_server and set(api_server.etcd_addresses) != set(runbook.survey.timeline.current.members.values()):
-        yield Finding(name, "control-plane", f"The --etcd-servers on {name} differ from the members' addresses.")
+        yield _describe_host("control-plane", "The --etcd-servers on ", name, " differ from the members' addresses.")
 
 
 def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
@@ -185,7 +194,7 @@ def add_failed_checks(survey: Survey, findings: Sequence[Finding]) -> tuple[Find
         own = [finding for finding in findings if finding.host == member.name]
         has_cause = bool(report.etcd.alarms) or any(finding.kind != "missed-change" for finding in own)
         for check in report.checks:
-            message = f'The check {check.name} on {member.name} reports: "{check.text}".'
+            message = _quote_text(member.name, check)
             if check.verdict != "failed" or any(finding.message.startswith(message) for finding in own):
                 continue
             is_consequence = has_cause and check.kind != "note"
@@ -207,7 +216,7 @@ def list_failed_runs(survey: Survey) -> Iterator[Finding]:
 
 def _quote_last_failure(survey: Survey, report: Report) -> str:
     run = report.current_failures[-1]
-    return f"An earlier run on {survey.name_machine(report)} ({run.verb}) has failed: {run.quotation}"
+    return HostSentence("An earlier run on ", survey.name_machine(report), f" ({run.verb}) has failed: {run.quotation}")
 
 
 def list_side_notes(survey: Survey) -> Iterator[str]:
@@ -236,7 +245,13 @@ def list_warnings(survey: Survey) -> Iterator[str]:
 
 
 def _quote(name: str, check: Check) -> str:
-    return f"The check {check.name} on {name} reports: {check.quotation}"
+    """Quote a check with its remedy. Times and sizes may differ between hosts in the evidence, but not in a remedy."""
+    topic = (_NUMBER.sub("0", check.text.replace(name, "")), check.hint.replace(name, ""))
+    return HostSentence(f"The check {check.name} on ", name, f" reports: {check.quotation}", topic)
+
+
+def _quote_text(name: str, check: Check) -> str:
+    return _quote(name, check.model_copy(update={"hint": ""}))
 
 
 def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
@@ -249,18 +264,18 @@ def list_given_up_data(runbook: Runbook) -> Iterator[GivenUpData]:
         stored = report.data or report.database
         if stored is None or (stored.is_set_aside and report.recorded_data and report.data is None):
             # The current database is gone, but its WAL or other files may remain.
-            what = f"Whatever is left in the data directory of {survey.name_machine(report)}"
-            yield GivenUpData(machine.target, f"{what} is kept on that machine, {_MOVED_ASIDE}.")
-            continue
-        path = stored.path or f"{survey.site.cluster.etcd.data_dir}/member"
-        what = f"The database file {path}"
-        if report.data is not None:
-            what = f"The data in {path}"
-        place = "where it is" if stored.is_set_aside else _MOVED_ASIDE
-        yield GivenUpData(machine.target, f"{what} on {survey.name_machine(report)} is kept on that machine, {place}.")
+            what, place = "Whatever is left in the data directory of ", _MOVED_ASIDE
+        else:
+            path = stored.path or f"{survey.site.cluster.etcd.data_dir}/member"
+            what = f"The database file {path} on " if report.data is None else f"The data in {path} on "
+            place = "where it is" if stored.is_set_aside else _MOVED_ASIDE
+        description = HostSentence(what, survey.name_machine(report), f" is kept on that machine, {place}.")
+        yield GivenUpData(machine.target, description)
     for member in survey.members:
         if member.name in survey.lost and member.report is None:
-            yield GivenUpData(member.target, f"No step touches the disk of {member.name}, if it still exists.")
+            yield GivenUpData(
+                member.target, HostSentence("No step touches the disk of ", member.name, ", if it still exists.")
+            )
 
 
 def list_notes(survey: Survey) -> Iterator[str]:
@@ -306,28 +321,36 @@ def list_notes(survey: Survey) -> Iterator[str]:
 def _list_report_notes(survey: Survey, report: Report) -> Iterator[str]:
     site, name, created_at = survey.site, survey.name_machine(report), format_timestamp(report.created_at)
     if report_selection.has_wrong_clock(report, site.now):
-        yield f"The clock of {name} or that of the workstation is wrong: {report.file} is dated {created_at}."
+        yield HostSentence(
+            "The clock of ", name, f" or that of the workstation is wrong: {report.file} is dated {created_at}."
+        )
     elif (site.now - report.created_at).total_seconds() > _MAX_REPORT_AGE_HOURS * 3600:
         yield f"The report from {report.label} is from {created_at}, and may be outdated."
     elif report_selection.is_from_earlier_round(report, survey.reports[0], site.now):
         yield f"{report.file} is from an earlier round than {survey.reports[0].file}, and may be outdated."
     if report.installed and report.installed.change in site.withdrawn and not report.interrupted_change:
-        yield f"{name} has {report.installed.change} installed, although that change was withdrawn."
+        yield HostSentence("", name, f" has {report.installed.change} installed, although that change was withdrawn.")
     yield from (_quote(name, check) for check in problems.list_future_obstacles(report))
     yield from (_quote(name, check) for check in report.checks if check.code == "missing-find")
     damaged = (item for item in report.snapshots if item.is_intact is False)
-    yield from (f"{item.path} on {name} fails its checksum." for item in damaged)
+    yield from (HostSentence(f"{item.path} on ", name, " fails its checksum.") for item in damaged)
     for data in report.other_data:
         remedy = f" To save it, run there: {site.snapshot_command} --data-dir {quote_host_word(data.path)}"
-        yield (
-            f"{name} has etcd data in another directory: {data.path} (cluster "
+        yield HostSentence(
+            "",
+            name,
+            f" has etcd data in another directory: {data.path} (cluster "
             f"{data.cluster_id}, up to Raft index {data.index:,}). Unless it is only a copy, it may have writes that "
-            f"the cluster lacks.{remedy if report.etcd.has_leader else ''}"
+            f"the cluster lacks.{remedy if report.etcd.has_leader else ''}",
         )
     if (hidden := report.hidden_data) and hidden.index > report.position[1]:
-        yield f"The mount at {hidden.mount_point} on {name} hides etcd data up to Raft index {hidden.index:,}."
+        yield HostSentence(
+            f"The mount at {hidden.mount_point} on ", name, f" hides etcd data up to Raft index {hidden.index:,}."
+        )
     if report.unmounted and not problems.needs_mount(report):
         state = "is serving" if report.etcd.has_leader else "has its files"
-        yield f"{name} {state}, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
+        yield HostSentence(
+            "", name, f" {state}, although {', '.join(report.unmounted)} is listed in /etc/fstab and is not mounted."
+        )
     if report.find_problem("requests") and report is next(iter(survey.serving_reports), None):
         yield "etcd authentication is enabled, so the reports could neither read the alarms nor compare the data."

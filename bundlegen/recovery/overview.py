@@ -8,8 +8,9 @@ from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Condition
 from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.copies import DataCopy, Form
-from bundlegen.recovery.result import Answer, KnownLoss, MachineRow, NoLoss, Overview, Recovery, RecoveryStep
+from bundlegen.recovery.result import Answer, KnownLoss, MachineRow, NoLoss, Overview, Recovery
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import OperatorStep
 
 
 def summarize_recovery(survey: Survey, recovery: Recovery) -> Overview:
@@ -36,7 +37,7 @@ def _judge_service(survey: Survey) -> Answer:
     return Answer("no", "no quorum")
 
 
-def _judge_downtime(survey: Survey, recovery: Recovery, serving: Answer) -> tuple[Answer, RecoveryStep | None]:
+def _judge_downtime(survey: Survey, recovery: Recovery, serving: Answer) -> tuple[Answer, OperatorStep | None]:
     """Return whether the steps stop the cluster, and the first one that does."""
     if serving.value == "no":
         return Answer("no", "already down"), None

@@ -4,100 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime
-from pathlib import Path
 from typing import Final, Literal, NamedTuple, TypeAlias
 
-from bundlegen import layout
-from bundlegen.system.invocation import Command
+from bundlegen.steps import OperatorStep, Target
 
 HOST_DIR: Final = "/root"
 """Where a program puts the files of a step, and runs its command."""
 
 Outcome: TypeAlias = Literal["healthy", "recoverable", "needs-input", "no-data"]
 Strategy: TypeAlias = Literal["none", "repair", "replace", "restore"]
-Place: TypeAlias = Literal["workstation", "host", "control-planes", "nodes"]
-Proof: TypeAlias = Literal["none", "signature", "checksum", "either"]
-"""How a person shows that a file is authentic: not at all, with bundlegen-apply, without it, or as the host allows."""
-Purpose: TypeAlias = Literal["other", "report", "optional-check", "verify-script", "pack-receipts"]
-"""What a step is for, if that matters to a person with a USB drive, who usually needs neither of the last two."""
-
-
-class Target(NamedTuple):
-    """A machine. The name is empty if the machine is not a host of the cluster."""
-
-    name: str
-    address: str
-
-
-class Fetch(NamedTuple):
-    """A file to copy from a host to the workstation."""
-
-    source: str
-    destination: Path
-
-
-class FileRun(NamedTuple):
-    """The run of a bundle or of report.run.
-
-    Attributes:
-        file: Its path on the workstation.
-        command: The command that verifies and runs it.
-        arguments: The verb and the options that a person has to type.
-        writes_back: Whether it can leave its receipts, or the files that the step fetches, next to itself.
-        leaves_receipt: Whether the store needs the host's receipts afterward.
-        host_files: The files of the step that it reads from :data:`HOST_DIR`. It finds the others next to itself.
-    """
-
-    file: Path
-    command: str
-    arguments: str
-    proof: Proof
-    writes_back: bool
-    leaves_receipt: bool = False
-    host_files: tuple[Path, ...] = ()
-
-    @property
-    def is_script(self) -> bool:
-        """Whether the file is report.run, and not a bundle."""
-        return self.file.parent.name == layout.REPORT_DIR
-
-
-@dataclass(frozen=True, kw_only=True)
-class RecoveryStep:
-    """One thing for the operator to do.
-
-    Attributes:
-        place: Where to do it. ``control-planes`` and ``nodes`` are machines that the specification does not list.
-        target: The machine, if the place is ``host``. Commands run there as root, in root's home directory.
-        command: The shell command, or None if only a person can do it, such as providing a machine.
-        expected: The expected result.
-        exit_codes: The exit statuses of the command after which the operator continues.
-        copy: The files to copy from the workstation to the host first.
-        fetch: The files to copy from the host to the workstation afterward.
-        files: All files that the command needs, including those that an earlier step has left on the host.
-        run: The file that the command runs, if any.
-        bundlegen_command: The words of ``command``, if it runs bundlegen.
-        skip_test: The test that succeeds if ``command`` is not needed, if it may not be.
-    """
-
-    place: Place
-    description: str
-    command: str | None
-    expected: str
-    target: Target | None = None
-    exit_codes: tuple[int, ...] = (0,)
-    copy: tuple[Path, ...] = ()
-    fetch: tuple[Fetch, ...] = ()
-    files: tuple[Path, ...] = ()
-    run: FileRun | None = None
-    bundlegen_command: Command | None = None
-    purpose: Purpose = "other"
-    skip_test: str = ""
-
-    @property
-    def full_command(self) -> str | None:
-        """``command``, preceded by ``skip_test`` if there is one."""
-        return f"{self.skip_test} || {{ {self.command}; }}" if self.skip_test else self.command
 
 
 class Finding(NamedTuple):
@@ -136,7 +51,7 @@ class Overview(NamedTuple):
     data_at_risk: Answer = Answer("unknown")
     unfinished_change: Answer = Answer("unknown")
     machines: tuple[MachineRow, ...] = ()
-    downtime_step: RecoveryStep | None = None
+    downtime_step: OperatorStep | None = None
 
 
 @dataclass(frozen=True)
@@ -201,7 +116,7 @@ class Recovery:
     overview: Overview = field(default_factory=Overview)
     strategy: Strategy = "none"
     findings: tuple[Finding, ...] = ()
-    steps: tuple[RecoveryStep, ...] = ()
+    steps: tuple[OperatorStep, ...] = ()
     loss: Loss | None = None
     given_up: tuple[GivenUpData, ...] = ()
     as_of: datetime | None = None

@@ -170,7 +170,7 @@ class FeatureEntry(_Line):
     name: Feature
 
 
-class FurtherStep(JsonModel):
+class StoredStep(JsonModel):
     """A step that a change requires besides the install of its bundles, on one host or on machines without names.
 
     Attributes:
@@ -245,7 +245,7 @@ class HistoryEntry(_Line):
     supersedes: int = Field(default=0, ge=0, le=MAX_SUPERSEDED_NUMBER)
     lapsed_protections: tuple[Protection, ...] = ()
     tools: dict[str, str] = Field(default_factory=dict)
-    further_steps: tuple[FurtherStep, ...] = ()
+    further_steps: tuple[StoredStep, ...] = ()
     snapshot_summary: RestoredSnapshot | None = None
     sealed_snapshot: SealedSnapshot | None = None
     codes: dict[HostName, Annotated[int, Field(ge=FIRST_CODE, le=1_000_000)]] = Field(default_factory=dict)

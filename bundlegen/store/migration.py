@@ -10,12 +10,12 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Any, Final
 
-from bundlegen.store.entries import FIRST_CODE, FurtherStep, HistoryEntry, HistoryLine, Quirk, WithdrawalEntry
+from bundlegen.store.entries import FIRST_CODE, HistoryEntry, HistoryLine, Quirk, StoredStep, WithdrawalEntry
 from bundlegen.store.formats import parse_release
 from bundlegen.store.history import History
 from bundlegen.store.lineage import compute_change_id, list_payload_digests
 
-UNRECORDED_STEPS: Final = FurtherStep(
+UNRECORDED_STEPS: Final = StoredStep(
     where="any host",
     description="Any steps besides the bundles, which an earlier release did not record.",
 )

@@ -43,6 +43,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "store": ("store", "store.*", "payload.stored", "sealing.unlock_codes"),
     "pki": ("pki", "pki.*", "sealing.sealed_keys"),
     "spec": ("spec", "spec.*", "kubernetes", "releases", "upstream"),
+    "steps": ("steps",),
     "system": ("system", "system.*"),
     "base": ("bundlegen", "addresses", "durations", "errors", "layout", "payload", "sealing"),
 }

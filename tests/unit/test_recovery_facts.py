@@ -6,12 +6,12 @@ import re
 import pytest
 
 from bundlegen.commands.diagnosis_output import convert_to_json, format_recovery
-from bundlegen.commands.shared_findings import merge_sentences
 from bundlegen.recovery.inputs.disk_facts import MisplacedPart
 from bundlegen.recovery.inputs.etcd_facts import Alarm
 from bundlegen.recovery.inputs.verdicts import Check
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.result import KnownLoss, NoLoss, Target, UnknownLoss
+from bundlegen.recovery.result import KnownLoss, NoLoss, UnknownLoss
+from bundlegen.recovery.sentences import HostSentence, merge_sentences
 from tests.support.recovery import rehearsal as rehearsal_module
 from tests.support.recovery.broken_sites import (
     break_site,
@@ -204,19 +204,26 @@ def test_build_in_a_plan_prints_no_steps_of_its_own():
     assert "bundlegen renew SPEC --quiet" in list_commands(break_site("certificates_expired").diagnose())
 
 
+def test_sentences_are_merged_only_if_they_say_the_same_about_hosts():
+    parts = [("a", " is down."), ("etcd", " is at index 7."), ("etcd", " is down."), ("10.0.0.9", " is down.")]
+    sentences = [*(HostSentence("", host, after) for host, after in parts), "b is down."]
+    merged = ["Each of etcd, a is down.", "etcd is at index 7.", "10.0.0.9 is down.", "b is down."]
+    assert merge_sentences(sentences, ["etcd", "a", "b"]) == merged
+
+
 @pytest.mark.parametrize(
-    ("sentences", "merged"),
-    [
-        (["etcd has a bad etcd.", "a has a bad etcd."], "Each of etcd, a has a bad etcd."),
-        (['On a: "3 MiB".', 'On a.b: "41 MiB".'], 'On each of a, a.b: "3 MiB". (Details from a.)'),
-        (["a is at index 5.", "etcd is at index 7."], None),
-        (['a: "x". Run: "kill 5"', 'etcd: "x". Run: "kill 7"'], None),
-        (['a: "full".', 'etcd: "read-only".'], None),
-    ],
+    ("text", "hint", "is_merged"),
+    [("db2 has 41 MiB", "kill 5", True), ("db2 has 3 MiB", "kill 7", False), ("db2 is read-only", "kill 5", False)],
 )
-def test_sentences_are_merged_only_if_they_say_the_same(sentences, merged):
-    hosts = [Target(name, name) for name in ("etcd", "a", "a.b")]
-    assert merge_sentences(sentences, hosts) == ([merged] if merged else sentences)
+def test_checks_are_merged_if_only_the_numbers_in_their_evidence_differ(text, hint, is_merged):
+    rehearsal = break_site()
+    for host, facts in {
+        "db1": {"text": "db1 has 3 MiB", "hint": "kill 5"},
+        "db2": {"text": text, "hint": hint},
+    }.items():
+        edit_report(rehearsal, host, checks=(make_check(name="backup", verdict="warning", **facts),))
+    output = "\n".join(format_recovery("prod", rehearsal.diagnose()))
+    assert ("each of db1, db2" in output, "(Details from db1.)" in output) == (is_merged, is_merged)
 
 
 def test_host_that_cannot_search_its_disks_is_trusted_and_named():

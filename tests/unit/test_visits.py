@@ -49,8 +49,7 @@ def list_lines(recovery):
         for visit in list_visits("prod", recovery.steps)
         for line in visit.lines
         if not isinstance(line, Remark)
-        for name in [target.name or target.address for target in visit.targets]
-        or [visit.where.replace("the workstation", "")]
+        for name in re.sub(r" \(.*?\)|the workstation", "", visit.where).split(", ")
     ]
 
 

@@ -18,7 +18,7 @@ from bundlegen.recovery.inputs.copies import DataCopy, Form
 from bundlegen.recovery.inputs.etcd_facts import ListedMember
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Site
-from bundlegen.recovery.result import Target
+from bundlegen.steps import Target
 
 _FULL_FRACTION: Final = 0.95
 

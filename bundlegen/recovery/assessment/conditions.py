@@ -10,7 +10,7 @@ from bundlegen.recovery.assessment.report_selection import Doubt
 from bundlegen.recovery.inputs.disk_facts import MemberData
 from bundlegen.recovery.inputs.etcd_facts import ListedMember
 from bundlegen.recovery.inputs.report import Report
-from bundlegen.recovery.result import Target
+from bundlegen.steps import Target
 
 
 def assess_member(evidence: Evidence, comparison: DataComparison, name: str) -> Member:

@@ -19,7 +19,7 @@ from bundlegen.recovery.inputs.etcd_facts import ListedMember
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change, Site
 from bundlegen.recovery.inputs.verdicts import Check
-from bundlegen.recovery.result import Target
+from bundlegen.steps import Target
 
 
 @dataclass(frozen=True)

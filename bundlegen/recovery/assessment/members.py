@@ -6,7 +6,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from bundlegen.recovery.inputs.report import Report
-from bundlegen.recovery.result import Target
+from bundlegen.steps import Target
 
 
 class Condition(Enum):

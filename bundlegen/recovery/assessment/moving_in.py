@@ -5,7 +5,8 @@ from __future__ import annotations
 from bundlegen import layout
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.recovery.assessment.cluster_state import Survey
-from bundlegen.recovery.result import Finding, Target
+from bundlegen.recovery.result import Finding
+from bundlegen.steps import Target
 
 
 def list_unreported_control_planes(survey: Survey) -> list[Target]:

@@ -9,10 +9,10 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.record.visit import WRITE_BACK_VERBS
 from bundlegen.recovery.inputs.site import Change
-from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.steps import file_runs, payload, retries
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, Runbook
+from bundlegen.steps import Fetch
 
 
 def install(

@@ -12,10 +12,10 @@ from typing import Final
 from bundlegen import layout, upstream
 from bundlegen.recovery.assessment.timeline import has_expired_certificates, is_unproven
 from bundlegen.recovery.inputs.site import CaState
-from bundlegen.recovery.result import Fetch
 from bundlegen.recovery.steps import builds, payload
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Fetch
 from bundlegen.store.entries import INHERITED_TOKEN_PATTERN, MAX_SUPERSEDED_NUMBER, SUPERSEDES_FILE, TOKEN_FILE, Request
 from bundlegen.system.invocation import Command, quote_path
 

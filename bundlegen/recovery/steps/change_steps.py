@@ -15,10 +15,11 @@ from bundlegen.plan.procedure import plan_procedure
 from bundlegen.record import procedure
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment.members import Condition
-from bundlegen.recovery.result import HOST_DIR, Fetch, RecoveryStep, Target
+from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps import bundle_runs, control_planes, host_steps
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Fetch, OperatorStep, Target
 from bundlegen.system.invocation import quote_path
 
 MemberHandler: TypeAlias = Callable[[Machine, procedure.Step], None]
@@ -129,7 +130,7 @@ class Follower:
         if step.place == "workstation" and command is not None:
             command = f"(cd {quote_path(self._runbook.site.output / self._change.name)} && {command})"
         self._runbook.steps.append(
-            RecoveryStep(
+            OperatorStep(
                 place="control-planes" if step.place == "old-etcd" else step.place,
                 description=_describe(step),
                 command=command,

@@ -7,9 +7,10 @@ from bundlegen.errors import VerificationError
 from bundlegen.procedure.completion import BACKUP_DESCRIPTION, describe_import
 from bundlegen.record.visit import format_backup_command
 from bundlegen.recovery.inputs.site import Change
-from bundlegen.recovery.result import HOST_DIR, Fetch, RecoveryStep
+from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Fetch, OperatorStep
 from bundlegen.system.invocation import SPEC, Command
 
 
@@ -43,7 +44,7 @@ def _import_receipts(runbook: Runbook, description: str, expected: str) -> None:
     for target in runbook.receipt_holders:
         file = site.output / f"{target.name}-receipts.tar"
         archive = f"{HOST_DIR}/{file.name}"
-        step = RecoveryStep(
+        step = OperatorStep(
             place="host",
             target=target,
             description="Take the receipts to the workstation.",

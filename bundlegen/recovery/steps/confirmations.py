@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from bundlegen import layout
 from bundlegen.recovery.inputs.site import Change
-from bundlegen.recovery.result import RecoveryStep
 from bundlegen.recovery.steps import certificates
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import OperatorStep
 from bundlegen.system.text import truncate_list
 
 
@@ -41,7 +41,7 @@ def confirm_control_planes(runbook: Runbook, machine: Machine, change: Change) -
     if hosts and not unproven:
         return
     subject = ", ".join(truncate_list(unproven)) or "every API server and other client of etcd"
-    step = RecoveryStep(
+    step = OperatorStep(
         place="control-planes",
         description=(
             f"Make sure that {first.name} is complete for {subject}, because no receipt or report shows that. The next "

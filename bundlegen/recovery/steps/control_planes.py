@@ -10,10 +10,11 @@ from bundlegen.procedure.restore import START_API_SERVER_COMMAND, STOP_API_SERVE
 from bundlegen.record import procedure
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.recovery.assessment import problems
-from bundlegen.recovery.result import HOST_DIR, Fetch, RecoveryStep
+from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps import bundle_runs, certificates, file_runs, host_steps
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Fetch, OperatorStep
 from bundlegen.system.prose import mark_command
 
 _FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
@@ -243,7 +244,7 @@ def _update_unlisted_control_planes(runbook: Runbook) -> None:
             f"{runbook.site.output / change.name / layout.RECORD_MARKDOWN}."
         )
         runbook.steps.append(
-            RecoveryStep(
+            OperatorStep(
                 place="control-planes", description=description, command=None, expected="The API server is ready."
             )
         )

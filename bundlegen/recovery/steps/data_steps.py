@@ -14,10 +14,11 @@ from bundlegen import layout
 from bundlegen.record.bundle_commands import format_installed_command
 from bundlegen.recovery.inputs.copies import DataCopy
 from bundlegen.recovery.inputs.values import quote_host_word
-from bundlegen.recovery.result import HOST_DIR, Fetch
+from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps import bundle_runs, file_runs, payload, retries
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import EXIT_UNHEALTHY, Runbook
+from bundlegen.steps import Fetch
 
 
 def stop_member(runbook: Runbook, machine: Machine, description: str, *, accepts_downtime: bool = False) -> None:

@@ -8,10 +8,11 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.record import bundle_commands
 from bundlegen.record.bundle_commands import compute_verifier_checksum, format_bundle_command, format_signers_command
-from bundlegen.recovery.result import HOST_DIR, Fetch, FileRun, Proof, Purpose
+from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.spec.sections import Trust
+from bundlegen.steps import Fetch, FileRun, Proof, Purpose
 from bundlegen.system.invocation import SPEC, Command, quote_path
 
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from bundlegen.procedure.preparation import describe_member_ports
 from bundlegen.record.formatting import join_with_and
-from bundlegen.recovery.result import Target
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Target
 
 
 def mention_firewalls(runbook: Runbook) -> None:

@@ -10,7 +10,7 @@ from bundlegen import layout
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.inputs.report import Report
-from bundlegen.recovery.result import Purpose, Target
+from bundlegen.steps import Purpose, Target
 
 
 @dataclass

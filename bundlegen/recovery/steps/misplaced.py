@@ -9,9 +9,9 @@ from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.values import quote_host_word
-from bundlegen.recovery.result import Target
 from bundlegen.recovery.steps import data_steps
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Target
 
 
 class _Return(NamedTuple):

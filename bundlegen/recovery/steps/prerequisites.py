@@ -14,9 +14,10 @@ from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.assessment.report_selection import Doubt
 from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.copies import Form
-from bundlegen.recovery.result import HOST_DIR, Finding, Target
+from bundlegen.recovery.result import HOST_DIR, Finding
 from bundlegen.recovery.steps import data_steps, file_runs
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Target
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 

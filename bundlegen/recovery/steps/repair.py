@@ -15,7 +15,7 @@ from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.data import rivals
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
-from bundlegen.recovery.result import NoPlanError, Target
+from bundlegen.recovery.result import NoPlanError
 from bundlegen.recovery.steps import (
     builds,
     bundle_runs,
@@ -29,6 +29,7 @@ from bundlegen.recovery.steps import (
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Target
 from bundlegen.store.entries import Request
 from bundlegen.system.prose import mark_command
 

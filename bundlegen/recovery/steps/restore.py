@@ -14,12 +14,13 @@ from bundlegen.recovery.inputs.copies import DataCopy, Form
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.inputs.values import quote_host_word
-from bundlegen.recovery.result import HOST_DIR, Fetch, Target
+from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps import builds, bundle_runs, certificates, data_steps, host_steps, payload, retries
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.forecast import make_placeholder_digest
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import Fetch, Target
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import quote_path
 

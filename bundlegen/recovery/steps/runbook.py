@@ -14,11 +14,11 @@ from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.assessment.members import Member
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.site import CaState, Change
-from bundlegen.recovery.result import Fetch, FileRun, Purpose, RecoveryStep, Target
 from bundlegen.recovery.steps.forecast import Forecast
 from bundlegen.recovery.steps.machine_state import Machine, describe_machine
 from bundlegen.recovery.steps.spec_edits import SpecEditor
 from bundlegen.spec.sections import Trust
+from bundlegen.steps import Fetch, FileRun, OperatorStep, Purpose, Target
 from bundlegen.system.invocation import Command
 
 EXIT_UNHEALTHY: Final = 14
@@ -52,7 +52,7 @@ class Runbook:
     def __init__(self, survey: Survey, *, is_restore: bool = False) -> None:
         self.survey = survey
         self.site = survey.site
-        self.steps: list[RecoveryStep] = []
+        self.steps: list[OperatorStep] = []
         self.changes = [] if survey.timeline.needs_adoption else list(survey.timeline.started)
         self.forecast = Forecast(self.site.cluster, self.site.history, self.site.now, self.site.lost_codes)
         self.plans: dict[str, Plan] = {}
@@ -138,7 +138,7 @@ class Runbook:
     ) -> None:
         """Add a step on the workstation."""
         self.steps.append(
-            RecoveryStep(
+            OperatorStep(
                 place="workstation",
                 description=description,
                 command=None if command is None else str(command),
@@ -166,7 +166,7 @@ class Runbook:
         new_files = tuple(path for path in copy if machine.files.get(path.name) != path)
         machine.files |= {path.name: path for path in new_files}
         self.steps.append(
-            RecoveryStep(
+            OperatorStep(
                 place="host",
                 target=machine.target,
                 description=description,

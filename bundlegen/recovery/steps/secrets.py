@@ -7,8 +7,8 @@ from collections.abc import Collection
 from bundlegen.procedure.completion import describe_backup_before
 from bundlegen.procedure.preparation import describe_code_step
 from bundlegen.record.visit import format_backup_command
-from bundlegen.recovery.result import RecoveryStep
 from bundlegen.recovery.steps.runbook import Runbook
+from bundlegen.steps import OperatorStep
 from bundlegen.system.invocation import Command
 
 
@@ -18,7 +18,7 @@ def add_secret_steps(runbook: Runbook) -> None:
     if runbook.ca_key_removal is not None:
         host, name = runbook.ca_key_removal
         command = format_backup_command(site.cluster.name, name, (site.spec, site.signers_file, site.store))
-        step = RecoveryStep(
+        step = OperatorStep(
             place="workstation", description=describe_backup_before(host), command=command, expected="Exit status 0."
         )
         _insert_before_run(runbook, step, name, [host])
@@ -26,7 +26,7 @@ def add_secret_steps(runbook: Runbook) -> None:
         # A program has no terminal. The file stays out of the output directory, whose contents go on the drive.
         file = f"~/{site.cluster.name}-{name}-unlock-codes.txt"
         listing = Command("unlock-codes", site.cluster.name, "--change", name)
-        step = RecoveryStep(
+        step = OperatorStep(
             place="workstation",
             description=describe_code_step([*hosts]),
             command=f"rm -f {file} && {listing!s} --file {file}",
@@ -36,7 +36,7 @@ def add_secret_steps(runbook: Runbook) -> None:
         _insert_before_run(runbook, step, name, hosts)
 
 
-def _insert_before_run(runbook: Runbook, step: RecoveryStep, change: str, hosts: Collection[str]) -> None:
+def _insert_before_run(runbook: Runbook, step: OperatorStep, change: str, hosts: Collection[str]) -> None:
     """Insert ``step`` before the round in which one of ``hosts`` first runs its bundle of ``change``."""
     index = next(
         index

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from bundlegen.recovery.inputs.site import Site
-from bundlegen.recovery.result import RecoveryStep
+from bundlegen.steps import OperatorStep
 from bundlegen.system.invocation import quote_path
 
 
@@ -24,21 +24,21 @@ class SpecEditor:
         self._listed = dict.fromkeys(host.name for host in site.cluster.hosts)
         self._has_known_layout = True
 
-    def edit_by_hand(self, description: str, expected: str) -> RecoveryStep:
+    def edit_by_hand(self, description: str, expected: str) -> OperatorStep:
         """Return a step in which the operator edits the file."""
         self._has_known_layout = False
-        return RecoveryStep(place="workstation", description=description, command=None, expected=expected)
+        return OperatorStep(place="workstation", description=description, command=None, expected=expected)
 
-    def set_etcd_tag(self, tag: str) -> RecoveryStep:
+    def set_etcd_tag(self, tag: str) -> OperatorStep:
         """Return the step that sets ``etcd.imageTag``."""
         spec, expected = self._site.spec, "The field is set."
         description = f"Set etcd.imageTag to {tag} in {spec}, so that the members keep the etcd that they have."
         if not (self._has_known_layout and self._site.can_append_etcd):
             return self.edit_by_hand(description, expected)
         command = f"printf '\\netcd: {{imageTag: {tag}}}\\n' >> {quote_path(spec)}"
-        return RecoveryStep(place="workstation", description=description, command=command, expected=expected)
+        return OperatorStep(place="workstation", description=description, command=command, expected=expected)
 
-    def set_members(self, members: Mapping[str, str]) -> Iterator[RecoveryStep]:
+    def set_members(self, members: Mapping[str, str]) -> Iterator[OperatorStep]:
         """Yield the steps after which ``hosts`` lists exactly these members, with these addresses."""
         for name in [name for name in self._listed if name not in members]:
             del self._listed[name]
@@ -50,7 +50,7 @@ class SpecEditor:
                 yield self._edit((name, ""), "s/^#//", f"Put {name} ({self._values[name, 'address']}) back under hosts")
             yield from self.set_value(name, "address", address)
 
-    def set_value(self, host: str, field: str, value: str) -> Iterator[RecoveryStep]:
+    def set_value(self, host: str, field: str, value: str) -> Iterator[OperatorStep]:
         """Yield the step that changes a field of a member, unless it has that value already or is not set."""
         key = (host, field)
         if self._values.get(key, value) == value:
@@ -59,7 +59,7 @@ class SpecEditor:
         self._values[key] = self._texts[key] = value
         yield self._edit(key, rf"s/\b{pattern}\b/{value}/", f"Set the {field} of {host} to {value}")
 
-    def _edit(self, key: tuple[str, str], substitution: str, description: str) -> RecoveryStep:
+    def _edit(self, key: tuple[str, str], substitution: str, description: str) -> OperatorStep:
         """Return an edit with sed, or one without a command if the layout of the file does not allow that."""
         source, description = self._site.sources.get(key), f"{description} in {self._site.spec}."
         if source is None or not self._has_known_layout:
@@ -67,4 +67,4 @@ class SpecEditor:
         is_one_line = source.first_line == source.last_line
         lines = f"{source.first_line}" if is_one_line else f"{source.first_line},{source.last_line}"
         command = f"sed -i '{lines}{substitution}' {quote_path(self._site.spec)}"
-        return RecoveryStep(place="workstation", description=description, command=command, expected="No output.")
+        return OperatorStep(place="workstation", description=description, command=command, expected="No output.")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bundlegen.layout import APPLY_COMMAND, parse_change_number
 from bundlegen.recovery.inputs.site import CaState
-from bundlegen.recovery.result import RecoveryStep
+from bundlegen.steps import OperatorStep
 from bundlegen.store.entries import Request
 from tests.support.recovery.model import Built, Data, Entry, Machine, Model, Snapshot
 from tests.support.recovery.observations import FIRST_HOST_LINE, MOUNT_POINTS, OTHER_DATA_DIR, PEER_KEY
@@ -42,7 +42,7 @@ def fail(machine: Machine, verb: str, change: str = "") -> None:
     raise HiddenFaultError(verb)
 
 
-def carry_out(model: Model, step: RecoveryStep) -> None:
+def carry_out(model: Model, step: OperatorStep) -> None:
     """Carry out one step."""
     try:
         if step.place == "workstation":
@@ -53,7 +53,7 @@ def carry_out(model: Model, step: RecoveryStep) -> None:
         model.replicate()
 
 
-def _on_workstation(model: Model, step: RecoveryStep) -> None:
+def _on_workstation(model: Model, step: OperatorStep) -> None:
     command = step.command or ""
     if not command:
         if "export its key again" in step.description:
@@ -167,7 +167,7 @@ def _start_store(model: Model, command: str) -> None:
     model.ca_state, model.has_passphrase = CaState.VALID, True
 
 
-def _on_host(model: Model, step: RecoveryStep) -> None:
+def _on_host(model: Model, step: OperatorStep) -> None:
     machine = model.find_machine(step.target.address)
     if step.description.startswith("Provide a new machine"):
         if machine is None:
