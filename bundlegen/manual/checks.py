@@ -1,19 +1,15 @@
 """The reference of the checks, generated from the installer's tables and comments.
 
 The description of a check is the comment above its function, ``check_NAME`` or ``hygiene_NAME``. A health check that
-has no such function is described by a comment that starts in one of these ways:
-
-    # Records the "NAME" verdict: whether ...
-    # Records the "NAME" verdict, which ...
-
-Sentences for developers are left out: those that name a function, a variable or a source file, and everything from a
-label such as ``Globals:``.
+has no such function is described by a comment that starts with ``# Verdict "NAME":``. A description ends before the
+first line with a label for developers, such as ``Globals:`` or ``Requires:``.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import takewhile
 from typing import Final
 
 from bundlegen.bundle import install_script
@@ -22,13 +18,8 @@ from bundlegen.manual.markdown import escape_text, render_table
 _Row = tuple[str, str]
 
 _FUNCTION_COMMENT: Final = r"((?:^#.*\n)+){prefix}_(\w+)\(\)"
-_VERDICT_COMMENT: Final = re.compile(
-    r"""^ *# Records the ["`]([a-z0-9-]+)["`] (?:health )?verdict(: whether|, which) (.*\n(?: *#(?! Records ).*\n)*)""",
-    re.MULTILINE,
-)
-_DEVELOPER_LABEL: Final = re.compile(r"\b(?:Arguments|Globals|Outputs|Returns|Source):")
-_DEVELOPER_SENTENCE: Final = re.compile(r"\b[a-z]+_[a-z_]+\b(?!`)|\b[A-Z]+_[A-Z_]+\b|^Call ")
-_CITATION: Final = re.compile(r" \([^()]*(?:\.go|CHANGELOG)[^()]*\)")
+_VERDICT_COMMENT: Final = re.compile(r'^ *# Verdict "([a-z0-9-]+)": (.*\n(?: *#(?! Verdict ).*\n)*)', re.MULTILINE)
+_DEVELOPER_LABELS: Final = ("Arguments:", "Globals:", "Outputs:", "Requires:", "Returns:", "Source:")
 
 _PAGE: Final = """\
 # Checks
@@ -157,14 +148,10 @@ def _describe_functions(script: str, prefix: str) -> dict[str, str]:
 
 def _describe_verdicts(script: str) -> dict[str, str]:
     """Return the description of each verdict that a comment introduces, by name."""
-    return {
-        name: _extract_description(f"Checks whether {text}" if link == ": whether" else text[0].upper() + text[1:])
-        for name, link, text in _VERDICT_COMMENT.findall(script)
-    }
+    return {name: _extract_description(comment) for name, comment in _VERDICT_COMMENT.findall(script)}
 
 
 def _extract_description(comment: str) -> str:
-    """Return the sentences of a comment that are meant for operators."""
-    text = " ".join(line.lstrip(" #") for line in comment.splitlines())
-    sentences = re.split(r"(?<=\.) +", _CITATION.sub("", _DEVELOPER_LABEL.split(text)[0]).strip())
-    return " ".join(sentence for sentence in sentences if not _DEVELOPER_SENTENCE.search(sentence))
+    """Return the part of a comment that is meant for operators."""
+    lines = (line.lstrip(" #") for line in comment.splitlines())
+    return " ".join(takewhile(lambda line: not line.startswith(_DEVELOPER_LABELS), lines))

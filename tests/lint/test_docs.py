@@ -142,6 +142,8 @@ def test_every_check_has_a_description() -> None:
     """bundlegen/manual/checks.py explains which comments count as descriptions."""
     rows = re.findall(r"^\| `([a-z0-9-]+)` \| (.*) \|$", render_generated_pages()["checks"], re.MULTILINE)
     assert [name for name, description in rows if not re.match(r"[A-Z]\w+ ", description)] == []
+    # The names of the installer's functions and variables mean nothing to an operator.
+    assert [name for name, text in rows if re.search(r"\w_\w", re.sub(r"`.*?`|\\", "", text))] == []
     scripts = install_script.build_install_script() + install_script.build_control_plane_script()
     recorded = re.findall(
         r"^[^#\n]*(?:record_verdict |pass_check_by_default |CURRENT_CHECK=)([a-z][a-z0-9-]+)",

@@ -213,5 +213,5 @@ def test_unknown_topic_is_a_usage_error(capsys: pytest.CaptureFixture[str], topi
 
 def test_no_comment_displaces_the_description_of_a_health_check():
     for script in (install_script.build_install_script(), install_script.build_control_plane_script()):
-        names = re.findall(r'# Records the "([a-z0-9-]+)" verdict(?:: whether|, which) ', script.decode())
+        names = re.findall(r'# Verdict "([a-z0-9-]+)": ', script.decode())
         assert [name for name in names if names.count(name) > 1] == []

@@ -50,7 +50,7 @@ print_etcd_failure_hint() {
   fi
 }
 
-# Records the `api-server` verdict: whether the API server is ready, reaches etcd, and uses the installed files.
+# Verdict "api-server": Checks whether the API server is ready, reaches etcd, and uses the installed files.
 # Globals:
 #   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
 report_api_server_readiness() {
@@ -128,7 +128,7 @@ print_api_server_hint() {
   print_component_log_hint kube-apiserver
 }
 
-# Records the "member-list" verdict: whether the installed bundle has the members that etcd lists.
+# Verdict "member-list": Checks whether the installed bundle has the members that etcd lists.
 report_member_list() {
   local difference
   if ! has_api_server_manifest; then
@@ -143,8 +143,8 @@ report_member_list() {
   pass_check_by_default member-list "the installed bundle has the members that etcd lists"
 }
 
-# Records the "components" verdict: whether each component passes its own probes, whether the controller manager and
-# the scheduler can reach the API server and renew or follow their leases, and whether kubelet's server answers.
+# Verdict "components": Checks whether each component passes its own probes, whether the controller manager and the
+# scheduler can reach the API server and renew or follow their leases, and whether kubelet's server answers.
 # Globals:
 #   Sets HAS_PENDING_STEP.
 report_components() {
@@ -187,7 +187,7 @@ report_component_fault() {
   fi
 }
 
-# Records the "kubelet" verdict: whether kubelet is running. The API server outlives it, but nothing would restart it.
+# Verdict "kubelet": Checks whether kubelet is running. The API server outlives it, but nothing would restart it.
 report_kubelet() {
   local error
   if ! has_api_server_manifest && ! is_api_server_parked; then
@@ -218,7 +218,7 @@ report_managed_containers() {
   fi
 }
 
-# Records the "runtime" verdict, which appears if the container runtime is stopped, or may be why the API server fails.
+# Verdict "runtime": Appears if the container runtime is stopped, or may be why the API server fails.
 report_runtime_failure() {
   local error socket=${CONF[RUNTIME_ENDPOINT]#unix://}
   if has_check_problem api-server && error=$(find_runtime_start_error); then
@@ -237,7 +237,7 @@ may_runtime_respond() {
   ((status == 0 || status == NOT_ASKED_STATUS))
 }
 
-# Records the "diagnosis" verdict, which appears if no API server runs and a log shows why.
+# Verdict "diagnosis": Appears if no API server runs and a log shows why.
 report_api_server_error() {
   local error hint="Remove the cause of that error. For its context, run: ${SUDO}journalctl -u kubelet -n 100"
   if ! has_check_problem api-server || has_check_problem runtime || ! has_api_server_ended; then

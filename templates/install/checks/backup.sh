@@ -75,9 +75,9 @@ check_backup() {
   pass_check_by_default backup "systemd accepts the schedule of the snapshots in ${CONF[BACKUP_DIR]}"
 }
 
-# Records the "backup" health verdict, which warns if the backup directory does not respond, if the last scheduled run
-# has failed, if two runs in a row have left no snapshot, or if the newest snapshot was not copied away. In the daily
-# health service, it fails instead once the snapshots or their copies have lapsed for two runs.
+# Verdict "backup": Warns if the backup directory does not respond, if the last scheduled run has failed, if two runs in
+# a row have left no snapshot, or if the newest snapshot was not copied away. In the daily health service, it fails
+# instead once the snapshots or their copies have lapsed for two runs.
 # Globals: METRIC_VALUES
 report_backup_age() {
   local problem survey copied_at status=0 verdict=warning

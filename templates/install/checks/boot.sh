@@ -145,9 +145,9 @@ is_listed_in_fstab() {
   return 1
 }
 
-# Records the "address" verdict, which warns that the member's address is not a static one.
-# This host cannot see a reservation on a DHCP server, so with --before-reboot the verdict has a name of its own, which
-# the operator can ignore without ignoring the whole `boot` check.
+# Verdict "address": Warns that the member's address is not a static one. This host cannot see a reservation on a DHCP
+# server, so with --before-reboot the verdict has a name of its own, which the operator can ignore without ignoring the
+# whole `boot` check.
 report_transient_address() {
   local CURRENT_CHECK=${CURRENT_CHECK}
   local hint="Add it to the network configuration as a static address, unless your own tooling assigns it at boot."

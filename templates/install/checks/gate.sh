@@ -215,8 +215,9 @@ check_next_images() {
   POD_MANIFEST=${manifest} check_kept_images "${sandbox}"
 }
 
-# Records the "quorum" verdict: whether this member's absence causes no more downtime than STOP_KIND accepts. In
-# bundlegen-health, it appears only with --before-reboot. Call assess_quorum first.
+# Verdict "quorum": Checks whether this member's absence causes no more downtime than this kind of stop accepts. In
+# bundlegen-health, it appears only with --before-reboot.
+# Requires: assess_quorum.
 report_quorum_without_member() {
   local CURRENT_CHECK=quorum downtime option_hint=''
   downtime=$(print_accepted_downtime)

@@ -153,8 +153,9 @@ is_own_etcd_process() {
   is_same_member_installed || is_own_wal
 }
 
-# Warns if connections to another member would use a source address that is not in this host's peer certificate.
-# etcd rejects such connections (etcd client/pkg/transport/listener_tls.go).
+# Warns if connections to another member would use a source address that is not in this host's peer certificate. etcd
+# rejects such connections.
+# Source: etcd client/pkg/transport/listener_tls.go
 check_source() {
   local member route source_address certificate result mismatches=''
   get_payload_path "${CONF[PKI_DIR]}/etcd/peer.crt" certificate

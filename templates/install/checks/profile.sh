@@ -19,8 +19,8 @@ check_profile() {
   pass_check_by_default profile "found no obstacle to profile: cis"
 }
 
-# Records the "profile" health verdict: whether the host still has the owners and modes that the profile set.
-# A cluster without a profile gets no verdict.
+# Verdict "profile": Checks whether the host still has the owners and modes that the profile set. A cluster without a
+# profile gets no verdict.
 report_profile() {
   local index path drifted='' commands=''
   has_cis_profile || return 0

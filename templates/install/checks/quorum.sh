@@ -97,7 +97,8 @@ check_quorum() {
   pass_check_by_default quorum "${QUORUM_MESSAGE}"
 }
 
-# Checks that all other members are healthy and none is a learner, if etcd restarts. Must run after check_quorum.
+# Checks that all other members are healthy and none is a learner, if etcd restarts.
+# Requires: check_quorum.
 check_other_members() {
   if ! is_etcd_restart_needed; then
     record_not_applicable other-members "this run does not restart etcd"

@@ -26,8 +26,9 @@ check_ca() {
   fi
 }
 
-# Checks that the etcd and kubelet configuration files, which a renewal does not install, already match the bundle.
-# A difference is a failure if this host skipped a change, and a warning otherwise. Must run after check_history.
+# Checks that the etcd and kubelet configuration files, which a renewal does not install, already match the bundle. A
+# difference is a failure if this host skipped a change, and a warning otherwise.
+# Requires: check_history.
 # Globals: on failure, clears INCLUDED_SKIPPED_CHANGE.
 check_configuration() {
   local outdated_files hint

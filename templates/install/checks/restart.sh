@@ -8,11 +8,10 @@ readonly SYSTEM_RESERVE_KIB=16384
 readonly RUN_RESERVE_KIB=64
 readonly INODE_RESERVE=100
 
-# Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes. It
-# fails if less than 64 MiB is free for etcd's data or WAL, or if /run is full. It warns if the free space is less than
-# the size of the database plus 256 MiB, or if the disk is over 80% full and too small for the database to reach its
-# quota.
-# Only the first problem is reported, because the directories usually share a file system.
+# Verdict "disk": Checks whether etcd, kubelet and the container runtime have enough free space and inodes. It fails if
+# less than 64 MiB is free for etcd's data or WAL, or if /run is full. It warns if the free space is less than the size
+# of the database plus 256 MiB, or if the disk is over 80% full and too small for the database to reach its quota. Only
+# the first problem is reported, because the directories usually share a file system.
 # Globals: METRIC_VALUES
 report_disk_space() {
   local path existing_dir index size_kib free_kib inodes free_inodes used_kib quota problem hint data_free_mib=0
@@ -70,8 +69,8 @@ report_disk_space() {
   pass_check_by_default disk "${data_free_mib} MiB is free for ${CONF[DATA_DIR]}"
 }
 
-# Records the "data" verdict: whether the WAL exists and belongs to the recorded member, and whether the running etcd
-# uses the database and the WAL that are on disk.
+# Verdict "data": Checks whether the WAL exists and belongs to the recorded member, and whether the running etcd uses
+# the database and the WAL that are on disk.
 # Globals: METRIC_VALUES
 health_data() {
   local reason path hint=''
@@ -123,8 +122,8 @@ print_rescue_hint() {
   printf 'Do not restart etcd or this host. First, save a snapshot: %s' "$(print_verb_command snapshot)"
 }
 
-# Records the "leftovers" verdict: whether another file in the manifest directory also defines the etcd Pod.
-# kubelet reads every file there whose name does not start with a dot, so it may run a backup copy instead.
+# Verdict "leftovers": Checks whether another file in the manifest directory also defines the etcd Pod. kubelet reads
+# every file there whose name does not start with a dot, so it may run a backup copy instead.
 report_duplicate_manifests() {
   local path content duplicates='' pattern=$'\n'"  name: [\"']?etcd[\"']?"$'\n'
   for path in "${POD_MANIFEST%/*}"/*; do
@@ -164,8 +163,8 @@ find_link_out_of_data_dir() {
   return 1
 }
 
-# Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk, and
-# has no symbolic link that leads out of it.
+# Verdict "data-dir": Checks whether the data directory is mounted, writable, private and on a local disk, and has no
+# symbolic link that leads out of it.
 report_data_dir() {
   local directory link
   for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do

@@ -6,9 +6,10 @@
 
 SNAPSHOT_FILE='' # The snapshot that check_snapshot found. It may still be sealed.
 
-# Checks that the snapshot to restore is on this host. Must run after check_data_dir.
-# Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories. A
-# plain file is preferred to the sealed one, because it needs neither space nor an unlock code.
+# Checks that the snapshot to restore is on this host. Without --snapshot, searches the bundle's directory, the working
+# directory and the host's snapshot directories. A plain file is preferred to the sealed one, because it needs neither
+# space nor an unlock code.
+# Requires: check_data_dir.
 # Globals: sets SNAPSHOT_FILE, and those of find_sealed_snapshot.
 check_snapshot() {
   find_sealed_snapshot

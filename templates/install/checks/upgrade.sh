@@ -1,9 +1,10 @@
 # shellcheck shell=bash
 # Checks of the upgrade operation. A host can roll back an etcd upgrade only until the cluster version has been raised.
 
-# Checks that the WAL contains no v2 API requests that would prevent the new etcd version from starting.
-# etcd 3.6 cannot replay the v2 requests that 3.4 wrote. etcd 3.7 cannot replay any, including those that 3.5 wrote
-# (etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go). Must run after check_versions.
+# Checks that the WAL contains no v2 API requests that would prevent the new etcd version from starting. etcd 3.6 cannot
+# replay the v2 requests that 3.4 wrote. etcd 3.7 cannot replay any, including those that 3.5 wrote.
+# Requires: check_versions.
+# Source: etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go
 check_v2_requests() {
   local target_version target_minor writer_minor request_pattern hint
   local snap_file file_index request_index snapshot_index=0

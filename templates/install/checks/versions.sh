@@ -53,7 +53,8 @@ collect_member_versions() {
   printf -v "${unknown_var}" '%s' "${names}"
 }
 
-# Checks that etcd supports an upgrade from the running versions to the bundle's version. Must run after check_quorum.
+# Checks that etcd supports an upgrade from the running versions to the bundle's version.
+# Requires: check_quorum.
 # Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
 check_versions() {
   local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
@@ -99,7 +100,8 @@ check_versions() {
   pass_check_by_default versions "cluster version ${ETCD_CLUSTER_VERSION} can be upgraded to etcd ${tag}"
 }
 
-# Checks that etcd has no active alarm and that no downgrade is in progress. Must run after check_quorum.
+# Checks that etcd has no active alarm and that no downgrade is in progress.
+# Requires: check_quorum.
 check_alarms() {
   local member hint address=${CONF[ADDRESS]}
   if ! is_starting_upgrade; then
@@ -133,7 +135,8 @@ is_local_member_leader() {
   has_known_leader "${CONF[ADDRESS]}" && [[ ${JSON_FIELDS[leader]} == "${JSON_FIELDS[header.member_id]-}" ]]
 }
 
-# Warns if the local member is the leader and other members still await the upgrade. Must run after check_versions.
+# Warns if the local member is the leader and other members still await the upgrade.
+# Requires: check_versions.
 check_leader() {
   local name pending_members='' local_version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
   if ! is_starting_upgrade; then

@@ -41,7 +41,7 @@ print_hygiene_json() {
 }
 
 # Checks that no file in the image that is smaller than 2 MiB contains a PEM private key, even within a kubeconfig. SSH
-# host keys are left to hygiene_ssh_host_keys.
+# host keys are left to the `ssh-host-keys` check.
 hygiene_private_keys() {
   local file
   local -a key_files=()

@@ -68,7 +68,7 @@ record_missing_metric() {
   record_not_checked "${name}" "etcd did not report the figures" "Check that ${CONF[METRICS_URL]}/metrics responds."
 }
 
-# Records the "database" verdict, which warns when the database reaches 80% of its quota.
+# Verdict "database": Warns when the database reaches 80% of its quota.
 # Arguments: the size of the database and the quota, in bytes.
 report_database_size() {
   local size quota hint
@@ -83,8 +83,7 @@ report_database_size() {
   pass_check_by_default database "the database size is $((size / 1024)) KiB"
 }
 
-# Records the "fragmentation" verdict, which warns if at least 45% of the database, and at least 100 MiB, can be
-# reclaimed.
+# Verdict "fragmentation": Warns if at least 45% of the database, and at least 100 MiB, can be reclaimed.
 # Arguments: the size of the database and the part of it that is in use, in bytes.
 report_fragmentation() {
   local size in_use reclaimable
@@ -104,8 +103,8 @@ print_reclaim_hint() {
   printf 'To reclaim space, run this on every host: %s' "$(print_tool_command maintain)"
 }
 
-# Records the "maintenance" verdict, which names another host that holds the cluster lock. It never warns, because a
-# lock that was left behind expires.
+# Verdict "maintenance": Names another host that holds the cluster lock. It never warns, because a lock that was left
+# behind expires.
 report_maintenance_lock() {
   if ! fetch_lock_claims "${CONF[ADDRESS]}"; then
     record_not_checked maintenance "cannot read the cluster lock$(describe_refusal)" \
@@ -115,9 +114,9 @@ report_maintenance_lock() {
   fi
 }
 
-# Records the "disk-latency" verdict, which warns if more than half of the WAL fsyncs since etcd started took over 32
-# ms, or more than 1% took over 512 ms. A warning requires at least 50 or 20 such fsyncs, respectively.
-# Call read_etcd_metrics first.
+# Verdict "disk-latency": Warns if more than half of the WAL fsyncs since etcd started took over 32 ms, or more than 1%
+# took over 512 ms. A warning requires at least 50 or 20 such fsyncs, respectively.
+# Requires: read_etcd_metrics.
 # Globals: METRIC_VALUES
 report_disk_latency() {
   local total slow stalled hint

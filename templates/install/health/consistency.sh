@@ -21,7 +21,7 @@ record_divergence() {
     "Do not change anything yet. $(print_diagnose_hint)"
 }
 
-# Records the "past" verdict, which fails if this member's revision or Raft index is lower than last recorded.
+# Verdict "past": Fails if this member's revision or Raft index is lower than last recorded.
 report_revision_regression() {
   local regression=''
   if ! read_member_record "${HOST_STATE_DIR}/member"; then
@@ -56,8 +56,8 @@ require_no_revision_regression() {
 }
 
 # Records the verdicts of `health --cluster`.
-# Records the "one-leader" verdict: whether all members follow the same leader.
-# Records the "cluster-id" verdict: whether all members belong to the same cluster.
+# Verdict "one-leader": Checks whether all members follow the same leader.
+# Verdict "cluster-id": Checks whether all members belong to the same cluster.
 report_cluster_consistency() {
   local attempt name
   local -A members_by_leader members_by_cluster
@@ -100,8 +100,8 @@ report_cluster_consistency() {
   fi
 }
 
-# Records the "voters" verdict, which fails if a listed member has never started or is still a learner. Without
-# --cluster, it only warns about a learner.
+# Verdict "voters": Fails if a listed member has never started or is still a learner. Without --cluster, it only warns
+# about a learner.
 report_voters() {
   local member_id inactive_members='' severity=warning
   if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
@@ -126,10 +126,10 @@ report_voters() {
   pass_check_by_default voters "all members have started and can vote"
 }
 
-# Records the "hash" verdict: whether all members hold the same data, down to a single write. Above 32 MiB, it compares
-# their revisions and the hashes of a recent compaction, unless --full-hash asks for a scan that holds all writes.
-# etcd 3.4 and 3.5.1 cannot provide the hash.
-# Call fetch_member_statuses first.
+# Verdict "hash": Checks whether all members hold the same data, down to a single write. Above 32 MiB, it compares their
+# revisions and the hashes of a recent compaction, unless --full-hash asks for a scan that holds all writes. etcd 3.4
+# and 3.5.1 cannot provide the hash.
+# Requires: fetch_member_statuses.
 report_data_hashes() {
   local problem
   compare_member_data

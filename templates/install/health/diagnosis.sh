@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Diagnosis of a local member that is down or refuses requests.
 
-# Records the "diagnosis" verdict, which quotes the logs if they show why the local member does not serve.
-# Call probe_cluster_health first.
+# Verdict "diagnosis": Quotes the logs if they show why the local member does not serve.
+# Requires: probe_cluster_health.
 # Globals: HEALTH_REASON (extended with etcd's fatal error)
 report_diagnosis() {
   local error runtime_error fix_hint="Fix that error, then run: ${SUDO}systemctl restart kubelet"
@@ -200,8 +200,8 @@ is_authentication_refusal() {
   [[ ${HTTP_STATUS} != 200 && ${HTTP_BODY} =~ ${pattern} ]]
 }
 
-# Records the "requests" verdict, which appears if etcd refused the last request because authentication is enabled.
-# Alarms and data consistency then cannot be checked.
+# Verdict "requests": Appears if etcd refused the last request because authentication is enabled. Alarms and data
+# consistency then cannot be checked.
 report_authentication_refusal() {
   local hint reply=${HTTP_BODY%%$'\n'*}
   is_authentication_refusal || return 0

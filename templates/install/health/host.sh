@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The health versions of preflight checks whose result depends on the change being installed. See checks/table.sh.
 
-# Records the "boot" verdict: whether the images, the runtime, the data disk and the address would survive a reboot.
+# Verdict "boot": Checks whether the images, the runtime, the data disk and the address would survive a reboot.
 report_boot() {
   check_kept_images
   # The data-dir check reports the data disk.
@@ -36,7 +36,7 @@ report_ports() {
   pass_check_by_default ports "found no conflict over the ports of etcd and kubelet"
 }
 
-# Records the "data-mount" verdict: whether the Pod manifest keeps etcd's data in the specified directory.
+# Verdict "data-mount": Checks whether the Pod manifest keeps etcd's data in the specified directory.
 report_data_mount() {
   local data_dir
   if ! has_check_problem files; then

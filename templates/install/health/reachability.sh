@@ -28,9 +28,9 @@ describe_peer_handshakes() {
   done
 }
 
-# Records the "network" verdict, which reports how each unhealthy member reacts to connections from this host. It fails
-# if no other member has connected to this one.
-# Call report_member_health first.
+# Verdict "network": Reports how each unhealthy member reacts to connections from this host. It fails if no other member
+# has connected to this one.
+# Requires: report_member_health.
 report_reachability() {
   local member line fd connected_ids code findings='' hint is_network_suspected=no pausing_member=''
   local -a fds=()

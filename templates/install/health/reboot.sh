@@ -56,7 +56,7 @@ report_new_mount_restriction() {
   done
 }
 
-# Records the "units" verdict: whether systemd has loaded the current units of kubelet and the container runtime, their
+# Verdict "units": Checks whether systemd has loaded the current units of kubelet and the container runtime, their
 # binaries run, and each has started with its current unit. It appears only with --before-reboot.
 report_units() {
   local CURRENT_CHECK=units FAILURE_VERDICT=failed unit

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The health checks of kubelet and of the running member, and the summary of a health report.
 
-# Records the "kubelet" verdict: whether kubelet is active, uses the bundle's configuration, and starts at boot.
+# Verdict "kubelet": Checks whether kubelet is active, uses the bundle's configuration, and starts at boot.
 report_kubelet() {
   local state version
   state=$(kubelet_state active)
@@ -27,7 +27,7 @@ report_kubelet() {
   pass_check_by_default kubelet "kubelet is running with ${CONF[KUBELET_CONFIG]}"
 }
 
-# Records the "container" verdict: whether this member's etcd process is running.
+# Verdict "container": Checks whether this member's etcd process is running.
 report_etcd_process() {
   find_etcd_processes
   if ((${#ETCD_PIDS[@]} > 0)); then
@@ -48,8 +48,9 @@ print_other_member_severity() {
   fi
 }
 
-# Records the "member" verdict: whether the local member is serving requests.
-# Records the "members" verdict: whether the other members are serving requests. Call probe_cluster_health first.
+# Verdict "member": Checks whether the local member is serving requests.
+# Verdict "members": Checks whether the other members are serving requests.
+# Requires: probe_cluster_health.
 # Globals: NEXT_STEP_HINT (cleared if this member has failed, so that it is printed only once), OBSERVED_CAUSE
 report_member_health() {
   local endpoint summary severity=warning code=''
@@ -94,8 +95,8 @@ report_member_health() {
   pass_check_by_default members "all members are healthy"
 }
 
-# Records the "member-list" verdict: whether etcd's member list matches the members in the bundle.
-# Most differences are only warnings, because a change may have run on other hosts but not yet on this one.
+# Verdict "member-list": Checks whether etcd's member list matches the members in the bundle. Most differences are only
+# warnings, because a change may have run on other hosts but not yet on this one.
 report_member_list() {
   local local_id hint severity=warning
   if ! fetch_member_list "${CONF[ADDRESS]}" local; then
@@ -133,8 +134,8 @@ Otherwise, run this on its host: ${SUDO}${CONF[HEALTH_COMMAND]}"
   fi
 }
 
-# Records the "alarms" verdict: whether etcd has an active alarm. It also fails if the request times out or etcd
-# rejects it twice, because writes then usually fail too.
+# Verdict "alarms": Checks whether etcd has an active alarm. It also fails if the request times out or etcd rejects it
+# twice, because writes then usually fail too.
 # Globals: METRIC_VALUES
 report_alarms() {
   local hint
@@ -188,7 +189,7 @@ was_alarm_request_rejected() {
   [[ ${ALARM} == unknown && ${HTTP_BODY} == *'etcdserver: '* ]] && ! is_authentication_refusal
 }
 
-# Records the "leader" verdict: whether this member has a leader. Its status also provides the size of the database.
+# Verdict "leader": Checks whether this member has a leader. Its status also provides the size of the database.
 # Globals: METRIC_VALUES
 report_leader() {
   local leader_id version
@@ -206,8 +207,8 @@ report_leader() {
   report_downgrade
 }
 
-# Records the "cluster-version" verdict, which warns while a downgrade is enabled, because that blocks any upgrade and
-# any new member. Call probe_cluster_health and has_known_leader first.
+# Verdict "cluster-version": Warns while a downgrade is enabled, because that blocks any upgrade and any new member.
+# Requires: probe_cluster_health and has_known_leader.
 report_downgrade() {
   local target=${JSON_FIELDS[downgradeinfo.targetversion]-} hint='It ends once you have rolled back every member.'
   [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]] || return 0

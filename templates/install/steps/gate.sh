@@ -62,7 +62,7 @@ ask_for_turn() {
   report_quorum_without_member
 }
 
-# Records the "lock" verdict: whether this host has got the cluster lock, with which the members take turns. In
+# Verdict "lock": Checks whether this host has got the cluster lock, with which the members take turns. In
 # bundlegen-health, it appears only with --before-reboot.
 # Returns: 1 if the run must not go on.
 wait_for_cluster_lock() {

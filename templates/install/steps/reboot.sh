@@ -3,7 +3,7 @@
 # only asks the questions of the kind `reboot`. Unlike can_stop_member, it reports every obstacle.
 
 # Asks the gate, and leaves this host with the cluster lock if every check has passed. Call it after all other checks.
-# Records the "peers" verdict: whether new connections reach the other members. It appears only with --before-reboot.
+# Verdict "peers": Checks whether new connections reach the other members. It appears only with --before-reboot.
 report_stop_for_reboot() {
   # assess_quorum probes etcd's list of voters, which must not replace the results for the members of the bundle.
   local HEALTH_REASON ETCD_REPORTED_FAULT='' FAILED_PROBE HEALTHY_MEMBER_COUNT CURRENT_CHECK=quorum
@@ -31,8 +31,8 @@ report_stop_for_reboot() {
   has_passed_health_checks || release_cluster_lock
 }
 
-# Records the "restart" verdict: whether kubelet starts a trial Pod, whose etcd answers over TLS. That Pod is a copy of
-# the member's, with scratch data and loopback addresses. It appears only with --before-reboot.
+# Verdict "restart": Checks whether kubelet starts a trial Pod, whose etcd answers over TLS. That Pod is a copy of the
+# member's, with scratch data and loopback addresses. It appears only with --before-reboot.
 report_trial_pod() {
   local CURRENT_CHECK=restart FAILURE_VERDICT=failed
   if ! is_local_member_in_service; then

@@ -4,7 +4,7 @@
 readonly BINARY_SPACE_MARGIN_KIB=8192
 
 # Checks that the host has no kubelet or containerd of its own, and that the bundle's binaries are available and run.
-# Call gather_payload first, which unpacks those that are not installed yet.
+# Requires: gather_payload, which unpacks those that are not installed yet.
 # Globals: those of find_outdated_binaries.
 check_binaries() {
   if ! has_managed_binaries; then

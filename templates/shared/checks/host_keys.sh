@@ -2,7 +2,8 @@
 # The preflight check that this host has the private keys for the bundle's certificates.
 
 # With `pki.keys: host`, checks that this host has the private key for each certificate in the bundle. A machine that
-# was reinstalled after it enrolled does not. Call load_host_keys first.
+# was reinstalled after it enrolled does not.
+# Requires: load_host_keys.
 check_host_keys() {
   local pair path missing='' hint
   for pair in "${KEY_PAIRS[@]}"; do

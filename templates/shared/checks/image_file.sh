@@ -2,7 +2,7 @@
 # The preflight check that the images which this host lacks can be read from somewhere.
 
 # Checks that the bundle or another file contains every image archive that this host needs.
-# Call locate_image_archives first.
+# Requires: locate_image_archives.
 check_image_file() {
   local archive
   local -a unlocated=()

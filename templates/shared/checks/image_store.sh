@@ -143,7 +143,7 @@ has_running_pod_sandbox() {
   return 1
 }
 
-# Records the "containers" verdict: whether the container runtime could start this host's Pods again.
+# Verdict "containers": Checks whether the container runtime could start this host's Pods again.
 report_containers() {
   local hint="Check its log: ${SUDO}journalctl -u containerd -n 50" CURRENT_CHECK=containers
   if is_runtime containerd && FAILURE_VERDICT=${NEXT_START_VERDICT} report_noexec_mount \

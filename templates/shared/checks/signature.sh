@@ -27,8 +27,8 @@ check_trust() {
   pass_check_by_default trust "ssh-keygen can verify the signatures of later bundles"
 }
 
-# Records the "trust" health verdict: whether bundlegen-apply can still verify a bundle. A host that requires no
-# signatures gets no verdict.
+# Verdict "trust": Checks whether bundlegen-apply can still verify a bundle. A host that requires no signatures gets no
+# verdict.
 report_trust() {
   if demands_signature; then
     check_trust

@@ -3,10 +3,9 @@
 
 readonly EXPIRY_WARNING_DAYS=30
 
-# Records the "files" verdict: whether the installed files are present and unmodified, and other users cannot read the
-# keys. Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits,
-# and fails if the Pod manifest has --force-new-cluster. On a member, it also warns about a CA key that could not be
-# deleted.
+# Verdict "files": Checks whether the installed files are present and unmodified, and other users cannot read the keys.
+# Certificates that kubeadm has renewed are accepted. It reports the worst problem and any edits, and fails if the Pod
+# manifest has --force-new-cluster. On a member, it also warns about a CA key that could not be deleted.
 report_installed_files() {
   local index path mode checksum hint missing='' exposed='' drifted='' reissued='' linked='' modified='' edits
   local is_in_transition=no earlier=''
@@ -150,7 +149,7 @@ has_force_new_cluster_flag() {
   [[ $'\n'$(list_pod_flags "${POD_MANIFEST}")$'\n' == *$'\n'--force-new-cluster?(=true)$'\n'* ]]
 }
 
-# Records the "expiry" verdict, which fails if an installed certificate has expired, and warns 30 days before that.
+# Verdict "expiry": Fails if an installed certificate has expired, and warns 30 days before that.
 # Globals: METRIC_VALUES
 report_certificate_expiry() {
   local path now expires_at earliest_expiry='' earliest_path='' expiry_date

@@ -1,8 +1,7 @@
 # shellcheck shell=bash
 # The health check of bundlegen's timers.
 
-# Records the "timers" verdict, which warns if a timer that the specification turns on is stopped, or would not start at
-# the next boot.
+# Verdict "timers": Warns if a timer that the specification turns on is stopped, or would not start at the next boot.
 report_timers() {
   local timer wanted_timers='' idle_timers=''
   for timer in "${OPTIONAL_TIMERS[@]}"; do

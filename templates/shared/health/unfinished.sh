@@ -17,8 +17,8 @@ readonly MOVED_BUNDLE_HINT='If the bundle is not at that path, mount its drive, 
 
 DISRUPTING_WORK='' # The description of the first work that can explain other problems.
 
-# Records the "unfinished" verdict, which warns about work that is running on this host or was left unfinished, and
-# names the command that finishes it.
+# Verdict "unfinished": Warns about work that is running on this host or was left unfinished, and names the command that
+# finishes it.
 # Globals: sets DISRUPTING_WORK.
 report_unfinished_work() {
   local row code describer effect text verdict

@@ -21,7 +21,7 @@ write_health_metrics() {
     text+="${metric}{cluster=\"${CONF[CLUSTER]}\",host=\"${CONF[HOST]}\"} ${value}"$'\n'
   done
   run_detached "${PATH_READ_TIME_LIMIT}" write_state_file "${METRICS_FILE}" "${text}" || status=$?
-  # Records the "metrics" verdict, which warns if the file for node-exporter cannot be written.
+  # Verdict "metrics": Warns if the file for node-exporter cannot be written.
   if ((status == TIMEOUT_STATUS)); then
     record_verdict metrics warning "cannot write ${METRICS_FILE}, because its directory does not respond" \
       "$(print_blocked_path_hint)"

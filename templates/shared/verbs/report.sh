@@ -48,8 +48,8 @@ do_report() {
   log_info "Take it to the workstation, and add its path there to: bundlegen diagnose cluster.yaml"
 }
 
-# Records the "health" verdict, which warns if the installed health check does not finish, and names the configured
-# paths that do not respond. It appears only in a report.
+# Verdict "health": Warns if the installed health check does not finish, and names the configured paths that do not
+# respond. It appears only in a report.
 report_unfinished_health_check() {
   local key path problem="the installed health check did not finish within ${INSTALLED_HEALTH_TIME_LIMIT} s"
   for key in BACKUP_DIR AFTER_SNAPSHOT; do
