@@ -22,8 +22,8 @@ from typing import Final, NamedTuple
 from docopt import docopt
 from pytest import ExitCode  # noqa: PT013 - only the exit statuses are needed
 
-from tests.support import kept_results
-from tests.support.kept_results import Result, append_results, find_tested_commit, read_results
+from tests import kept_results
+from tests.kept_results import Result, append_results, find_tested_commit, read_results
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 RESULTS_DIR: Final = ".test-results"
