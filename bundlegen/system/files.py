@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from hashlib import file_digest
@@ -52,7 +53,7 @@ def translate_write_errors(destination: Path, option_hint: str = "with --output"
 
 
 def write_new_file(path: Path, text: str, mode: int = 0o666) -> None:
-    """Create the file given with ``--file`` and write ``text`` to it. Remove the file again if writing fails.
+    """Create the file given with ``--file``. It appears only once it has all of ``text``.
 
     Raises:
         ConflictError: ``path`` already exists.
@@ -60,14 +61,19 @@ def write_new_file(path: Path, text: str, mode: int = 0o666) -> None:
     """
     if os.path.lexists(path):
         raise ConflictError(f"{path} already exists and was not overwritten", hint="choose another name with --file")
-    with translate_write_errors(path, "with --file"):
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    with (
+        translate_write_errors(path, "with --file"),
+        tempfile.TemporaryDirectory(prefix=UNFINISHED_PREFIX, dir=path.parent) as directory,
+    ):
+        temporary = Path(directory, path.name)
+        temporary.touch(mode)
+        temporary.write_text(text, encoding="utf-8")
         try:
-            with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
-                stream.write(text)
-        except BaseException:  # This includes SignalInterrupt.
-            path.unlink()
+            os.link(temporary, path)  # Unlike a rename, this replaces no file that has appeared meanwhile.
+        except FileExistsError:
             raise
+        except OSError:  # FAT and some shares have no hard links.
+            temporary.rename(path)
 
 
 @contextmanager

@@ -5,6 +5,9 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import signal
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -166,3 +169,18 @@ def test_steps_name_the_hosts_that_need_a_code_and_are_absent_if_none_does(site:
     assert re.search(f"{step} --change 3-replace", (site.directory / "out/prod/3-replace/CHANGE.md").read_text())
     import_fake_receipts(site.directory, "3-replace", 0)
     assert "wiped asks for its unlock code" in site.run("restore", *SNAPSHOT)
+
+
+def test_command_that_is_killed_while_it_writes_the_file_can_be_repeated(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    assert run(tmp_path, "build").returncode == 0
+    command = ("unlock-codes", "prod", "--file", "codes")
+    # At a size limit of 0, the first write ends the process, because SIGXFSZ has its default action again.
+    script = (
+        "import resource, signal; from bundlegen.cli import main; signal.signal(signal.SIGXFSZ, signal.SIG_DFL); "
+        "resource.setrlimit(resource.RLIMIT_CORE, (0, 0)); resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0)); "
+        f"main({command})"
+    )
+    assert subprocess.run([sys.executable, "-B", "-c", script], cwd=tmp_path, check=False).returncode == -signal.SIGXFSZ
+    assert run(tmp_path, *command).returncode == 0
+    assert "infra0" in (tmp_path / "codes").read_text()
