@@ -93,21 +93,31 @@ def _take(tree: Any, path: str, value_type: type[_Value]) -> _Value:
     return value_type()
 
 
+def _take_words(tree: Any, path: str) -> list[str]:
+    """Remove and return the list at a dotted path, without the items that have no value."""
+    return [str(item) for item in _take(tree, path, list) if item is not None]
+
+
 def _read_configuration(source: KubeadmSource) -> None:
     cluster, init = source.unread[_CLUSTER], source.unread.get(_INIT)
     source.api_version = _take(cluster, "apiVersion", str)
     source.kubernetes_version = _take(cluster, "kubernetesVersion", str)
-    source.endpoints = list(map(str, _take(cluster, "etcd.external.endpoints", list)))
+    source.endpoints = _take_words(cluster, "etcd.external.endpoints")
     source.node = {
         "name": _take(init, "nodeRegistration.name", str),
         "address": _take(init, "localAPIEndpoint.advertiseAddress", str),
     }
     for name in ("serverCertSANs", "peerCertSANs"):
-        source.sans += map(str, _take(cluster, f"etcd.local.{name}", list))
+        source.sans += _take_words(cluster, f"etcd.local.{name}")
     items = _take(cluster, "etcd.local.extraArgs", list)
     flags, findings = convert_flag_list(items)
     flags |= _take(cluster, "etcd.local.extraArgs", dict)
-    source.flags = {name: value if isinstance(value, str) else str(value).lower() for name, value in flags.items()}
+    # A key without a value is null in YAML, and sets nothing.
+    source.flags = {
+        name: value if isinstance(value, str) else str(value).lower()
+        for name, value in flags.items()
+        if value is not None
+    }
     if findings:
         cluster["etcd"]["local"]["extraArgs"] = {finding.path[-1]: finding.message for finding in findings}
 
@@ -145,7 +155,7 @@ def _read_container(source: KubeadmSource, container: dict[str, Any]) -> None:
     # The API server adds the status to a running Pod.
     _take(source.unread, "Pod.status", dict)
     open_flag = ""
-    for word in map(str, (*_take(container, "command", list)[1:], *_take(container, "args", list))):
+    for word in (*_take_words(container, "command")[1:], *_take_words(container, "args")):
         if word.startswith("-"):
             name, has_value, value = word.lstrip("-").partition("=")
             source.flags[name] = value if has_value else "true"

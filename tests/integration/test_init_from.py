@@ -156,6 +156,21 @@ def test_assumed_etcd_is_the_one_that_each_first_change_gets(tmp_path):
     assert re.search(f"{adopted.etcd_tag} for adopt.*{created.etcd_tag} for build", assumed)
 
 
+@pytest.mark.parametrize("empty", [None, ""])
+@pytest.mark.parametrize("flag", ["initial-cluster-token", "data-dir", "snapshot-count"])
+def test_empty_value_counts_as_omitted(tmp_path, flag, empty):
+    documents = list(yaml.safe_load_all(GUIDE))
+    [local] = (document["etcd"]["local"] for document in documents if "etcd" in document)
+    flags = local["extraArgs"]
+    if isinstance(flags, list):
+        flags = local["extraArgs"] = {item["name"]: item["value"] for item in flags}
+    flags.pop(flag, None)
+    expected = convert(tmp_path, yaml.safe_dump_all(documents))[0]
+    flags[flag] = empty
+    local["serverCertSANs"].append(empty)
+    assert convert(tmp_path, yaml.safe_dump_all(documents))[0] == expected
+
+
 def test_production_settings_are_added_to_the_imported_ones(tmp_path):
     assert run_init(tmp_path, GUIDE + "encryptionAlgorithm: RSA-3072\n", "--production").returncode == 0
     data = yaml.safe_load((tmp_path / "cluster.yaml").read_text())
