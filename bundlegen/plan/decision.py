@@ -215,7 +215,11 @@ def _make_first_transition(history: History, spec: Cluster, request: Request) ->
         number=history.next_number,
         cluster=with_kubelet_defaults(apply_defaults(spec)),
         previous_cluster=None,
-        prior_history=History(key_offers=history.key_offers, stolen_keys=history.stolen_keys),
+        prior_history=History(
+            key_offers=history.key_offers,
+            stolen_keys=history.stolen_keys,
+            inherited_bootstraps=history.inherited_bootstraps,
+        ),
         request=request,
     )
 

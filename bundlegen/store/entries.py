@@ -30,6 +30,8 @@ INHERITED_TOKEN_PATTERN: Final = "[A-Za-z0-9][A-Za-z0-9._-]{0,103}"  # noqa: S10
 """The tokens that a rebuilt store takes from the hosts. They leave room for the suffix of a restore."""
 SUPERSEDES_FILE: Final = "supersedes"
 """The file that names the hosts' latest change in a store that is being rebuilt. The first change records it."""
+BOOTSTRAP_FILE: Final = "bootstrap"
+"""The file with the hosts' bootstrap settings in such a store. Each line is ``NAME STATE INITIAL_CLUSTER``."""
 ID_LENGTH: Final = 16
 """The number of hexadecimal digits in the ID of a change, and in a shortened checksum."""
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise, takewhile
-from typing import Final
+from typing import Final, Literal
 
 from bundlegen.store.entries import (
     ID_LENGTH,
@@ -38,6 +38,7 @@ class History:
         thefts: For each host that was reported as stolen, the highest change number at its latest report.
         superseded_number: If the store was rebuilt, the highest number of a change that the hosts had at that time.
             The store supersedes all changes up to it, and continues their numbering. Otherwise 0.
+        inherited_bootstraps: In a rebuilt store without changes, the initial cluster and state of running members.
         encrypted_ca: The fingerprint of the CA that was signing when the store first had an encrypted CA key, if any.
         is_inherited: Whether the hosts already have a first change, which the next build must record again.
     """
@@ -48,6 +49,7 @@ class History:
     stolen_keys: frozenset[str] = frozenset()
     thefts: Mapping[str, int] = field(default_factory=dict)
     superseded_number: int = 0
+    inherited_bootstraps: Mapping[str, tuple[str, Literal["new", "existing"]]] = field(default_factory=dict)
     encrypted_ca: str = ""
     is_inherited: bool = False
 

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.store import history_copies, key_pairs, ledger, store_json
 from bundlegen.store.consistency import find_inconsistency
 from bundlegen.store.entries import (
+    BOOTSTRAP_FILE,
     MAX_SUPERSEDED_NUMBER,
     SUPERSEDES_FILE,
     FeatureEntry,
@@ -80,11 +82,11 @@ def load_history(store: Path) -> History:
                 hint="to add the history without changing any bundle, build once with the specification that created "
                 f"the cluster: {Command('build', SPEC)}",
             ) from None
-        return History(superseded_number=_read_superseded_number(store))
+        return _add_predecessor(History(), store)
     lines, history = _parse_history(path, content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
-    return history if history.builds else replace(history, superseded_number=_read_superseded_number(store))
+    return history if history.builds else _add_predecessor(history, store)
 
 
 def load_history_or_inherit(store: Path) -> History:
@@ -151,6 +153,17 @@ def _parse_line(path: Path, number: int, line: bytes) -> HistoryLine | HistoryNo
         raise NewerStoreError(f"{path}:{number}")
     details = f": {problem}" if problem else ""
     raise StoreError(f"{path}:{number} is damaged{details}", hint=_RESTORE_HINT)
+
+
+def _add_predecessor(history: History, store: Path) -> History:
+    """Return the history of a new store, with what a step of ``diagnose`` has recorded about its predecessor."""
+    path, bootstraps = store / BOOTSTRAP_FILE, {}
+    for line in read_private_file(path).decode(errors="replace").splitlines() if os.path.lexists(path) else ():
+        if not (match := re.fullmatch(r"(\S+) (new|existing) ([][0-9a-z=:/.,-]+)", line)):
+            raise StoreError(f"{path} is damaged", hint="delete it; the members then restart with their next change")
+        state: Literal["new", "existing"] = "new" if match[2] == "new" else "existing"
+        bootstraps[match[1]] = (match[3], state)
+    return replace(history, superseded_number=_read_superseded_number(store), inherited_bootstraps=bootstraps)
 
 
 def _read_superseded_number(store: Path) -> int:

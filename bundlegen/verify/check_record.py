@@ -230,7 +230,7 @@ def _rebuild_record(
     }
     fields |= {
         "control_planes": fields["control_planes"] or record.control_planes,
-        "members": builder.build_member_records(cluster, {} if creates_cluster else bootstrap_configs),
+        "members": builder.build_member_records(cluster, bootstrap_configs),
         "versions": _rebuild_versions(reference, record),
     }
     record, doubts = record.model_copy(update=fields), list[str]()

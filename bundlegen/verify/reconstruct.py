@@ -66,7 +66,9 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
         items=items,
     )
     renderer = _get_renderer(spec, "" if bundle.is_control_plane else _read_cluster_token(bundle, cluster))
-    if isinstance(host, HostSpec) and not is_first_change(metadata.position):
+    # The first change of a rebuilt store has the bootstrap settings of the members that already run.
+    has_history = not is_first_change(metadata.position) or metadata.position.lineage.superseded_number
+    if isinstance(host, HostSpec) and has_history:
         renderer = renderer.with_bootstrap_configs({host.name: _read_valid_bootstrap_config(bundle, cluster, host)})
     pki_entries = () if host is None else _copy_pki_entries(bundle, cluster, host)
     copied_entries = [*pki_entries, *_build_carrier_entries(bundle, items)]

@@ -67,6 +67,29 @@ def test_rebuilt_store_supersedes_the_earlier_changes_in_spite_of_a_slow_clock(t
     assert "contains 5-renew" in ann.run("renew", 4)
 
 
+@pytest.mark.parametrize("has_ca_key", [True, False])
+def test_rebuilt_store_keeps_the_bootstrap_settings_of_members_that_joined_later(tmp_path, has_ca_key):
+    ann, hosts = Workstation(tmp_path / "ann/site"), [Host(tmp_path, f"infra{index}") for index in range(3)]
+    ann.edit()
+    ann.run("build")
+    bob = ann.clone(tmp_path / "bob/site")
+    for station in (ann, bob):
+        station.host_count = 3
+        station.edit()
+    ann.run("build")
+    ann.run("renew")
+    for host in hosts:
+        host.install(ann.output / "3-renew")
+    if not has_ca_key:
+        shutil.rmtree(bob.store)
+    bob.rebuild_store(hosts)
+    change = "5-renew" if has_ca_key else "5-rotate-ca"
+    expected = ann.read_record("3-renew")["members"]
+    assert [member["state"] for member in expected] == ["new", "existing", "existing"]
+    assert bob.read_record(change)["members"] == expected
+    bob.run(f"verify out/prod/{change}")
+
+
 def test_rebuilt_store_that_was_never_rolled_out_does_not_override_later_changes(team):
     ann, bob, host = team
     bob.clock_offset = timedelta(days=20)

@@ -64,6 +64,7 @@ def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_
     run_in_media(host, f"sh infra0.run && mkdir -p {DATABASE_DIR} && echo data > {DATABASE_DIR}/db && sh report.run")
     report = read_report(host, "infra0.report.txt")
     assert (report.installed.host, report.installed.change) == ("infra0", "create")
+    assert report.installed.initial_cluster.startswith("infra0=https://")
     assert report.data is not None
     assert not report.installed.has_same_installer
     assert report.etcd.is_running

@@ -159,6 +159,8 @@ class Host:
         own = members[self.name]
         installed = {"host": self.name, "address": own["address"], "change": record["change"], "token": self.token}
         installed |= {"changeId": record["changeId"], "caFingerprint": record["cas"][0]["sha256Fingerprint"]}
+        conf = dict(re.findall(r"(?m)^(\w+)='(.*)'$", self.installations[-1].conf.decode()))
+        installed |= {"initialCluster": conf["INITIAL_CLUSTER"], "initialState": conf.get("INITIAL_STATE", "")}
         return describe_blank_machine(self.name, own["address"]) | {
             "installed": installed,
             "hasPayload": True,

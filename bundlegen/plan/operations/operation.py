@@ -178,15 +178,19 @@ class Operation:
         previous_members = {} if previous_change is None else previous_change.members_by_name
         kept = {name: stored for name, stored in previous_members.items() if name not in transition.new_members}
         bootstraps = self.build_bootstraps(transition.cluster, frozenset(kept))
+        inherited = transition.prior_history.inherited_bootstraps
         members = []
         for host in transition.cluster.hosts:
             if host.name in kept:
                 members.append(kept[host.name])
-            else:
+                continue
+            initial_cluster, state = inherited.get(host.name, bootstraps[host.name])
+            # The settings of a member that has moved since its first start lack its present address.
+            if f"{host.name}={member.peer_url(transition.cluster, host)}" not in initial_cluster.split(","):
                 initial_cluster, state = bootstraps[host.name]
-                members.append(
-                    StoredMember(name=host.name, address=host.address, initial_cluster=initial_cluster, state=state)
-                )
+            members.append(
+                StoredMember(name=host.name, address=host.address, initial_cluster=initial_cluster, state=state)
+            )
         return tuple(members)
 
     def build_bootstraps(self, cluster: Cluster, existing: frozenset[str]) -> Mapping[str, member.BootstrapConfig]:

@@ -53,6 +53,8 @@ class Installation(JsonModel):
         has_same_installer: Whether its copy of the installer is the one that has written the report.
         etcd_image: The etcd image that the bundle was built for, if the report names it.
         token: The initial cluster token of a member, if the report names it.
+        initial_cluster: Its ``--initial-cluster``, likewise.
+        initial_state: Its ``--initial-cluster-state``, likewise.
     """
 
     host: Name
@@ -71,6 +73,8 @@ class Installation(JsonModel):
     has_same_installer: bool = False
     etcd_image: str = Field(default="", pattern=r"^[A-Za-z0-9._:/@+-]{0,512}$")
     token: str = Field(default="", pattern=r"^([A-Za-z0-9][A-Za-z0-9._-]{0,255})?$")
+    initial_cluster: str = Field(default="", pattern=r"^[0-9a-z=:/.,\[\]-]*$", max_length=65536)
+    initial_state: Literal["", "new", "existing"] = ""
 
 
 class ApiServer(JsonModel):

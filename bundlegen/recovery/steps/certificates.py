@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -10,13 +11,21 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout, upstream
+from bundlegen.bundle.member import build_new_cluster_bootstrap
 from bundlegen.recovery.assessment.timeline import has_expired_certificates, is_unproven
 from bundlegen.recovery.inputs.site import CaState
 from bundlegen.recovery.steps import builds, payload
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.steps import Fetch
-from bundlegen.store.entries import INHERITED_TOKEN_PATTERN, MAX_SUPERSEDED_NUMBER, SUPERSEDES_FILE, TOKEN_FILE, Request
+from bundlegen.store.entries import (
+    BOOTSTRAP_FILE,
+    INHERITED_TOKEN_PATTERN,
+    MAX_SUPERSEDED_NUMBER,
+    SUPERSEDES_FILE,
+    TOKEN_FILE,
+    Request,
+)
 from bundlegen.system.invocation import Command, quote_path
 
 _CA_FILES: Final = ("ca.crt", "ca.key")
@@ -130,11 +139,19 @@ def _start_new_store(runbook: Runbook) -> None:
     if not number:
         return
     files = {SUPERSEDES_FILE: name}
-    # With another token, the next change would restart etcd only to bring a flag that it no longer reads.
+    # With other bootstrap settings, the next change would restart etcd only to bring flags that it no longer reads.
     tokens = {report.installed.token for report in reports if report.installed} - {""}
     if len(tokens) == 1 and re.fullmatch(INHERITED_TOKEN_PATTERN, token := tokens.pop()):
         files[TOKEN_FILE] = token
     writes = " && ".join(f"echo {text} > {quote_path(store / file)}" for file, text in files.items())
+    installations = (member.report.installed for member in runbook.survey.members if member.report)
+    if bootstraps := [
+        f"{item.host} {item.initial_state or 'new'} {item.initial_cluster}"
+        for item in filter(None, installations)
+        if item.initial_cluster
+        and (item.initial_cluster, item.initial_state or "new") != build_new_cluster_bootstrap(runbook.site.cluster)
+    ]:
+        writes += f" && printf '%s\\n' {shlex.join(bootstraps)} > {quote_path(store / BOOTSTRAP_FILE)}"
     runbook.add_workstation_step(
         f"Record that the new store supersedes {name}, the latest change that a host has run.",
         f"(umask 077 && mkdir -p {quote_path(store)} && {writes})",

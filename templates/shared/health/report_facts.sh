@@ -126,7 +126,9 @@ print_installation_facts() {
   digest=$(print_manifest_digest "${HOST_STATE_DIR}/bundle/MANIFEST") || digest=''
   json_printf '  "changeId": %s, "payloadDigest": %s, ' "$(installed_conf_value CHANGE_ID)" "${digest}"
   json_printf '"etcdImage": %s,\n  ' "$(installed_conf_value ETCD_IMAGE)"
-  json_printf '"token": %s, ' "$(installed_conf_value INITIAL_CLUSTER_TOKEN)"
+  json_printf '"token": %s, "initialCluster": %s, "initialState": %s, ' \
+    "$(installed_conf_value INITIAL_CLUSTER_TOKEN)" "$(installed_conf_value INITIAL_CLUSTER)" \
+    "$(installed_conf_value INITIAL_STATE)"
   printf '"hasSameInstaller": %s, ' "$(print_json_boolean has_same_installer)"
   printf '"sealed": %s,\n' "$(print_json_boolean test "$(installed_conf_value SEALED)" = yes)"
   printf '  "caNotAfter": %d, "notBefore": %d, "notAfter": %d, "hasCaKey": %s, "hasVerifier": %s}' \
