@@ -122,6 +122,7 @@ def test_new_member_passes_the_reboot_check_and_comes_back(
     """The member's watch moves on without waiting for its keepalive, although another client has frozen."""
     host, endpoints = installed.hosts[2], installed.cluster.endpoints.split(",")
     assert _list_reboot_failures(host) == []
+    assert _list_reboot_failures(installed.hosts[1], "--ignore", "restart") == ["lock"]
     host.exec(["bundlegen-etcdctl", "put", "before", "the reboot"])
     stop_network_at_shutdown(host)
     credentials = keys_of(installed.hosts[0], tmp_path)
@@ -137,14 +138,14 @@ def test_reboot_check_tells_an_edited_unit_from_another_unit_that_was_enabled(in
     """One host has reloaded systemd since its boot, and the other has not."""
     for host in installed.hosts[1:]:
         host.exec(["systemctl", "enable", "--no-reload", "ssh.service"])
-        assert _list_reboot_failures(host) == []
+        assert _list_reboot_failures(host, "--ignore", "lock") == []
     host.exec(["touch", "/usr/lib/systemd/system/containerd.service"])
     host.write("/run/systemd/system/kubelet.service.d/new.conf", "[Service]\nNice=1\n")
     assert _list_reboot_failures(host) == ["units", "units"]
 
 
-def _list_reboot_failures(host: Host) -> list[str]:
-    report = json.loads(host.exec([HEALTH, "--before-reboot", "--no-hash", "--json"], check=False).stdout)
+def _list_reboot_failures(host: Host, *options: str) -> list[str]:
+    report = json.loads(host.exec([HEALTH, "--before-reboot", "--no-hash", "--json", *options], check=False).stdout)
     return [check["name"] for check in report["checks"] if check["verdict"] == "failed"]
 
 

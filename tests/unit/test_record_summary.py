@@ -1,13 +1,11 @@
 """The order of the approval summary, and its rows on root services and untested versions."""
 
-import re
-
 import pytest
 
 from bundlegen import upstream
 from tests.e2e.rig import kubernetes
+from tests.suites import list_stages
 from tests.support import records
-from tests.support.builds import ROOT
 
 
 def read_rows(**fields):
@@ -61,7 +59,7 @@ def test_one_row_names_the_versions_that_the_tests_do_not_run(version, tag, expe
 
 
 def test_tested_kubernetes_versions_are_those_that_the_suite_runs():
-    older = re.findall(r"BUNDLEGEN_E2E_KUBERNETES_VERSION=(\S+)", (ROOT / "Makefile").read_text())
+    older = filter(None, (stage.variables.get("BUNDLEGEN_E2E_KUBERNETES_VERSION") for stage in list_stages().values()))
     assert set(upstream.list_tested_versions("kubernetes")) == set(
         map(upstream.format_minor_version, (kubernetes.NEWEST, *older))
     )
