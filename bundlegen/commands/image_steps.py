@@ -22,7 +22,7 @@ from bundlegen.steps import OperatorStep, format_steps
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
-from bundlegen.system.prose import Remark
+from bundlegen.system.prose import Remark, mark_command
 
 _MANUAL_POINTER: Final = "bundlegen help golden-images"
 _VARIABLES_FILE: Final = "mine.pkrvars.hcl"
@@ -35,7 +35,7 @@ _START_FIRSTBOOT: Final = "sudo systemctl start bundlegen-firstboot"
 _DROP_DIR: Final = "/var/lib/bundlegen-firstboot"
 _DESTINATIONS: Final = f"on a drive labeled BUNDLEGEN, or in {_DROP_DIR}"
 _UNLOCK_FILE: Final = f"{_DROP_DIR}/unlock-code"
-_CODES_FILE: Final = "unlock-codes.txt"
+_CODES_FILE: Final = "~/unlock-codes.txt"
 
 
 def format_image_steps(cluster: Cluster, history: History, directory: Path, *, has_base: bool) -> list[str]:
@@ -183,7 +183,11 @@ def _make_code_step(cluster: Cluster, hosts: Sequence[HostSpec], clones: str, no
     )
     return OperatorStep(
         f"Give {clones} its unlock code, for example over SSH. Keep the code off the bundle's drive. {note}".rstrip(),
-        [f"{Command('unlock-codes', cluster.name, '--file', _CODES_FILE)}", *deliveries, f"rm {_CODES_FILE}"],
+        [
+            mark_command(f"{Command('unlock-codes', cluster.name)!s} --file {_CODES_FILE}"),
+            *deliveries,
+            f"rm {_CODES_FILE}",
+        ],
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -10,13 +11,14 @@ from pathlib import Path
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report
 from bundlegen.errors import EXIT_OK, StoreError, UsageError
-from bundlegen.layout import MODE_SECRET
+from bundlegen.layout import BUNDLE_SUFFIX, CHECKSUMS_FILE, MODE_SECRET
 from bundlegen.sealing import unlock_codes
 from bundlegen.store import history_file
 from bundlegen.store.history import History
 from bundlegen.system.console import Console, UrgentWarning
 from bundlegen.system.files import write_new_file
 from bundlegen.system.invocation import Command
+from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_table
 
 
@@ -25,14 +27,21 @@ def run(arguments: Arguments, console: Console) -> int:
 
     Raises:
         UsageError: Standard output is not a terminal and ``--file`` is missing. The codes could end up in a log.
+            Or that file is in a change.
     """
     clusters = tuple(dict.fromkeys(arguments.clusters))
     selection = () if arguments.change is None else ("--change", arguments.change)
     if arguments.file is None and not sys.stdout.isatty():
-        command = Command("unlock-codes", *clusters, *selection, "--file", "unlock-codes.txt")
+        command = mark_command(f"{Command('unlock-codes', *clusters, *selection)!s} --file ~/unlock-codes.txt")
         raise UsageError(
             "cannot print unlock codes: standard output is not a terminal",
             hint=f"to write them to a private file, run: {command}",
+        )
+    parents = () if arguments.file is None else arguments.file.resolve().parents
+    if directory := next((parent for parent in parents if _has_bundles(parent)), None):
+        raise UsageError(
+            f"--file {arguments.file}: {directory} travels with the bundles, so it must not have their codes",
+            hint="name a file in your home directory",
         )
     rows: list[tuple[str, ...]] = []
 
@@ -55,6 +64,10 @@ def run(arguments: Arguments, console: Console) -> int:
                 f"wrote {arguments.file} (mode 0600); deliver each code to its host separately from the bundle"
             )
     return next(filter(None, exit_codes), EXIT_OK)
+
+
+def _has_bundles(directory: Path) -> bool:
+    return os.path.lexists(directory / CHECKSUMS_FILE) and any(directory.glob(f"*{BUNDLE_SUFFIX}*"))
 
 
 def _load_current_codes(store: Path, console: Console) -> list[tuple[str, str]]:

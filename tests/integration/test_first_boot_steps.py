@@ -39,6 +39,8 @@ def test_printed_line_delivers_only_the_code_of_the_new_clone(tmp_path: Path) ->
     run(tmp_path, "packer")
     [line] = [line for line in run(tmp_path, "replace", "infra1").splitlines() if "firstboot/unlock-code" in line]
     run(tmp_path, "unlock-codes", "--file", "unlock-codes.txt")
-    sent = subprocess.check_output(["sh", "-c", f'ssh() {{ echo "$1"; cat; }}; {line}'], cwd=tmp_path, text=True)
+    sent = subprocess.check_output(
+        ["sh", "-c", f'HOME=$PWD; ssh() {{ echo "$1"; cat; }}; {line}'], cwd=tmp_path, text=True
+    )
     is_right = sent.split() == ["10.0.0.7", "infra1", find_unlock_code(tmp_path / "pki/prod", "infra1", "2-replace")]
     assert is_right
