@@ -130,6 +130,11 @@ Compressor: TypeAlias = Literal["zlib", "libdeflate"]
 DEFAULT_COMPRESSOR: Final[Compressor] = "libdeflate"
 CHECKSUMS_FILE: Final = "SHA256SUMS"
 SIGNATURE_FILE: Final = f"{CHECKSUMS_FILE}.sig"
+"""The signature of a person, which ``trust`` requires."""
+STORE_SIGNATURE_FILE: Final = f"{CHECKSUMS_FILE}.store.sig"
+CHECKSUM_FILES: Final = (CHECKSUMS_FILE, SIGNATURE_FILE, STORE_SIGNATURE_FILE)
+"""SHA256SUMS and its signatures, which it cannot list."""
+STORE_PUBLIC_KEY: Final = "store.pub"
 RECORD_JSON: Final = "change.json"
 RECORD_MARKDOWN: Final = "CHANGE.md"
 RECORD_ANNEX: Final = "CHANGE-annex.md"

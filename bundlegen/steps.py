@@ -21,8 +21,11 @@ from bundlegen.system.invocation import Command
 from bundlegen.system.prose import Remark
 
 Place: TypeAlias = Literal["workstation", "host", "control-planes", "nodes"]
-Proof: TypeAlias = Literal["none", "signature", "checksum", "either"]
-"""How a person shows that a file is authentic: not at all, with bundlegen-apply, without it, or as the host allows."""
+Proof: TypeAlias = Literal["typed", "store", "signature", "checksum", "either"]
+"""How a person shows that a file is authentic: by a ``typed`` checksum, or by the signature of the ``store``.
+
+With ``trust``, the others mean: with bundlegen-apply, without it, or as the host allows.
+"""
 Purpose: TypeAlias = Literal["other", "report", "optional-check", "verify-script", "pack-receipts"]
 """What a step is for, if that matters to a person with a USB drive, who usually needs neither of the last two."""
 

@@ -170,6 +170,9 @@ def _build_shared_entries(renderer: Renderer, role: Role, state_dir: str) -> tup
     if cache_key not in renderer.shared_entries:
         context = RenderContext(renderer, role, state_dir)
         files = file_table.select_files(renderer.cluster, role)
+        if state_dir == layout.BASE_DIR and renderer.cluster.trust is None:
+            # An image knows no store's key, so only a signer gives its first boot something to verify.
+            files = [file for file in files if file.destination != layout.APPLY_COMMAND]
         renderer.shared_entries[cache_key] = tuple(_render_entry(file, context) for file in files if not file.per_host)
     return renderer.shared_entries[cache_key]
 

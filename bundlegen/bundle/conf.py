@@ -67,6 +67,7 @@ def build_host_conf(
         "WITHDRAWN_CHANGE_IDS": " ".join(position.lineage.withdrawn_ids),
         "HISTORY_STARTED_AT": str(position.lineage.started_at or ""),
         "SUPERSEDED_NUMBER": "" if superseded_number is None else str(superseded_number),
+        "SIGNING_KEY": position.lineage.signing_key,
         "HOST": host.name,
         "ADDRESS": host.address,
         "MACHINE_ID": host.machine_id or "",
@@ -174,6 +175,7 @@ def parse_lineage(values: Mapping[str, str]) -> Lineage:
         withdrawn_ids=tuple(values["WITHDRAWN_CHANGE_IDS"].split()),
         started_at=int(values["HISTORY_STARTED_AT"] or 0),
         superseded_number=int(values["SUPERSEDED_NUMBER"]) if values["SUPERSEDED_NUMBER"] else None,
+        signing_key=values["SIGNING_KEY"],
     )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from bundlegen.pki.signatures import KEY_PATTERN
 from bundlegen.spec import systemd_calendar
 
 
@@ -120,6 +121,15 @@ _IDENTITY_KEYS: Final = (
         "HISTORY_STARTED_AT",
         example="",
         pattern=f"{_NUMBER}?",
+        base_value="",
+        legacy_default="",
+        for_control_planes=True,
+    ),
+    # The store's public key. bundlegen-apply reads it from the installed bundle, to verify the next one.
+    ConfKey(
+        "SIGNING_KEY",
+        example="",
+        pattern=f"({KEY_PATTERN})?",
         base_value="",
         legacy_default="",
         for_control_planes=True,

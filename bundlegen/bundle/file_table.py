@@ -318,7 +318,6 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         restart=NOT_READ_BY_SERVICES,
         render=from_template("apply.sh.j2"),
         roles=_ALL_ROLES,
-        is_enabled=_requires_signatures,
     ),
     FileDeclaration(
         destination=layout.FIRSTBOOT_SERVICE,

@@ -10,7 +10,7 @@ from bundlegen.bundle.items import PayloadItem
 
 
 class Lineage(NamedTuple):
-    """The change IDs that a host compares with its installed change, to detect a forked history.
+    """What ties a bundle to its store: the change IDs with which a host detects a forked history, and the store's key.
 
     A bundle of release 0.6 or earlier has no change ID. The start of its payload digest takes that place.
 
@@ -21,6 +21,7 @@ class Lineage(NamedTuple):
         started_at: When the history began, in seconds since 1970, or 0 in its first change.
         superseded_number: The highest number of a change of an earlier store that this one replaces. It is 0 if there
             was no earlier store, and None if that is not recorded.
+        signing_key: The store's public key, with which the host verifies the next change.
     """
 
     change_id: str = ""
@@ -28,6 +29,7 @@ class Lineage(NamedTuple):
     withdrawn_ids: tuple[str, ...] = ()
     started_at: int = 0
     superseded_number: int | None = None
+    signing_key: str = ""
 
 
 class TestedKeys(NamedTuple):

@@ -84,7 +84,7 @@ class Renderer:
             "containerd_config": layout.CONTAINERD_CONFIG,
             "log_functions": log_functions,
             "wrapping_functions": read_template("shared/core/wrapping.sh").partition("\n")[2],
-            "signer": cluster.trust and cluster.trust.signer,
+            "signer": cluster.trust.signer if cluster.trust else "",
             "allowed_signers": layout.ALLOWED_SIGNERS,
             "known": (layout.BASE_DIR, state_dir),
         }

@@ -28,10 +28,11 @@ from bundlegen.payload.change_payload import ChangePayload, pack_payload
 from bundlegen.payload.stored import StoredPayload
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
+from bundlegen.pki.signatures import sign_checksums
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
-from bundlegen.plan.procedure import has_enrolled_verifier
+from bundlegen.plan.procedure import has_enrolled_verifier, has_verifier
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.reader.change_files import load_change_files
 from bundlegen.record import builder, render, root_code
@@ -46,6 +47,7 @@ from bundlegen.record.schema import (
 from bundlegen.sealing.code_choice import choose_code_numbers, list_asking_hosts
 from bundlegen.sealing.sealed_snapshot import write_sealed_snapshot
 from bundlegen.spec.model import HostSpec
+from bundlegen.store import signing_keys
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.snapshots import SealedSnapshot
 from bundlegen.store.store import IssuedCertificates, Store
@@ -67,7 +69,7 @@ class _WrittenBundles(NamedTuple):
 
 
 class StagedChange(NamedTuple):
-    """A change whose files are written and verified, but not yet signed.
+    """A change whose files are written and verified, but which no person has signed yet.
 
     Attributes:
         record: The change record.
@@ -91,7 +93,7 @@ def write_change_files(
     stub: MakeselfStub,
     progress: ProgressCallback,
 ) -> StagedChange:
-    """Write every file of the change except the signature to ``staging``, and verify the result.
+    """Write every file of the change except the signature of a person to ``staging``, and verify the result.
 
     Raises:
         OutputError: A file could not be written.
@@ -99,14 +101,15 @@ def write_change_files(
     """
     identity = identify_change(plan, issued, plan.history)
     sealed_snapshot = write_sealed_snapshot(staging, plan, plan.snapshot_source, codes)
-    extras = BundleExtras(
-        unlock_codes=codes if plan.request.seal else {}, lineages=trace_lineages(plan, identity.id, plan.history)
-    )
+    keys = signing_keys.obtain_keys(store.path, plan.history, plan.number, issued.signer.fingerprint)
+    lineages = trace_lineages(plan, identity.id, plan.history, [*keys][-1])
+    extras = BundleExtras(unlock_codes=codes if plan.request.seal else {}, lineages=lineages)
     written = _write_bundles(staging, plan, issued, extras, stub, progress)
     earlier_builds = regeneration.list_earlier_builds(plan, issued)
     hosts = [_add_earlier_digests(host, earlier_builds) for host in _add_code_uses(written.hosts, plan)]
+    hosts = [host.model_copy(update={"has_verifier": has_verifier(plan, host.name, keys)}) for host in hosts]
     written = written._replace(hosts=hosts)
-    record = _build_record(plan, issued, written, stub, sealed_snapshot)
+    record = _build_record(plan, issued, written, stub, sealed_snapshot).model_copy(update={"signing_keys": (*keys,)})
     if previous := describe_previous_change(plan, store, issued.token):
         fields = Baseline(previous).derive_fields(record, plan.cluster, written.contents)
         record = record.model_copy(update={**fields, "previous": previous})
@@ -123,6 +126,7 @@ def write_change_files(
         staging.write(name, [content], mode)
     checksums = builder.render_checksums(staging.checksums)
     staging.write(layout.CHECKSUMS_FILE, [checksums])
+    staging.write(layout.STORE_SIGNATURE_FILE, [sign_checksums(checksums, keys.values())])
     _verify_staged_change(staging, record)
     # The operator puts the snapshot of a restore next to the bundles.
     if record.has_host_keys and not plan.operation.restores_cluster:
@@ -196,7 +200,6 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
         update={
             "key_reuse": classify_key_reuse(bundle.host, keys, history),
             "earlier_installers": root_code.list_earlier_installers(history, bundle.host),
-            "has_verifier": history.has_installed_verifier(bundle.host),
             "has_enrolled_verifier": has_enrolled_verifier(plan, bundle.host),
         }
     )

@@ -43,6 +43,7 @@ def make_history_entry(
         snapshot_summary=record.snapshot_summary,
         sealed_snapshot=record.sealed_snapshot,
         codes=choose_code_numbers(plan) if existing is None else existing.codes,
+        signing_keys=record.signing_keys,
         forgets_codes=existing is not None and existing.forgets_codes,
     )
 

@@ -59,7 +59,7 @@ def describe_identity(plan: Plan, issued: IssuedCertificates) -> ChangeIdentity:
     )
 
 
-def trace_lineages(plan: Plan, change_id: str, history: History) -> dict[str, Lineage]:
+def trace_lineages(plan: Plan, change_id: str, history: History, signing_key: str) -> dict[str, Lineage]:
     """Return the ID of the change and those of the earlier bundles, for each host."""
     earlier = ChangeGraph(history.before_change(plan.number))
     known = [*earlier.active, *ChangeGraph(history).list_by_number(plan.number)]
@@ -71,7 +71,8 @@ def trace_lineages(plan: Plan, change_id: str, history: History) -> dict[str, Li
     for host in plan.hosts:
         known_ids = tuple(other for other in _list_bundle_ids(known, host) if other != change_id)
         withdrawn_ids = tuple(_list_bundle_ids(withdrawn, host))
-        lineages[host] = Lineage(change_id, known_ids, withdrawn_ids, earlier.history.started_at, superseded_number)
+        started_at = earlier.history.started_at
+        lineages[host] = Lineage(change_id, known_ids, withdrawn_ids, started_at, superseded_number, signing_key)
     return lineages
 
 

@@ -11,6 +11,7 @@ from bundlegen.forks.contradictions import find_output_contradiction
 from bundlegen.output import ticket_archive
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.output.ownership import list_builds, take_inventory
+from bundlegen.store import signing_keys
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.store import Store
 from bundlegen.system.text import truncate_list
@@ -64,6 +65,7 @@ def publish_change(staging: StagingDirectory, plan: BuildPlan, entry: HistoryEnt
         ticket_archive.require_free_paths(archive, earlier_archive)
         if new_entry is not None:
             store.append_history(*plan.amendment.withdrawals, new_entry)
+        signing_keys.publish_public_key(store.path, store.load_history().changes[-1].signing_key or entry.signing_key)
         ticket_archive.remove_archive(earlier_archive)
         written = staging.publish(inventory)
         ticket_archive.publish_archive(archive)

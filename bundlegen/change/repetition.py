@@ -107,7 +107,7 @@ def _list_new_names(plan: BuildPlan) -> Iterator[str]:
     """Yield the files that the build writes, except for those that the operator may have put there identically."""
     directory, request = plan.directory, plan.request
     bundles = [layout.bundle_name(host) for host in (*plan.hosts, *[layout.BASE_BUNDLE_NAME] * request.base)]
-    yield from (*bundles, *layout.RECORD_FILES, layout.CHECKSUMS_FILE)
+    yield from (*bundles, *layout.RECORD_FILES, layout.CHECKSUMS_FILE, layout.STORE_SIGNATURE_FILE)
     suffix = ("" if request.split is None else ".001") + (f".{request.extension}" if request.extension else "")
     yield from (f"{bundle}{suffix}" for bundle in bundles)
     if not regeneration.is_signed_by(directory, plan.signing_key):

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.errors import Problem, SpecError, StoreError
+from bundlegen.layout import STORE_PUBLIC_KEY
 from bundlegen.output.directory import list_changes_since
 from bundlegen.plan.model import Plan
 from bundlegen.plan.operations import registry
@@ -25,6 +26,7 @@ from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import require_pinned_ca_in_store
 from bundlegen.system.console import UrgentWarning, ask_confirmation
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, quote_path
+from bundlegen.system.prose import mark_command
 
 _NOTHING_ISSUED: Final = "no certificates were issued, because no host would trust a new CA"
 _MAX_ENTRIES: Final = 1000
@@ -52,6 +54,7 @@ def require_expected_store(
     if not operation.adopts_cluster and not discovery.is_store(pki / cluster.name):
         nearby = tuple(_list_nearby_directories(spec))
         _require_no_store_nearby(cluster, pki, nearby)
+        _require_no_public_key(pki / cluster.name)
         # Output next to a remaining store belongs to another cluster with the same name.
         orphaned_outputs = [
             directory / DEFAULT_OUTPUT
@@ -176,6 +179,17 @@ def _require_no_store_nearby(cluster: Cluster, pki: Path, nearby: Iterable[Path]
                 hint=f"to use it, add --pki {quote_path(os.path.relpath(other_pki))}; if this is another cluster, "
                 "give it a different name",
             )
+
+
+def _require_no_public_key(store: Path) -> None:
+    """Raise StoreError if ``store`` has the one file that Git does not ignore, as in a clone."""
+    if os.path.lexists(public_key := store / STORE_PUBLIC_KEY) and not os.path.lexists(store / STORE_JSON):
+        raise StoreError(
+            f"{store} has only the public key of a store that is elsewhere; {_NOTHING_ISSUED}",
+            hint="get the store from a colleague or a backup, or name it with --pki DIR; if no copy is left, get the "
+            f"steps that rebuild it: {Command('diagnose', SPEC)}; to start a new cluster, run: "
+            f"{mark_command(f'rm {quote_path(public_key)} && chmod 700 {quote_path(store)}')}",
+        )
 
 
 def _require_no_earlier_changes(cluster: Cluster, pki: Path, outputs: Iterable[Path]) -> None:

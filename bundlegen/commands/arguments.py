@@ -86,6 +86,7 @@ class Arguments(NamedTuple):
     allow_unsigned: bool = False
     require_signer: str = ""
     allowed_signers: Path | None = None
+    store_key: Path | None = None
     signer: str = ""
     at: str = ""
     full: bool = False

@@ -240,7 +240,7 @@ COMMAND_DEFINITIONS: Final = {
             "Runs nothing in a bundle, and exits with status 6 if it fails the checks of verify. For a snapshot, shows "
             "its members, etcd version, revision and size, about when it was taken, and the number of Kubernetes "
             "objects of each kind.",
-            ("--effects", "--task", "--pki", "--json", "--verbose"),
+            ("--effects", "--task", "--store-key", "--pki", "--json", "--verbose"),
             paired_options=("--allowed-signers", "--signer"),
             operand_help=(("BUNDLE", "a bundle, such as infra0.run, a change directory, its ZIP file, or a snapshot"),),
         ),
@@ -265,7 +265,7 @@ COMMAND_DEFINITIONS: Final = {
             "version can be checked only in part, which fails unless a trusted signature or the history in the PKI "
             "store vouches for it. If that store knows the cluster, it must have the change. Given a specification, "
             "checks that cluster's latest change in the output directory.",
-            ("--at", "--full", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
+            ("--at", "--full", "--store-key", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
             paired_options=("--allowed-signers", "--signer"),
         ),
         CommandDefinition(
@@ -276,7 +276,7 @@ COMMAND_DEFINITIONS: Final = {
             "keys, unlock codes and snapshots. Exits with status 6 if a change fails the checks of verify, hosts "
             "share a key, a file cannot be searched, or there is a secret that no build has written. The readable keys "
             "of an unsealed change do not affect the status.",
-            ("--pki", "--json", "--verbose"),
+            ("--store-key", "--pki", "--json", "--verbose"),
             paired_options=("--allowed-signers", "--signer"),
             operand_help=(("DIR", "a directory, the ZIP file of a change, or a bundle"),),
         ),

@@ -98,7 +98,7 @@ def _load_site(arguments: Arguments) -> Site:
 
 def _is_own(name: str) -> bool:
     """Return whether ``report`` has written the file, so that nobody expects it to be read."""
-    return Path(name).name in (layout.REPORT_SCRIPT, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
+    return Path(name).name in (layout.REPORT_SCRIPT, *layout.CHECKSUM_FILES)
 
 
 def _find_default_reports(site: Site) -> tuple[Path, ...]:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
-from bundlegen.record.visit import DRIVE_NOTE, format_visit
+from bundlegen.record.visit import CHECKSUM_NOTE, DRIVE_NOTE, TYPED_DIGITS, format_visit
 from bundlegen.record.visit import MOUNT_POINT as MOUNT_POINT
 from bundlegen.steps import OperatorStep
 from bundlegen.system.invocation import quote_path
@@ -14,9 +14,6 @@ from bundlegen.system.prose import Remark
 
 WITH_VERIFIER: Final = Remark("On a host that has bundlegen-apply:")
 WITHOUT_VERIFIER: Final = Remark("On a new or reinstalled machine, or if bundlegen-apply does not work:")
-_CHECKSUM_NOTE: Final = "Take the checksum from this screen, never from the drive. No output means that it is wrong."
-TYPED_DIGITS: Final = 32
-"""How much of a SHA-256 checksum the operator types. Forging a file that matches 128 bits is infeasible."""
 
 
 def format_copy_command(directory: Path, drive_directory: str) -> str:
@@ -52,7 +49,7 @@ def _name_local_copy(script: str) -> str:
 
 
 def list_script_lines(
-    script: str, drive_directory: str, checksum: str, *, needs_proof: bool, can_be_applied: bool
+    script: str, drive_directory: str, checksum: str, *, has_signer: bool, can_be_applied: bool
 ) -> list[str]:
     """Return the lines that tell how to run ``enroll.run`` or ``report.run``, and leave its result on the drive.
 
@@ -60,11 +57,13 @@ def list_script_lines(
         script: The file name.
         drive_directory: Its directory on the drive.
         checksum: Its SHA-256.
-        needs_proof: Whether the site requires signatures, and so does not trust the drive.
-        can_be_applied: Whether the script is signed, and some hosts may know the signer.
+        has_signer: Whether the site requires a person's signature, and so distrusts even a second read of the drive.
+        can_be_applied: Whether the script has a signature that some hosts may accept.
     """
-    if not needs_proof:
-        return [format_visit(format_bundle_command(script), drive_directory, writes_back=True)]
     visit = format_visit(format_directory_command(), drive_directory)
     lines = [WITH_VERIFIER, visit, WITHOUT_VERIFIER] if can_be_applied else []
-    return [*lines, *list_checked_visits(script, drive_directory, checksum, MOUNT_POINT), Remark(_CHECKSUM_NOTE)]
+    if has_signer:
+        lines += list_checked_visits(script, drive_directory, checksum, MOUNT_POINT)
+    else:
+        lines.append(format_visit(format_bundle_command(script), drive_directory, writes_back=True, checksum=checksum))
+    return [*lines, Remark(CHECKSUM_NOTE)]

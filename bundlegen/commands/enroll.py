@@ -28,7 +28,7 @@ from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.steps import OperatorStep, format_steps
-from bundlegen.store import history_file
+from bundlegen.store import history_file, signing_keys
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_recorded_specs
@@ -101,9 +101,12 @@ def run(arguments: Arguments, console: Console) -> int:
             enrollment_import.record_stolen_keys(arguments.pki, cluster.name, stolen)
             console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")
         warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "enroll")
-        checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, archives=archives)
+        keys = signing_keys.load_keys(arguments.pki / cluster.name)
+        checksum = write_enroll_script(
+            cluster, directory, stub, clock.now(), keys, arguments.sign_key, archives=archives
+        )
         warnings += list_refusal_warnings(directory, arguments.sign_key, cluster.trust)
-        is_signed = not warnings
+        is_signed = not warnings if cluster.trust else bool(keys)
         for warning in warnings:
             console.warn(warning)
 
@@ -208,7 +211,7 @@ def _list_enrollment_steps(
     drive = name_drive_directory(cluster.name, layout.ENROLL_DIR)
     targets = "each host that is not enrolled" if hosts else "each host that needs new keys, such as a replaced machine"
     lines = list_script_lines(
-        layout.ENROLL_SCRIPT, drive, checksum, needs_proof=cluster.trust is not None, can_be_applied=can_be_applied
+        layout.ENROLL_SCRIPT, drive, checksum, has_signer=cluster.trust is not None, can_be_applied=can_be_applied
     )
     lines += [Remark(_REPLACEMENT_NOTE)] if history.latest else []
     lines += map(

@@ -17,6 +17,8 @@ from bundlegen.procedure.preparation import describe_code_step
 from bundlegen.record import bundle_commands
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.visit import (
+    CHECKSUM_NOTE,
+    format_approval_check,
     format_backup_command,
     format_snapshot_deletion,
     format_step_visit,
@@ -59,7 +61,9 @@ def format_next_steps(result: BuildResult, snapshot: str | None, finished_hosts:
                     (number, OperatorStep(describe_code_step(asking_hosts), [f"{make_codes_command(result)}"]))
                 )
             continue
-        if clones and (step.kind == "import-receipts" or (step.kind == "copy-files" and not uses_drive)):
+        if clones and (
+            step.kind == "import-receipts" or (step.kind in ("copy-files", "verify-approval") and not uses_drive)
+        ):
             continue
         done = (*clones, *finished_hosts) if step.kind in _KINDS_OF_AN_INSTALL else ()
         if actions := tuple(action for action in step.actions if action.host not in done):
@@ -86,6 +90,8 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
         yield Remark(f"Its place on the drive: {drive}/{action.copy_snapshot}")
         if result.record.snapshot:
             yield Remark(f"SHA-256 of the snapshot: {result.record.snapshot}")
+    elif step.kind == "verify-approval":
+        yield format_approval_check(drive)
     elif step.kind == "delete-snapshot":
         yield format_snapshot_deletion(drive)
     elif step.kind == "import-receipts":
@@ -94,7 +100,7 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
         yield _format_backup_command(result)
         yield from _list_first_change_advice(result)
     elif step.place != "workstation":
-        yield from _format_host_commands(step, result, drive)
+        yield from _format_host_commands(step, result)
     elif action.command:
         yield f"(cd {quote_path(result.directory)} && {action.command})"
 
@@ -123,20 +129,22 @@ def _list_first_change_advice(result: BuildResult) -> Iterator[str]:
         yield Remark(f"Keep a copy of {' and '.join(secrets)} in another place.")
 
 
-def _format_host_commands(step: Step, result: BuildResult, drive: str) -> Iterator[str]:
+def _format_host_commands(step: Step, result: BuildResult) -> Iterator[str]:
     """Yield the commands of a step on hosts. They share one heading if they are the same, or name their hosts."""
     is_serial = not step.parallel and len(step.hosts) > 1
     pace = ", one at a time, and stop if one fails" if is_serial else ""
     if step.bundle_verb:
         yield Remark(f"On {', '.join(step.hosts)}{pace}:")
-        lines = [format_step_visit(step, action.command or "", drive) for action in step.actions]
+        lines = [format_step_visit(result.record, step, action.command or "") for action in step.actions]
         yield from lines[:1] if len(set(lines)) == 1 else lines
+        if any((action.command or "").startswith(f"sh {layout.bundle_name(action.host)}") for action in step.actions):
+            yield Remark(CHECKSUM_NOTE)
         return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):
         machines = PLACE_NAMES.get(step.place) or ", ".join(action.host for action in actions)
         if command is not None:
-            yield from (Remark(f"On {machines}{pace}:"), format_step_visit(step, command, drive))
+            yield from (Remark(f"On {machines}{pace}:"), format_step_visit(result.record, step, command))
         elif result.record.operation != "create":
             yield Remark(f"Where: {machines}")
 

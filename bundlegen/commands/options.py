@@ -147,6 +147,7 @@ OPTIONS: Final = {
         ),
         Option("--allowed-signers", "FILE", "file of trusted signing keys; see ssh-keygen(1)"),
         Option("--signer", "ID", "require a valid signature by ID, an identity in the allowed signers file"),
+        Option("--store-key", "FILE", "require a valid signature by the store whose store.pub is FILE"),
         Option("--metrics", "FILE", "write metrics for node-exporter's textfile collector"),
         Option("--json", "", "print the result as JSON"),
         Option("--quiet", "", "print only errors and requested output"),

@@ -19,6 +19,7 @@ def make_origin_check(arguments: Arguments, path: Path) -> OriginCheck:
         requires_history=arguments.pki_given,
         allowed=arguments.allowed_signers,
         signer=arguments.signer,
+        store_key=arguments.store_key,
     )
 
 

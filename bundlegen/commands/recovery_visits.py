@@ -15,7 +15,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.commands import drive
 from bundlegen.record.bundle_commands import FALLBACK_RUNNER, format_bundle_command, format_directory_command
-from bundlegen.record.visit import DRIVE_NOTE, format_visit, name_drive_directory
+from bundlegen.record.visit import DRIVE_NOTE, TYPED_DIGITS, format_visit, name_drive_directory
 from bundlegen.recovery.result import HOST_DIR
 from bundlegen.steps import FileRun, OperatorStep, Target
 from bundlegen.system.invocation import Command, quote_path
@@ -25,8 +25,8 @@ _WORKSTATION: Final = "the workstation"
 _PLACES: Final = {"control-planes": "every Kubernetes control plane", "nodes": "every other Kubernetes node"}
 _CHECKSUM: Final = "CHECKSUM"
 _CHECKSUM_NOTE: Final = (
-    f"{_CHECKSUM} stands for the first {drive.TYPED_DIGITS} digits of the SHA-256 that bundlegen report has printed. "
-    "Never take it from the drive. No output means that it is wrong."
+    f"{_CHECKSUM} stands for the first {TYPED_DIGITS} digits that sha256sum has printed for this file on the "
+    "workstation. No output means that the file was altered."
 )
 _REPORT_DESCRIPTION: Final = (
     "Write a report. If a machine is gone, skip it, and add --lost HOST to the last command. If it has neither its "
@@ -94,7 +94,7 @@ class _Drive:
                 if isinstance(adapted, str) or adapted not in words:
                     words.append(adapted)
             command = str(Command(original.name, *words, without=original.without))
-        return replace(step, lines=(command,) if command else (), where=_WORKSTATION)
+        return replace(step, lines=step.lines or ((command,) if command else ()), where=_WORKSTATION)
 
     def _adapt_host_step(self, step: OperatorStep) -> Iterator[OperatorStep]:
         """Yield the step as a person does it, unless only a program needs it."""
@@ -164,12 +164,17 @@ class _Drive:
         elif run.leaves_receipt:
             self._receipt_dirs.pop(step.target, None)
         command = run.command
-        if run.proof in ("signature", "either"):
+        if run.proof in ("store", "signature", "either"):
             command = format_directory_command(run.arguments)
         elif run.is_script:
             command = format_bundle_command(run.file.name, run.arguments)
-        visit = format_visit(command, directory, writes_back=run.writes_back)
-        if not run.is_script or run.proof in ("none", "signature"):
+        visit = format_visit(command, directory, writes_back=run.writes_back, checksum=_CHECKSUM)
+        if run.proof == "typed" or (run.is_script and run.proof in ("checksum", "either")):
+            self._outbound[f"sha256sum {quote_path(run.file)}"] = None
+        if run.proof == "typed":
+            yield from (visit, Remark(_CHECKSUM_NOTE))
+            return
+        if not run.is_script or run.proof in ("store", "signature"):
             yield visit
             return
         if run.proof == "either":

@@ -20,7 +20,7 @@ from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.steps import OperatorStep, format_steps
-from bundlegen.store import history_file
+from bundlegen.store import history_file, signing_keys
 from bundlegen.store.store import load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -48,7 +48,8 @@ def run(arguments: Arguments, console: Console) -> int:
     require_output_outside_store(directory, arguments.pki)
     stub = obtain_stub(arguments.pki / cluster.name)
     warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "report")
-    checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, "report", archives)
+    keys = signing_keys.load_keys(arguments.pki / cluster.name)
+    checksum = write_enroll_script(cluster, directory, stub, clock.now(), keys, arguments.sign_key, "report", archives)
     warnings += list_refusal_warnings(directory, arguments.sign_key, cluster.trust)
     for warning in warnings:
         console.warn(warning)
@@ -63,8 +64,8 @@ def run(arguments: Arguments, console: Console) -> int:
         layout.REPORT_SCRIPT,
         drive,
         checksum,
-        needs_proof=cluster.trust is not None,
-        can_be_applied=not warnings,
+        has_signer=cluster.trust is not None,
+        can_be_applied=not warnings if cluster.trust else bool(keys),
     )
     if cluster.pki.has_host_keys:
         script_lines.append(Remark("Write down the key fingerprint that it prints, because a recovery may need it."))

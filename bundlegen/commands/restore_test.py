@@ -15,7 +15,7 @@ from bundlegen.commands.build_request import build_request, build_settings
 from bundlegen.commands.drive import make_copy_step
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.request import DIGEST_PREFIX
-from bundlegen.record.visit import format_step_visit, name_drive_directory
+from bundlegen.record.visit import format_approval_check, format_step_visit, name_drive_directory
 from bundlegen.steps import OperatorStep, format_step
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command, quote_path
@@ -64,6 +64,8 @@ def _describe_test(result: BuildResult) -> Iterator[str]:
         lines: Sequence[str] = ()
         if step.kind == "copy-files":
             lines = make_copy_step(result.directory, drive).lines
+        elif step.kind == "verify-approval":
+            lines = [format_approval_check(drive)]
         elif step.kind == "unlock-codes":
             lines = [f"{Command('unlock-codes', record.cluster)}"]
         elif step.kind == "import-receipts":
@@ -71,6 +73,6 @@ def _describe_test(result: BuildResult) -> Iterator[str]:
         elif step.kind == "delete-test":
             lines = [f"rm -r {quote_path(result.directory)} {drive}"]
         elif command := step.actions[0].command:
-            lines = [Remark("On the spare machine:"), format_step_visit(step, command, drive)]
+            lines = [Remark("On the spare machine:"), format_step_visit(record, step, command)]
         yield from format_step(number, OperatorStep(f"{step.description} {step.note}".rstrip(), lines))
     yield from ("", f"The record of the test: {result.directory / layout.RECORD_MARKDOWN}")

@@ -114,8 +114,7 @@ def _print_result(result: PathVerification, console: Console) -> None:
     lacks_payload = any(finding["where"] == layout.PAYLOAD_FILE for finding in result["findings"])
     voucher = None if lacks_payload else result["vouchedBy"]
     reason = f"; it {origin.describe_voucher(voucher)}" if voucher else "; see the warnings for what was not checked"
-    has_signature = any(finding["where"] == layout.SIGNATURE_FILE for finding in result["findings"])
-    unchecked = "The signer was not checked." if has_signature else "No signature was found."
+    unchecked = "The signer was not checked. To check the store that has built it, add --store-key FILE."
     lines = [f"Signed by {result['signedBy']}." if result["signedBy"] else unchecked]
     if result["attachable"]:
         lines.append("No secret is readable in these files.")
@@ -153,13 +152,19 @@ def _verify_operand(arguments: Arguments, at: datetime, path: Path) -> PathVerif
         "partial": any(finding.is_partial for finding in findings),
         "vouchedBy": (result and result.voucher) or None,
         "checksum": sha256(files.content).hexdigest() if files else None,
-        "signedBy": arguments.signer if is_good and arguments.allowed_signers else None,
+        "signedBy": _name_signers(arguments) if is_good else None,
         "attachable": not obstacles if files and (is_good or obstacles) else None,
         "obstacles": obstacles,
         "findings": [
             {"where": finding.where, "sentence": finding.sentence, "fatal": finding.fatal} for finding in findings
         ],
     }
+
+
+def _name_signers(arguments: Arguments) -> str | None:
+    """Return whose signatures the command line requires."""
+    store = f"the store with {arguments.store_key}" if arguments.store_key else None
+    return arguments.signer if arguments.allowed_signers else store
 
 
 def _find_latest_change(spec: Path, output: Path) -> Path:

@@ -21,7 +21,7 @@ from bundlegen.errors import BundlegenError
 from bundlegen.plan.operations.narrative import render_operation_narrative
 from bundlegen.record.open_steps import NO_RECEIPT_REASON, OpenSteps, check_steps, list_follow_up_steps
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.record.visit import format_step_visit, name_drive_directory
+from bundlegen.record.visit import format_step_visit
 from bundlegen.status.changes import ChangeLog, HostRun
 from bundlegen.steps import OperatorStep, describe_open_step
 from bundlegen.store.entries import ID_LENGTH, HistoryEntry, ReceiptEntry
@@ -152,9 +152,8 @@ def _summarize_change(record: ChangeRecord) -> str:
 
 def _find_install_command(record: ChangeRecord, host: str) -> str:
     """Return the line with which the procedure runs the bundle of a host, or an empty string if it has none."""
-    directory = name_drive_directory(record.cluster, record.change)
     commands = (
-        format_step_visit(step, action.command, directory)
+        format_step_visit(record, step, action.command)
         for step in record.procedure.required_steps
         for action in step.actions
         if step.bundle_verb == "install" and action.host == host and action.command

@@ -25,8 +25,10 @@ from bundlegen.output.directory import staging_directory
 from bundlegen.output.ownership import take_inventory
 from bundlegen.payload.placement import index_images, list_items
 from bundlegen.payload.stored import StoredArchive
+from bundlegen.pki.signatures import sign_checksums
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
+from bundlegen.store.signing_keys import SigningKeys
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
 
@@ -42,11 +44,12 @@ def write_enroll_script(
     directory: Path,
     stub: MakeselfStub,
     now: datetime,
+    store_keys: SigningKeys,
     sign_key: Path | None,
     verb: Literal["enroll", "report"] = "enroll",
     archives: Sequence[StoredArchive] | None = None,
 ) -> str:
-    """Write the script for ``verb``, its checksum and optionally a signature, and return the checksum.
+    """Write the script for ``verb``, its checksum and its signatures, and return the checksum.
 
     Earlier versions of these files are replaced. Other files in the directory are kept. ``archives`` are the image
     archives that the bundles will name, or None if they are unknown, so that the script cannot check for images.
@@ -60,6 +63,8 @@ def write_enroll_script(
         _, checksum = staging.write(name, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
         checksums = render_checksums(staging.checksums)
         staging.write(layout.CHECKSUMS_FILE, [checksums])
+        if store_keys:
+            staging.write(layout.STORE_SIGNATURE_FILE, [sign_checksums(checksums, store_keys.values())])
         if sign_key is not None:
             staging.write(layout.SIGNATURE_FILE, [signature.sign_content(checksums, sign_key)])
         staging.make_public()
@@ -103,9 +108,11 @@ def _list_entries(
         for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
     }
     markers = [make_entry("unknown-items", b"\n", layout.MODE_PLAIN, "")] if archives is None else []
+    # Only with a signer does the script install the verifier.
+    unused = (*_UNUSED_FILES, *[layout.APPLY_COMMAND] * (cluster.trust is None))
     for host in cluster.all_hosts:
         bundle = plan_bundle(host, renderer, metadata[host.role], markers)
-        entries = [entry for entry in bundle.entries if entry.destination not in _UNUSED_FILES]
+        entries = [entry for entry in bundle.entries if entry.destination not in unused]
         contents = {layout.MANIFEST: render_manifest(entries)}
         # select_host.sh copies the installer into the host's directory.
         contents |= {

@@ -31,7 +31,7 @@ from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
 _COPY_HINT: Final = "copy the file from the host again, without editing it"
-_OWN_FILES: Final = (layout.ENROLL_SCRIPT, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
+_OWN_FILES: Final = (layout.ENROLL_SCRIPT, *layout.CHECKSUM_FILES)
 _NEW_KEYS_HINT: Final = f"leave the file out or, for new keys, run {layout.ENROLL_SCRIPT} on the host again"
 
 

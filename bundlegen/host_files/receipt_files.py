@@ -14,7 +14,7 @@ from bundlegen.record.receipts import ReceiptFile, RejectedReceipt, parse_receip
 
 WRITE_BACK_HINT: Final = "to get a host's receipts onto the drive, run or repeat its printed command there"
 _RECEIPTS_DIR: Final = "receipts"
-_OWN_FILES: Final = frozenset({*layout.RECORD_FILES, layout.RECORD_ANNEX, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE})
+_OWN_FILES: Final = frozenset({*layout.RECORD_FILES, layout.RECORD_ANNEX, *layout.CHECKSUM_FILES})
 _OWN_ARCHIVES: Final = (layout.BUNDLE_SUFFIX, *layout.OPTIONAL_FILES, layout.SHARED_IMAGES_FILE)
 
 

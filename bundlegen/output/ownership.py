@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError, VerificationError
+from bundlegen.pki.signatures import list_signers
 from bundlegen.record.files import MAX_RECORD_BYTES, load_change_record
 from bundlegen.store.entries import EarlierBuild, HistoryEntry
 from bundlegen.store.history import History
@@ -104,7 +105,8 @@ def _list_recorded_files(directory: Path, builds: Sequence[Build] | None) -> Ite
     )
     if not digest or not is_recorded:
         return
-    listed = parse_checksums(read_small_file(checksums_file, MAX_RECORD_BYTES))
+    content = read_small_file(checksums_file, MAX_RECORD_BYTES)
+    listed = parse_checksums(content)
     if not listed:
         return
     yield from (*listed.items(), (layout.CHECKSUMS_FILE, digest))
@@ -116,6 +118,10 @@ def _list_recorded_files(directory: Path, builds: Sequence[Build] | None) -> Ite
             record = load_change_record(directory)
             is_signed = record.signed
             yield from ((file.file, file.sha256 or "") for file in (record.payload, record.sealed_snapshot) if file)
+    with suppress(OSError):
+        signature = directory / layout.STORE_SIGNATURE_FILE
+        if list_signers(content, read_small_file(signature, MAX_KEY_FILE_BYTES)):
+            yield signature.name, file_sha256(signature)
     with suppress(OSError):
         signature = directory / layout.SIGNATURE_FILE
         if is_signed and read_small_file(signature, MAX_KEY_FILE_BYTES).startswith(_SIGNATURE_HEADER):

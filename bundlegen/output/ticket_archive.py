@@ -137,7 +137,7 @@ def _identify_archive(files: Sequence[Path]) -> str | None:
                 return None
             content = archive.read(layout.CHECKSUMS_FILE)
             listed = parse_checksums(content)
-            unlisted = {layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE, layout.BUNDLES_NOT_ATTACHED}
+            unlisted = {*layout.CHECKSUM_FILES, layout.BUNDLES_NOT_ATTACHED}
             for name in set(archive.namelist()) - unlisted:
                 with archive.open(name) as member:
                     if file_digest(member, "sha256").hexdigest() != listed[name]:  # type: ignore[arg-type]
@@ -149,7 +149,7 @@ def _identify_archive(files: Sequence[Path]) -> str | None:
 def _select_files(checksums: Mapping[str, str], *, has_readable_keys: bool) -> set[str]:
     names = checksums.keys() - {layout.TESTED_SNAPSHOT_FILE}
     if has_readable_keys:
-        return names & {layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE, *layout.RECORD_FILES, layout.RECORD_ANNEX}
+        return names & {*layout.CHECKSUM_FILES, *layout.RECORD_FILES, layout.RECORD_ANNEX}
     # A bundle's parts stand for it, so that the archive does not have it twice.
     bundles = {name for name in names if name.endswith(layout.BUNDLE_SUFFIX)}
     return names - {bundle for bundle in bundles if any(name.startswith(f"{bundle}.") for name in names - bundles)}

@@ -21,6 +21,11 @@ def generate_key(algorithm: str) -> PrivateKey:
     return ec.generate_private_key(CURVES[algorithm]())
 
 
+def generate_signing_key() -> ec.EllipticCurvePrivateKey:
+    """Generate a key for a store's signatures. OpenSSL verifies this curve in FIPS mode too."""
+    return ec.generate_private_key(ec.SECP256R1())
+
+
 def generate_serial() -> int:
     """Generate a positive 63-bit serial number, as kubeadm does.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 
 from bundlegen import layout
 from bundlegen.bundle import member
@@ -67,12 +67,19 @@ def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]])
         asking_hosts=list_asking_hosts(plan),
         ca_key_leaves=plan.ca_key_leaves,
         seals_snapshot=plan.seals_snapshot,
+        has_ticket=bool(request.ticket.id),
     )
 
 
 def get_signing_trust(plan: Plan) -> Trust | None:
     """Return the signer and the keys with which the hosts verify this change, before it installs its own."""
     return (plan.previous_cluster and plan.previous_cluster.trust) or plan.cluster.trust
+
+
+def has_verifier(plan: Plan, host: str, keys: Container[str]) -> bool:
+    """Return whether a receipt shows that ``host`` checks the signature of ``trust``, or else of the store's keys."""
+    history = plan.prior_history
+    return history.has_installed_verifier(host) if get_signing_trust(plan) else history.has_installed_key(host, keys)
 
 
 def has_enrolled_verifier(plan: Plan, host: str) -> bool:
@@ -95,13 +102,14 @@ def _get_signer(cluster: Cluster | None) -> str:
 
 def _outline_host(plan: Plan, host_plan: HostPlan, items: Sequence[PayloadItem]) -> BundleHost:
     host, position = host_plan.host, host_plan.position
+    keys = {change.signing_key for change in plan.prior_history.list_changes_for(host.name)} - {""}
     return BundleHost(
         host.name,
         host.address,
         role=host.role,
         after=position.after,
         required=position.required,
-        has_verifier_receipt=plan.prior_history.has_installed_verifier(host.name),
+        has_verifier_receipt=has_verifier(plan, host.name, keys),
         has_enrolled_verifier=has_enrolled_verifier(plan, host.name),
         has_binaries=any(file.destination == layout.CONTAINERD_SERVICE for file in host_plan.files),
         host_images=list_host_images(plan.cluster, host.role, items),

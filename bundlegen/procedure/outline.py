@@ -82,6 +82,7 @@ class Outline:
         asking_hosts: The hosts whose bundles will ask for their unlock codes.
         ca_key_leaves: The host that deletes its copy of the CA key, or empty.
         seals_snapshot: Whether the change directory has a sealed copy of the snapshot to restore.
+        has_ticket: Whether the change has a ticket, in which an approver records its checksum.
     """
 
     cluster: str
@@ -114,6 +115,7 @@ class Outline:
     asking_hosts: tuple[str, ...] = ()
     ca_key_leaves: str = ""
     seals_snapshot: bool = False
+    has_ticket: bool = False
 
     @property
     def signer(self) -> str:
@@ -162,9 +164,13 @@ class Outline:
 
         A member is assumed to have run the change that its bundle requires. A restore requires none because it may
         target new machines, so a host counts as the same machine if its name and address are those of a previous
-        member. A control plane may have skipped any change, so only a receipt counts.
+        member. A control plane may have skipped any change, so only a receipt counts. Without a signer, nothing is
+        assumed, because the command for a first bundle is as safe, and works on any machine.
         """
-        if self.signer and host.has_enrolled_verifier:
+        if not self.signer:
+            is_same_machine = bool(host.required) or host.role == layout.ROLE_CONTROL_PLANE
+            return host.has_verifier_receipt and is_same_machine and self.operation != "restore"
+        if host.has_enrolled_verifier:
             return True
         if not self.previous_signer:
             return False
@@ -214,6 +220,7 @@ def outline_record(change: ChangeRecord) -> Outline:
         asking_hosts=tuple(host.name for host in change.hosts if host.unlock_code == "needed"),
         ca_key_leaves=change.ca_key_leaves,
         seals_snapshot=change.sealed_snapshot is not None,
+        has_ticket=bool(change.ticket.id),
     )
 
 

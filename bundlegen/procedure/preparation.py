@@ -10,7 +10,6 @@ from bundlegen.addresses import API_SERVER_PORT
 from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline
 from bundlegen.procedure.steps import do_actions, do_at, do_on_hosts, run_bundles
 from bundlegen.record import bundle_commands
-from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.formatting import join_with_and
 from bundlegen.record.procedure import Action, Step
 
@@ -102,20 +101,18 @@ def deliver_files(change: Outline) -> list[Step]:
             optional=True,
         ),
         *do_actions(copies, "Copy the change to a USB drive.", kind="copy-files", parallel=True),
+        *_compare_with_approval(change),
         *fetch_unlock_codes(change),
         *_join_parts(change),
         *_prepare_signature_checks(change),
-        *do_on_hosts(
-            # With a signer, every command that runs a bundle verifies its checksum.
-            () if change.signer else change.hosts,
-            "Verify the checksums on the hosts.",
-            lambda host: bundle_commands.format_checksum_command([host.bundle]),
-            kind="verify-checksums",
-            optional=True,
-            parallel=True,
-            expected_output=(f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK",),
-        ),
     ]
+
+
+def _compare_with_approval(change: Outline) -> list[Step]:
+    """Return the step that proves the files on the drive to be those of the ticket, if there is one."""
+    description = "Compare the drive with the approved checksum."
+    note = "Replace APPROVED with the checksum in the ticket. Continue only if the command prints it."
+    return do_at("workstation", description, kind="verify-approval", note=note) if change.has_ticket else []
 
 
 def fetch_unlock_codes(change: Outline) -> list[Step]:
@@ -140,6 +137,7 @@ def _list_files(change: Outline, host: BundleHost) -> tuple[str, ...]:
         layout.SEALED_SNAPSHOT_FILE if change.seals_snapshot and host.role == layout.ROLE_MEMBER else "",
         layout.CHECKSUMS_FILE,
         layout.SIGNATURE_FILE if change.is_signed else "",
+        layout.STORE_SIGNATURE_FILE,
     ]
     return tuple(filter(None, names))
 

@@ -88,7 +88,7 @@ def list_renew_steps(change: Outline) -> Procedure:
         note = (
             "Nothing restarts. If a new machine takes over the host's address and data disk, first stop the member "
             f"with `{_format_old_machine_stop(change)}` and switch the old machine off. The bundle then "
-            "starts the member on the new machine."
+            "starts the member on the new machine, where you run it like a first bundle."
         )
     steps = run_bundles(change, change.member_hosts, _RUN, note=note)
     return _assemble(change, [*steps, *unlisted_control_planes.renew_credentials(change)])

@@ -107,7 +107,7 @@ def run_bundles(
 
 def _format_run(change: Outline, host: BundleHost, words: str, *, is_installed: bool) -> str:
     """Return the command that runs a host's bundle with the verb and options in ``words``."""
-    if change.next_signer if is_installed else change.has_verifier(host):
+    if change.next_signer if is_installed and change.signer else change.has_verifier(host):
         return format_directory_command(words)
     # Without the script, sh verifies no signature.
     runner = f"sh {SIGNED_RUNNER}" if change.signer and not is_installed else "sh"
@@ -116,8 +116,7 @@ def _format_run(change: Outline, host: BundleHost, words: str, *, is_installed: 
 
 def format_verb_command(change: Outline, host: BundleHost, *words: str) -> str:
     """Return the command that runs a verb of the installer's copy on a host, with or without this change."""
-    has_verifier = bool(change.next_signer) and change.has_verifier(host)
-    return format_installed_command(change.cluster, *words, has_verifier=has_verifier)
+    return format_installed_command(change.cluster, *words, has_verifier=change.has_verifier(host))
 
 
 def make_optional(steps: Sequence[Step]) -> list[Step]:

@@ -23,10 +23,24 @@ from bundlegen.system.files import FileTooLargeError, file_sha256, open_regular_
 _CHECKSUM_LINE: Final = re.compile(r"([0-9a-f]{64})  ((?:[a-z][a-z-]*/)?[A-Za-z0-9_+@][A-Za-z0-9._+@-]*)", re.ASCII)
 _PART_SUFFIX: Final = r"(\.[0-9]{3})?(\.[A-Za-z0-9]{1,16})?"
 _BLOCK_SIZE: Final = 1 << 20
-_SHARED_FIELDS: Final = ("cluster", "signed", "sealed", "keyOrigin", "snapshot", "payload", "sealedSnapshot")
+_SHARED_FIELDS: Final = (
+    "signingKeys",
+    "cluster",
+    "signed",
+    "sealed",
+    "keyOrigin",
+    "snapshot",
+    "payload",
+    "sealedSnapshot",
+)
 _LARGE_FILES: Final = (*layout.OPTIONAL_FILES, layout.SHARED_IMAGES_FILE, layout.TESTED_SNAPSHOT_FILE)
-_MAX_BYTES: Final = {layout.CHECKSUMS_FILE: 16 << 20, layout.SIGNATURE_FILE: 1 << 20, layout.BUNDLES_NOT_ATTACHED: 0}
-FILES_WITHOUT_CHECKSUM: Final = (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE, *layout.OPTIONAL_FILES)
+_MAX_BYTES: Final = {
+    layout.CHECKSUMS_FILE: 16 << 20,
+    layout.SIGNATURE_FILE: 1 << 20,
+    layout.STORE_SIGNATURE_FILE: 1 << 16,
+    layout.BUNDLES_NOT_ATTACHED: 0,
+}
+FILES_WITHOUT_CHECKSUM: Final = (*layout.CHECKSUM_FILES, *layout.OPTIONAL_FILES)
 
 
 class VerifyFinding(NamedTuple):

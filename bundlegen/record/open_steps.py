@@ -13,7 +13,7 @@ from bundlegen.record.formatting import join_with_and
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
-from bundlegen.record.visit import format_step_visit, name_drive_directory
+from bundlegen.record.visit import format_step_visit
 from bundlegen.steps import OperatorStep
 from bundlegen.store.entries import STEP_VERBS, HistoryEntry, ReceiptEntry, StoredStep
 from bundlegen.store.history import UNDONE_OUTCOMES, History
@@ -41,10 +41,9 @@ class OpenSteps(NamedTuple):
 def list_further_steps(record: ChangeRecord) -> tuple[StoredStep, ...]:
     """Return the required steps that the receipts of the installs do not imply. A repeated verb counts once."""
     steps: dict[tuple[str, str], StoredStep] = {}
-    directory = name_drive_directory(record.cluster, record.change)
     for step in record.procedure.steps:
         if step.bundle_verb in STEP_VERBS:
-            steps |= {(item.where, item.verb): item for item in _split_by_host(step, directory)}
+            steps |= {(item.where, item.verb): item for item in _split_by_host(record, step)}
         elif not (step.optional or step.bundle_verb or STEP_KINDS[step.kind].is_implied or _is_next_task(record, step)):
             where = _name_place(step)
             steps[where, step.description] = StoredStep(where=where, description=step.description)
@@ -67,10 +66,10 @@ def _is_next_task(record: ChangeRecord, step: Step) -> bool:
     return record.operation == "create" and step.kind == "copy-credentials" and not step.hosts
 
 
-def _split_by_host(step: Step, directory: str) -> Iterable[StoredStep]:
+def _split_by_host(record: ChangeRecord, step: Step) -> Iterable[StoredStep]:
     outcome = "linked" if step.bundle_verb == "link" else "upgraded" if step.bundle_options else "applied"
     for action in step.actions:
-        command = format_step_visit(step, action.command or "", directory)
+        command = format_step_visit(record, step, action.command or "")
         yield StoredStep(
             where=action.host, description=step.description, command=command, verb=step.bundle_verb, outcome=outcome
         )

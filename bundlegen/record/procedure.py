@@ -16,11 +16,12 @@ StepKind: TypeAlias = Literal[
     "confirm",
     "verify-files",
     "copy-files",
+    "verify-approval",
     "unlock-codes",
     "join-parts",
     "trust-signers",
     "write-verifier",
-    "verify-checksums",
+    "verify-checksums",  # Only in records before 0.12.
     "copy-snapshot",
     # On the members. `bundle` also runs on control planes.
     "bundle",

@@ -127,7 +127,7 @@ def _format_steps(change: ChangeRecord, steps: Sequence[Step], numbers: Iterator
             yield Paragraph(step.note)
         if step.kind in instructions:
             yield Paragraph(instructions[step.kind])
-        yield from _format_actions(step, drive)
+        yield from _format_actions(change, step, drive)
 
 
 def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str, str]:
@@ -140,6 +140,7 @@ def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str
     return {
         "copy-files": f"{visit.DRIVE_NOTE} On the workstation, run: "
         f"`cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
+        "verify-approval": f"On the workstation, run: `{visit.format_approval_check(drive)}`",
         "unlock-codes": f"On the workstation, run: `bundlegen unlock-codes {change.cluster}{selection}`",
         "delete-snapshot": f"On the workstation, run: `{visit.format_snapshot_deletion(drive)}`",
         "import-receipts": f"On the workstation, run: `bundlegen reconcile cluster.yaml {drive}`",
@@ -150,7 +151,7 @@ def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str
     }
 
 
-def _format_actions(step: Step, drive: str) -> Iterator[Block]:
+def _format_actions(change: ChangeRecord, step: Step, drive: str) -> Iterator[Block]:
     """Yield the files that a step copies and its commands, or else the machines that it concerns."""
     if any(action.copy_files for action in step.actions):
         rows = tuple((action.host, _format_file_names(action.copy_files)) for action in step.actions)
@@ -164,7 +165,7 @@ def _format_actions(step: Step, drive: str) -> Iterator[Block]:
             yield CommandBlock(IN_CHANGE_DIRECTORY, action.command, step.expected_output)
             continue
         where = "" if step.place == "host" else f"On {PLACE_NAMES[step.place]}"
-        line = visit.format_step_visit(step, action.command, drive)
+        line = visit.format_step_visit(change, step, action.command)
         yield CommandBlock(where, line, visit.list_expected_lines(step), action.host, step.parallel)
     if snapshot := step.actions[0].copy_snapshot:
         yield Paragraph(f"Its place on the drive: `{drive}/{snapshot}`")

@@ -13,6 +13,7 @@ from bundlegen import layout
 from bundlegen.bundle.items import Place
 from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
+from bundlegen.pki.signatures import KEY_PATTERN
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit, drop_retired_keys
 from bundlegen.record.previous import ChangeIdentity, PreviousChange
 from bundlegen.record.procedure import Procedure
@@ -279,6 +280,9 @@ class ChangeRecord(RecordModel):
     data_dir: str
     issued_at: Timestamp = Field(description="when the newest certificate was issued")
     signed: bool = Field(description="whether SHA256SUMS has a signature in SHA256SUMS.sig")
+    signing_keys: tuple[Annotated[str, Field(pattern=f"^{KEY_PATTERN}$")], ...] = Field(
+        default=(), description="the store's keys in SHA256SUMS.store.sig, of which the hosts keep the last one"
+    )
     change_id: str = Field(
         default="",
         pattern=r"^([0-9a-f]{16})?$",

@@ -35,6 +35,7 @@ STEP_KINDS: Final[Mapping[StepKind, KindProperties]] = {
     "confirm": KindProperties("own", is_implied=True),
     "verify-files": KindProperties("own", is_implied=True),
     "copy-files": KindProperties("own", is_implied=True),
+    "verify-approval": KindProperties("own", is_implied=True),
     "unlock-codes": KindProperties("own", is_implied=True),
     "join-parts": KindProperties("own", is_implied=True, needs_bundle_dir=True),
     "trust-signers": KindProperties("own", is_implied=True),

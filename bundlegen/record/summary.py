@@ -108,7 +108,7 @@ def _summarize_rollback(change: ChangeRecord, narrative: Narrative) -> str:
 def _summarize_signature(change: ChangeRecord) -> str:
     signer = bundle_commands.get_signer(change)
     if not signer:
-        return "Signed, but the hosts require no signer. See “Checksums and signature”." if change.signed else "None."
+        return f"By the cluster's store{', and by a person' * change.signed}. See “Checksums and signature”."
     if change.signed:
         return make_verbatim(f"Signed by {signer}, as the hosts require.")
     return make_verbatim(f"None, although the hosts require a signature from {signer}.")

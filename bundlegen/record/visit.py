@@ -16,6 +16,7 @@ from bundlegen import layout
 from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.bundle_commands import DIRECTORY_COMMAND, WRITE_BACK_OPTION
 from bundlegen.record.procedure import Step
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.system.invocation import quote_path
 
@@ -25,6 +26,10 @@ WRITE_BACK_VERBS: Final = frozenset(
     {"install", "prepare", "stop", "rejoin", "rollback", "uninstall", "enroll", "report", "link", "apply-config"}
 )
 """The verbs that accept ``--write-back``, according to the OPTION_TABLE of either installer."""
+
+TYPED_DIGITS: Final = 32
+"""How much of a SHA-256 checksum the operator types. Forging a file that matches 128 bits is infeasible."""
+CHECKSUM_NOTE: Final = "Never take a checksum from the drive. No output means that the file was altered."
 
 _WRITTEN_BACK_LINE: Final = f"Copied the receipts to {WILDCARD}"
 
@@ -39,19 +44,32 @@ def format_snapshot_deletion(directory: str) -> str:
     return f"find {directory} -maxdepth 1 -name '*.db' -delete"
 
 
-def format_backup_command(cluster: str, change: str, paths: Iterable[Path | None]) -> str:
-    """Return the command that archives ``paths``, outside the working directory, which may be a Git repository."""
+def format_approval_check(directory: str) -> str:
+    """Return the command that compares a directory with the checksum that the operator puts in place of APPROVED."""
+    check = f"sha256sum -c --quiet --ignore-missing {layout.CHECKSUMS_FILE}"
+    return f"(cd {directory} && {check} && sha256sum {layout.CHECKSUMS_FILE} | grep APPROVED)"
+
+
+def format_backup_command(cluster: str, change: str, paths: Iterable[Path | None], *, asks: bool = True) -> str:
+    """Return the command that archives ``paths``, outside the working directory, which may be a Git repository.
+
+    It asks for a passphrase, and encrypts the archive. A program cannot answer, so it needs ``asks=False``.
+    """
     words = " ".join(quote_path(path) for path in paths if path is not None)
-    return f"(umask 077; tar -czf ~/{cluster}-{change}-backup.tar.gz {words})"
+    archive = f"~/{cluster}-{change}-backup.tar.gz"
+    if not asks:
+        return f"(umask 077; tar -czf {archive} {words})"
+    return f"(umask 077; tar -czf - {words} | openssl aes-256-cbc -pbkdf2 -iter 600000 -out {archive}.enc)"
 
 
-def format_visit(command: str, directory: str = "", *, writes_back: bool = False) -> str:
+def format_visit(command: str, directory: str = "", *, writes_back: bool = False, checksum: str = "") -> str:
     """Return the line to type on a host. The user may be unable to enter ``directory``.
 
     Args:
         command: The command for root.
         directory: The directory on the drive, if the command uses the files in its working directory.
         writes_back: Whether the command ends with the run of a file that is to leave its results on the drive.
+        checksum: The SHA-256 to compare first, if the command runs a file with ``sh``, which verifies nothing.
     """
     names_directory = f"{command} ".startswith(f"{DIRECTORY_COMMAND} ")
     if writes_back and not names_directory:
@@ -62,15 +80,20 @@ def format_visit(command: str, directory: str = "", *, writes_back: bool = False
         command = " ".join((layout.APPLY_COMMAND, directory, *arguments))
     elif directory and words[0] in ("sh", layout.APPLY_COMMAND) and words[1].endswith(layout.BUNDLE_SUFFIX):
         command = " ".join(f"{directory}/{word}" if _is_carried_file(word) else word for word in words)
+        if checksum and words[0] == "sh":
+            return f"sudo sha256sum {directory}/{words[1]} | grep {checksum[:TYPED_DIGITS]} && {_add_sudo(command)}"
     elif directory:
         command = f"cd {directory} && {command}"
     return _add_sudo(command)
 
 
-def format_step_visit(step: Step, command: str, directory: str) -> str:
-    """Return the line to type for one of the commands of a step, with the change in ``directory`` on the drive."""
+def format_step_visit(change: ChangeRecord, step: Step, command: str) -> str:
+    """Return the line to type for one of the commands of a step, with the change in its place on the drive."""
     uses_files = bool(step.bundle_verb) or STEP_KINDS[step.kind].needs_bundle_dir
-    return format_visit(command, directory if uses_files else "", writes_back=step.bundle_verb in WRITE_BACK_VERBS)
+    directory = name_drive_directory(change.cluster, change.change) if uses_files else ""
+    words = command.split(" ")
+    checksum = next((host.sha256 for host in change.hosts if host.bundle in words), "")
+    return format_visit(command, directory, writes_back=step.bundle_verb in WRITE_BACK_VERBS, checksum=checksum)
 
 
 def list_expected_lines(step: Step) -> tuple[str, ...]:

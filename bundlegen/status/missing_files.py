@@ -15,7 +15,7 @@ from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.issuance import request_digest
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.sealing import unlock_codes
-from bundlegen.store import authorities, generated_ca, key_pairs
+from bundlegen.store import authorities, generated_ca, key_pairs, signing_keys
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE
@@ -65,6 +65,11 @@ def find_missing_files(store: Path, info: StoreInfo, history: History) -> Missin
         warnings.append(f"{store} lacks {', '.join(other_names)}, which {latest.name} was built from; {hint}")
     names = [str(path.relative_to(store)) for paths in leaves.values() for path in paths]
     names += [str(unlock_codes.get_code_path(Path(), *code)) for code in without_code.items()]
+    if not signing_keys.load_keys(store).keys() >= set(latest.signing_keys):
+        names.append(signing_keys.KEYS_DIR)
+        warnings.append(
+            f"{signing_keys.describe_lost_keys(store, latest)}; {signing_keys.format_lost_keys_hint(store)}"
+        )
     return MissingFiles(tuple(sorted((*names, *other_names))), tuple(map(UrgentWarning, warnings)))
 
 

@@ -26,7 +26,7 @@ from bundlegen.sealing.unlock_codes import find_lost_codes
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status.cluster_status import find_first_expiry
-from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
+from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, signing_keys, store_json
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
@@ -56,6 +56,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         output=output / cluster.name,
         now=now,
         has_store=has_store,
+        signing_keys=frozenset(signing_keys.load_keys(store)),
         external_ca="" if external is None else external.fingerprint,
         ca_state=_judge_ca(cluster, None, external, now),
         ca_problem=ca_problem,

@@ -14,6 +14,7 @@ from pydantic import AwareDatetime, Field
 from pydantic.json_schema import SkipJsonSchema
 
 from bundlegen.payload.stored import StoredPayload
+from bundlegen.pki.signatures import KEY_PATTERN
 from bundlegen.store.field_types import Sha256
 from bundlegen.store.formats import HISTORY_FORMAT
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
@@ -216,6 +217,7 @@ class HistoryEntry(_Line):
         sealed_snapshot: The sealed copy of that snapshot. None if it travels in the clear.
         codes: The number of each host's unlock code. Empty if nothing is sealed.
         forgets_codes: Whether the hosts may have run a build whose installer does not remember a code.
+        signing_keys: The store's public keys that sign it, of which its hosts keep the last. Empty before 0.12.
         quirks: What follows from the release that built it. This is never recorded.
     """
 
@@ -252,7 +254,13 @@ class HistoryEntry(_Line):
     sealed_snapshot: SealedSnapshot | None = None
     codes: dict[HostName, Annotated[int, Field(ge=FIRST_CODE, le=1_000_000)]] = Field(default_factory=dict)
     forgets_codes: bool = False
+    signing_keys: tuple[Annotated[str, Field(pattern=f"^{KEY_PATTERN}$")], ...] = ()
     quirks: SkipJsonSchema[frozenset[Quirk]] = Field(default=frozenset(), exclude=True)
+
+    @property
+    def signing_key(self) -> str:
+        """The store's public key that the bundles leave on their hosts, or an empty string."""
+        return self.signing_keys[-1] if self.signing_keys else ""
 
     @property
     def remembered_codes(self) -> Mapping[str, int]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise, takewhile
@@ -304,7 +304,18 @@ class History:
 
     def has_installed_verifier(self, host: str) -> bool:
         """Return whether a receipt shows that ``host`` has run a change with ``trust``, which has applied since."""
-        changes = takewhile(lambda change: change.spec.get("trust"), reversed(self._changes_by_host.get(host, ())))
+        return self._has_completed_since(host, lambda change: bool(change.spec.get("trust")))
+
+    def has_installed_key(self, host: str, keys: Container[str]) -> bool:
+        """Return whether a receipt shows that ``host`` accepts the signature of one of the store's ``keys``."""
+        # The receipt of a regenerated change may be that of its earlier build, which had no key.
+        return self._has_completed_since(
+            host, lambda change: change.signing_key in keys and not (change.earlier_builds or change.spec.get("trust"))
+        )
+
+    def _has_completed_since(self, host: str, holds: Callable[[HistoryEntry], bool]) -> bool:
+        """Return whether ``host`` has completed one of its latest changes, for all of which a condition holds."""
+        changes = takewhile(holds, reversed(self._changes_by_host.get(host, ())))
         return any(host in self.hosts_that_completed(change) for change in changes)
 
     def has_receipt(self, receipt_digest: str) -> bool:

@@ -232,6 +232,10 @@ def _rebuild_record(
         "control_planes": fields["control_planes"] or record.control_planes,
         "members": builder.build_member_records(cluster, bootstrap_configs),
         "versions": _rebuild_versions(reference, record),
+        "signing_keys": (
+            *record.signing_keys[:-1],
+            *dict.fromkeys(bundle.conf["SIGNING_KEY"] for bundle, _ in ordered),
+        ),
     }
     record, doubts = record.model_copy(update=fields), list[str]()
     if not files.just_written:

@@ -72,7 +72,7 @@ def _is_unlisted_by_design(files: ChangeFiles, name: str) -> bool:
     """Return whether the change has this file, although SHA256SUMS cannot list it."""
     if name == layout.BUNDLES_NOT_ATTACHED:
         return files.is_record_only
-    return name in (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE) or name in files.optional_files
+    return name in layout.CHECKSUM_FILES or name in files.optional_files
 
 
 def _was_added_on_site(files: ChangeFiles, name: str) -> bool:

@@ -17,8 +17,9 @@ from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import StoreError
+from bundlegen.pki.signatures import list_signers
 from bundlegen.reader.change_files import ChangeFiles, UnreadableFileError, VerifyFinding
-from bundlegen.store import history_file
+from bundlegen.store import history_file, signing_keys
 from bundlegen.store.entries import EarlierBuild, HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.lineage import list_payload_digests
@@ -28,7 +29,7 @@ from bundlegen.verify import signature
 
 UNVOUCHED: Final = (
     "was checked only in part, and neither a trusted signature nor the store's history vouches for it; "
-    "add --allowed-signers FILE --signer ID, or --pki DIR"
+    "add --store-key FILE, or --allowed-signers FILE --signer ID, or --pki DIR"
 )
 _ARMOR: Final = re.compile(
     rb"-----BEGIN SSH SIGNATURE-----\n([A-Za-z0-9+/=]{70}\n)*[A-Za-z0-9+/=]{1,70}\n-----END SSH SIGNATURE-----\n"
@@ -65,22 +66,54 @@ class OriginCheck:
         requires_history: Whether the user has named ``pki``, so that it is trusted, and must have the change.
         allowed: The allowed signers file. If given, a missing signature is a fault.
         signer: The identity in ``allowed`` that must have signed.
+        store_key: The public file of the store that must have signed.
 
     Raises:
-        UsageError: The allowed signers file does not exist.
+        UsageError: The allowed signers file does not exist, or ``store_key`` has no public key.
     """
 
     def __init__(
-        self, pki: Path, source: Path, *, requires_history: bool = False, allowed: Path | None = None, signer: str = ""
+        self,
+        pki: Path,
+        source: Path,
+        *,
+        requires_history: bool = False,
+        allowed: Path | None = None,
+        signer: str = "",
+        store_key: Path | None = None,
     ) -> None:
+        self.store_key, self._public_key = store_key, store_key and signing_keys.load_public_key(store_key)
         signature.require_allowed_signers_file(allowed)
         self._pki, self._requires_history, self.allowed, self._signer = pki, requires_history, allowed, signer
         directory = source.parent if source.suffix == layout.BUNDLE_SUFFIX else source
         self._may_vouch = requires_history or not pki.resolve().is_relative_to(directory.resolve())
         self._builds: dict[str, _RecordedBuilds] = {}
 
-    def check_signature(self, files: ChangeFiles) -> Origin:
-        """Verify the signature of SHA256SUMS. Raise ToolError if there is one, and ssh-keygen is not installed."""
+    def check_signatures(self, files: ChangeFiles) -> Origin:
+        """Verify the signatures of SHA256SUMS. Raise ToolError if a person has signed, and ssh-keygen is missing."""
+        person, store = self._check_signer(files), self._check_store(files)
+        return Origin(person.voucher or store.voucher, person.findings + store.findings)
+
+    def _check_store(self, files: ChangeFiles) -> Origin:
+        name, recorded = layout.STORE_SIGNATURE_FILE, files.record.get("signingKeys") or []
+        if not (recorded or self.store_key or os.path.lexists(files.directory / name)):
+            return Origin()
+        try:
+            content = files.read(name)
+            files.actual_checksums[name] = sha256(content).hexdigest()
+        except UnreadableFileError as error:
+            return Origin("", (VerifyFinding(name, error.problem),))
+        keys = list_signers(files.content, content)
+        if not keys or (files.record and [*keys] != recorded):
+            return Origin("", (VerifyFinding(name, "is not a valid signature of SHA256SUMS"),))
+        if self.store_key is None:
+            return Origin()
+        if self._public_key not in keys:
+            problem = f"has no signature with the key in {self.store_key}, so it is from another store or an earlier CA"
+            return Origin("", (VerifyFinding(name, problem),))
+        return Origin(f"the signature of the store with {self.store_key}")
+
+    def _check_signer(self, files: ChangeFiles) -> Origin:
         name, path = layout.SIGNATURE_FILE, files.directory / layout.SIGNATURE_FILE
         if not os.path.lexists(path) and self.allowed is not None:
             remedy = "ask for a signed one or, if your team does not sign changes, omit --allowed-signers and --signer"

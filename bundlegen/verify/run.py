@@ -27,7 +27,9 @@ from bundlegen.verify.origin import Origin, OriginCheck
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 from bundlegen.verify.result import CheckOptions, CheckResult
 
-UNSIGNED_SCRIPT: Final = "only a trusted signature can vouch for this script; add --allowed-signers FILE --signer ID"
+UNSIGNED_SCRIPT: Final = (
+    "only a trusted signature can vouch for this script; add --store-key FILE, or --allowed-signers FILE --signer ID"
+)
 
 
 @contextmanager
@@ -100,7 +102,7 @@ def _check_change(result: CheckResult, directory: Path, origins: OriginCheck, op
     # The record of another version is not compared with the bundles, so it might name another cluster.
     clusters = {check.bundle.conf["CLUSTER"] for check in result.bundles} - {files.record.get("cluster")}
     others = (origins.check_history(str(directory), cluster, files) for cluster in sorted(clusters))
-    _add_origins(result, origins.check_signature(files), history, *others)
+    _add_origins(result, origins.check_signatures(files), history, *others)
     result.bundles += check_directory.check_unlisted_bundles(files, options)
     inventory.check_every_file(result, files)
 
@@ -110,10 +112,10 @@ def _check_file(result: CheckResult, path: Path, origins: OriginCheck, options: 
     directory, name, signed = path.parent, path.name, Origin()
     files = ChangeFiles(directory, b"", {})
     try:
-        if os.path.lexists(directory / layout.CHECKSUMS_FILE) or origins.allowed is not None:
+        if os.path.lexists(directory / layout.CHECKSUMS_FILE) or origins.allowed or origins.store_key:
             files = load_change_files(directory)
             join_parts(files, result.attachments, name)
-            signed = origins.check_signature(files)
+            signed = origins.check_signatures(files)
     except VerificationError as error:
         result.findings.append(VerifyFinding(name, error.message))
     check: BundleCheckResult | None = None

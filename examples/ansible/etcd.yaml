@@ -80,7 +80,8 @@
       ansible.builtin.set_fact:
         manual_steps: >-
           {%- set manual = [] -%}
-          {%- for step in steps if step.kind not in ['prepare-hosts', 'trust-signers', 'unlock-codes', 'back-up-store'] -%}
+          {%- for step in steps if step.kind not in ['prepare-hosts', 'trust-signers', 'verify-approval', 'unlock-codes',
+                                                    'back-up-store'] -%}
             {%- if is_restore -%}
               {%- set action = step.actions[0] -%}
               {%- set is_done = step.place in ['workstation', 'host']
@@ -235,6 +236,7 @@
     apply_command: /usr/local/sbin/bundlegen-apply
     transfer_files: >-
       {{ [host.bundle, 'SHA256SUMS']
+         + (['SHA256SUMS.store.sig'] if record.signingKeys | default([]) else [])
          + (['SHA256SUMS.sig'] if record.signed else [])
          + ([record.payload.file] if needs_payload | bool else []) }}
     # If the change directory lacks the file, the bundle looks for it on the host.
@@ -279,20 +281,26 @@
             chdir: "{{ work_dir }}"
           changed_when: false
 
-        - name: Find out whether the host requires a signature
-          ansible.builtin.stat:
-            path: "{{ apply_command }}"
+        - &find_verifier
+          name: Find out whether the host has bundlegen-apply, and whose signature that requires
+          ansible.builtin.command:
+            argv: [grep, "^readonly SIGNER='[^']", /usr/local/sbin/bundlegen-apply]
+          # grep exits with 1 if the signature is that of the store, and with 2 if there is no such file.
           register: verifier
+          failed_when: false
+          changed_when: false
 
         - name: Refuse to run a signed bundle without verifying it
           ansible.builtin.assert:
-            that: verifier.stat.exists or not record.signer | default('')
+            that: verifier.rc == 0 or not record.signer | default('')
             fail_msg: This host has no bundlegen-apply yet. Verify and run its first signed bundle as CHANGE.md describes.
             quiet: true
 
         - name: Install
           ansible.builtin.command:
-            argv: ["{{ apply_command if verifier.stat.exists else 'sh' }}", "{{ host.bundle }}"]
+            argv:
+              - "{{ apply_command if verifier.rc == 0 or (verifier.rc == 1 and host.hasVerifier) else 'sh' }}"
+              - "{{ host.bundle }}"
             stdin: "{{ code_by_host[inventory_hostname] | default(omit) }}"
             chdir: "{{ work_dir }}"
           register: install
@@ -353,7 +361,7 @@
     batches: >-
       {%- set batches = [] -%}
       {%- for step in steps | reject('in', manual_steps)
-            if step.kind not in ['prepare-hosts', 'unlock-codes', 'back-up-store']
+            if step.kind not in ['prepare-hosts', 'verify-approval', 'unlock-codes', 'back-up-store']
             and step.number >= start_at_step | default(1) | int -%}
         {%- for actions in ([step.actions] if step.parallel else step.actions | batch(1) | list) -%}
           {%- set asks = step.pointOfNoReturn and loop.first -%}
@@ -366,10 +374,7 @@
       ansible.builtin.meta: end_play
       when: ansible_check_mode or not is_restore
 
-    - name: Find out whether the hosts require a signature
-      ansible.builtin.stat:
-        path: /usr/local/sbin/bundlegen-apply
-      register: verifier
+    - *find_verifier
 
     - name: Require the variables of a restore
       ansible.builtin.fail:
@@ -388,7 +393,7 @@
           reason: Name the snapshot that the change was built for with -e snapshot=FILE.
         - name: allowed_signers
           applies: >-
-            {{ (record.signer != '' or host_names | map('extract', hostvars, ['verifier', 'stat', 'exists']) is any)
+            {{ (record.signer != '' or host_names | map('extract', hostvars, ['verifier', 'stdout']) is any)
                and not (allowed_signers | default('.') | realpath) is file }}
           reason: The hosts require a signature. Name your allowed signers file with -e allowed_signers=FILE.
         - name: start_at_step

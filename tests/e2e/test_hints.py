@@ -39,7 +39,7 @@ def test_hints_work_as_typed(make_cluster, boot, tmp_path, is_signed):
     [host] = boot(cluster)
     drive = f"{MOUNT_POINT}/shop-create"
     host.exec(["install", "-d", "-m", "0700", drive])
-    for name in ("infra0.run", "SHA256SUMS", *["SHA256SUMS.sig"] * is_signed):
+    for name in ("infra0.run", "SHA256SUMS", "SHA256SUMS.sig" if is_signed else "SHA256SUMS.store.sig"):
         host.put(cluster.change_dir / name, f"{drive}/{name}")
 
     assert "Copied the receipts" in type_command(host, f"sudo sh {drive}/infra0.run --write-back")

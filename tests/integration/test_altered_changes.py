@@ -19,6 +19,7 @@ import pytest
 from bundlegen.bundle import pieces
 from bundlegen.errors import VerificationError
 from bundlegen.reader.attachments import open_attachments
+from bundlegen.store.signing_keys import load_keys
 from tests.support import alterations
 from tests.support.alterations import APPLE_DOUBLE, PLANTED_KEYS, Files, pack, read_files, write_files
 from tests.support.builds import make_spec_data, write_spec
@@ -58,7 +59,7 @@ def prepare_approver(kind: str, site: Path) -> tuple[Path, Path]:
         site = thaw_site(FROZEN_RELEASES[-1], "protected", site.parent)
         return site, site / "out/prod/4-replace"
     if kind == "without the store":
-        # A signature would be enough to reveal a corrected checksum.
+        # A signature would be enough to reveal a corrected checksum, so the forger gets the key of this store.
         (site := site.with_name("unsigned")).mkdir()
         write_spec(site, make_spec_data(2))
         for command in ("build", "renew"):
@@ -86,7 +87,7 @@ def test_no_command_passes_an_altered_change(site: Path, kind: str, count: int) 
                 files == original for files in alterations.unpack_with_each_tool(archive, site / "unpacked")
             )
         else:
-            description, files = alterations.alter_files(rng, original)
+            description, files = alterations.alter_files(rng, original, load_keys(site / "elsewhere/prod").values())
             archive.write_bytes(pack(files))
             is_approved, path = files == original, write_files(site / "copy", files) if number % 3 == 1 else archive
         if is_approved and "key" not in description:

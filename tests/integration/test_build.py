@@ -57,6 +57,7 @@ def test_bundle_contains_exactly_the_expected_files(change_dir: Path, host: str)
         layout.KUBELET_DROPIN: 0o644,
         layout.HEALTH_COMMAND: 0o755,
         layout.GUARD_COMMAND: 0o755,
+        layout.APPLY_COMMAND: 0o755,
         layout.HEALTH_SERVICE: 0o644,
         layout.HEALTH_TIMER: 0o644,
         layout.ETCDCTL_COMMAND: 0o755,
@@ -91,7 +92,7 @@ def test_change_directory_is_private_and_complete(change_dir: Path) -> None:
     assert {path.name: stat.S_IMODE(path.stat().st_mode) for path in change_dir.iterdir()} == {
         **{f"infra{number}.run": 0o700 for number in range(3)},
         **dict.fromkeys(("SHA256SUMS", "change.json", "CHANGE.md", "change.html", "renewal.ics"), 0o644),
-        **dict.fromkeys(("change.txt", "change-plans.txt"), 0o644),
+        **dict.fromkeys(("change.txt", "change-plans.txt", "SHA256SUMS.store.sig"), 0o644),
     }
     result = subprocess.run(
         ["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=change_dir, capture_output=True, check=False

@@ -174,7 +174,7 @@ def test_ticket_persists_until_replaced_and_affects_only_record(cwd: Path, run_r
     assert call_main(["build", "cluster.yaml", "--ticket", "CHG2", "--replace"]) == 0
     other = read_tree(change)
     assert {name for name in original if original[name] != other[name]} == {
-        "CHANGE.md", "change.html", "change.json", "change.txt", "SHA256SUMS",
+        "CHANGE.md", "change.html", "change.json", "change.txt", "SHA256SUMS", "SHA256SUMS.store.sig",
     }  # fmt: skip
     assert call_main(["verify", str(change)]) == 0
 

@@ -55,7 +55,9 @@ def test_control_planes_alter_only_the_change_id_in_member_bundles(tmp_path: Pat
     (tmp_path / "out").rename(tmp_path / "earlier")
     after = read_host_bundle(build(tmp_path), "infra0")
     assert {name for name, _ in before.files.items() ^ after.files.items()} == {"bundle.conf"}
-    assert {key for key, _ in before.conf.items() ^ after.conf.items()} - {"HISTORY_STARTED_AT"} == {"CHANGE_ID"}
+    assert {key for key, _ in before.conf.items() ^ after.conf.items()} - {"HISTORY_STARTED_AT", "SIGNING_KEY"} == {
+        "CHANGE_ID"
+    }
 
 
 def test_adding_control_planes_builds_only_their_bundles(tmp_path: Path) -> None:

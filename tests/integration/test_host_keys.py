@@ -47,7 +47,7 @@ def test_first_change_certifies_enrolled_keys_and_holds_no_secret(created: Enrol
     change = get_first_change(created)
     assert list_certified(created, change) == [0, 0, 0]
     with_keys = [name for name, data in read_tree(created.directory).items() if b"PRIVATE KEY-----" in data]
-    assert with_keys == ["pki/prod/ca/ca.key"]
+    assert [Path(name).parent.as_posix() for name in with_keys] == ["pki/prod/ca", "pki/prod/signing"]
     record = json.loads((change / "change.json").read_text())
     fingerprints = [enrollment.fingerprint_keys(created.generated[host][0]) for host in MEMBERS]
     assert [host["keyFingerprint"] for host in record["hosts"]] == fingerprints

@@ -133,7 +133,8 @@ def test_store_remembers_a_missing_step_until_a_receipt_confirms_it(site, tmp_pa
     site.edit(controlPlane=CONTROL_PLANE)
     site.run("build cluster.yaml")
     run_bundles("2-add")
-    command = "sudo sh /mnt/usb/prod-2-add/cp0.run -- link --write-back"
+    bundle, checksum = "/mnt/usb/prod-2-add/cp0.run", site.read_record("2-add")["hosts"][-1]["sha256"][:32]
+    command = f"sudo sha256sum {bundle} | grep {checksum} && sudo sh {bundle} -- link --write-back"
     assert list_missing(6) == [("cp0", command, "there is no receipt")]
     assert command in site.run("status --metrics status.prom")
     assert 'bundlegen_store_missing_steps{cluster="prod"} 1\n' in (site.path / "status.prom").read_text()

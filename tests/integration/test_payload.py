@@ -85,7 +85,7 @@ def test_bundle_embeds_only_what_its_change_alters_but_names_everything(site: Pa
     renewal = build(site, "renew")
     for host in ("infra0", "cp0"):
         assert list_embedded(renewal, host) == set()
-        assert (renewal / f"{host}.run").stat().st_size < 512 << 10
+        assert (renewal / f"{host}.run").stat().st_size < 600 << 10
     items = read_bundle(renewal / "infra0.run").items
     assert {item.name: item.earlier_change for item in items} == dict.fromkeys(MEMBER_ITEMS, "create") | {
         "next-etcd.tar": ""

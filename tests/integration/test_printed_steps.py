@@ -16,7 +16,7 @@ from bundlegen import layout
 from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.system import clock
 from bundlegen.system.text import format_timestamp
-from tests.support import records
+from tests.support import manual, records
 from tests.support.builds import BUNDLEGEN_ARGV, TIMEOUT, make_environment, make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.prerequisites import require_command
@@ -24,7 +24,7 @@ from tests.support.prerequisites import require_command
 # The spaces, brackets and colon would break a command that is not quoted properly.
 DIRECTORIES = ("--output", "site:1 [out]", "--pki", "my pki")
 INTERACTIVE_SHELLS = {"bash": ["bash", "--norc", "-i"], "zsh": ["zsh", "-f", "-i"]}
-STUBBED_COMMANDS = ("sudo", "bash", "packer", "bundlegen", "ssh")
+STUBBED_COMMANDS = ("bash", "packer", "bundlegen", "ssh")
 
 
 def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
@@ -39,6 +39,8 @@ def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
     script = [
         f"record_call() {{ {record_call}; }}",
         *(f'{name}() {{ record_call {name} "$@"; }}' for name in STUBBED_COMMANDS),
+        'sudo() { if [ "$1" = sha256sum ]; then "$@"; else record_call sudo "$@"; fi; }',
+        manual.TYPE_PASSPHRASE,
         *(line for command in commands for line in (command, "record_call status $?")),
     ]
     subprocess.run(
@@ -61,7 +63,7 @@ def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
 def run_suggested_command(directory: Path, text: str, command: str) -> subprocess.CompletedProcess[str]:
     """Run the ``bundlegen COMMAND`` that ends a line of ``text``, and require it to succeed."""
     [suggestion] = re.findall(rf"bundlegen ({command} .*?)\)?$", text, re.MULTILINE)
-    return run_bundlegen(directory, *shlex.split(suggestion))
+    return run_bundlegen(directory, *shlex.split(suggestion.replace(" ~/", f" {directory}/")))
 
 
 def write_receipts(directory: Path, change_dir: Path) -> None:
@@ -139,10 +141,11 @@ def test_build_steps_visit_each_host_once_and_end_with_the_receipts_and_the_back
         ],
     ]
     assert (tmp_path / "drive/prod-create/infra9.run").is_file()
-    backup = tmp_path / "prod-create-backup.tar.gz"
-    assert backup.stat().st_mode & 0o077 == 0
-    with tarfile.open(backup) as archive:
-        assert {"cluster.yaml", "my pki/prod/ca/ca.key"} <= set(archive.getnames())
+    backup = tmp_path / "prod-create-backup.tar.gz.enc"
+    assert (backup.stat().st_mode & 0o077, tarfile.is_tarfile(backup)) == (0, False)
+    unpacking = manual.format_backup_unpacking(f"../{backup.name}")
+    subprocess.run(["bash", "-ec", f"mkdir restored; cd restored; {unpacking}"], cwd=tmp_path, check=True)
+    assert all((tmp_path / "restored" / name).is_file() for name in ("cluster.yaml", "my pki/prod/ca/ca.key"))
 
 
 def test_build_and_renewal_print_about_30_lines_and_then_their_warnings(tmp_path: Path) -> None:

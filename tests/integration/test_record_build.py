@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen import layout
 from bundlegen.plan.operations.registry import CREATE
 from bundlegen.record import document
 from bundlegen.record.blocks import CommandBlock
@@ -70,7 +71,7 @@ def test_record_files_contain_no_secret(directory: Path, change_dir: Path) -> No
     store = b"".join(path.read_bytes() for path in (directory / "pki").rglob("*") if path.is_file())
     assert sum(secret in store for secret in secrets) > 13
     texts = [path for path in change_dir.iterdir() if ".run" not in path.name]
-    assert {path.name for path in texts} - {"CHANGE-annex.md"} == {*DOCUMENTS, "SHA256SUMS", "SHA256SUMS.sig"}
+    assert {path.name for path in texts} - {"CHANGE-annex.md"} == {*DOCUMENTS, *layout.CHECKSUM_FILES}
     assert [(path.name, len(secret)) for path in texts for secret in secrets if secret in path.read_bytes()] == []
     assert [path.name for path in texts if b"PRIVATE KEY" in path.read_bytes()] == []
 

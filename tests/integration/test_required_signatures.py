@@ -16,7 +16,7 @@ import yaml
 from bundlegen import layout
 from bundlegen.record.bundle_commands import SIGNED_RUNNER, SIGNERS_FILE
 from bundlegen.verify.signature import sign_content
-from tests.support import enrollment
+from tests.support import enrollment, manual
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_verification import put_entry, repack_bundle, replace_bundle
@@ -62,7 +62,7 @@ def test_trust_section_installs_signers_on_hosts_and_images(directory: Path) -> 
     assert repeated.returncode == 0
     write_spec(directory, make_spec_data())
     assert run(directory, "build", "cluster.yaml").returncode == 0
-    assert layout.APPLY_COMMAND not in read_host_bundle(directory / "out/prod/2-configure").destinations
+    assert layout.ALLOWED_SIGNERS not in read_host_bundle(directory / "out/prod/2-configure").destinations
 
 
 def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
@@ -230,7 +230,8 @@ def test_printed_backup_and_the_secrets_that_it_names_build_the_next_change(dire
     output = run(directory, "build", "--encrypt-ca-key", *secrets).stdout
     assert "the signing key and the CA key's passphrase" in output
     [backup] = re.findall(r"^  (.* tar -czf .*)$", output, re.MULTILINE)
-    script = f"HOME=$PWD; {backup}; mkdir restored; tar -C restored -xf *-backup.tar.gz; rm -r pki out"
+    unpacking = manual.format_backup_unpacking("~/prod-create-backup.tar.gz.enc")
+    script = f"HOME=$PWD; {manual.TYPE_PASSPHRASE}; {backup}; rm -r pki out; mkdir restored; cd restored; {unpacking}"
     subprocess.run(["bash", "-ec", script], cwd=directory, check=True)
     result = run(directory / "restored", "renew", *secrets)
     assert result.returncode == 0, result.stderr

@@ -13,7 +13,9 @@ from typing import Any
 
 import pytest
 
+from bundlegen.pki.signatures import sign_checksums
 from bundlegen.sealing.unlock_codes import find_unlock_code
+from bundlegen.store.signing_keys import load_keys
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_tampering import set_conf_values
@@ -158,6 +160,8 @@ def test_other_version_passes_only_with_a_trusted_signature(site: Path, command:
     for bundle in change.glob("*.run"):
         bundle.write_bytes(repack_bundle(bundle, set_conf_values(BUNDLEGEN_VERSION="0.99.0")))
     rewrite_checksums(change)
+    signatures = sign_checksums((change / "SHA256SUMS").read_bytes(), load_keys(site / "elsewhere/prod").values())
+    (change / "SHA256SUMS.store.sig").write_bytes(signatures)
     for key, status in (("other", 6), ("key", 0)):
         (change / "SHA256SUMS.sig").unlink()
         sign = ["ssh-keygen", "-q", "-Y", "sign", "-n", "bundlegen", "-f", site / key, change / "SHA256SUMS"]
@@ -166,6 +170,7 @@ def test_other_version_passes_only_with_a_trusted_signature(site: Path, command:
             assert run(site, command, str(path)).returncode == 6
             result = run(site, command, str(path), *TRUST)
             assert (result.returncode, "the signature of ops vouches" in result.stdout) == (status, status == 0)
+    assert run(site, command, str(change), "--store-key", "elsewhere/prod/store.pub").returncode == 0
     assert run(site, "verify", str(change), *TRUST, "--full").returncode == 6
     assert run(site, command, str(change), *TRUST, "--pki", "elsewhere").returncode == 6
 
@@ -190,7 +195,7 @@ def test_verify_alone_tells_an_approver_the_signer_the_secrets_and_the_checksum(
     checksum = sha256((site / "unpacked/SHA256SUMS").read_bytes()).hexdigest()
     for path, options, signature in (
         (ARCHIVE, TRUST, "Signed by ops."),
-        ("unpacked", (), "The signer was not checked."),
+        ("unpacked", (), "The signer was not checked. To check the store that has built it, add --store-key FILE."),
     ):
         assert run(site, "verify", path, *options).stdout.splitlines() == [
             signature,

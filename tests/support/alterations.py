@@ -11,11 +11,15 @@ import struct
 import subprocess
 import zipfile
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
+
+from bundlegen.layout import STORE_SIGNATURE_FILE
+from bundlegen.pki.signatures import sign_checksums
 
 Files = dict[str, bytes]
 
@@ -71,7 +75,9 @@ def _flip(rng: random.Random, content: bytes, offset: int) -> bytes:
     return content[:offset] + bytes([content[offset] ^ 1 << rng.randrange(8)]) + content[offset + 1 :]
 
 
-def alter_files(rng: random.Random, original: Files) -> tuple[str, Files]:
+def alter_files(
+    rng: random.Random, original: Files, store_keys: Collection[EllipticCurvePrivateKey] = ()
+) -> tuple[str, Files]:
     """Alter, add, remove or rename a file, and correct the checksums or not. Return a description and the result."""
     files, key = dict(original), rng.choice(PLANTED_KEYS)
     name, other = rng.sample(sorted(files), 2)
@@ -97,10 +103,12 @@ def alter_files(rng: random.Random, original: Files) -> tuple[str, Files]:
         case _:
             files[name], files[other] = files[other], files[name]
     if corrects := rng.random() < 0.5 and files.get("SHA256SUMS") == original["SHA256SUMS"]:
-        listed = sorted(files.keys() - {"SHA256SUMS", "SHA256SUMS.sig"})
+        listed = sorted(files.keys() - {"SHA256SUMS", "SHA256SUMS.sig", STORE_SIGNATURE_FILE})
         files["SHA256SUMS"] = "".join(
             f"{hashlib.sha256(files[name]).hexdigest()}  {name}\n" for name in listed
         ).encode()
+        if store_keys and files.get(STORE_SIGNATURE_FILE) == original[STORE_SIGNATURE_FILE]:
+            files[STORE_SIGNATURE_FILE] = sign_checksums(files["SHA256SUMS"], store_keys)
     return f"{kind} in {name} at {offset}, or {new_name}; corrected: {corrects}", files
 
 

@@ -115,18 +115,19 @@ def replace_bundle(directory: Path, name: str, content: bytes) -> None:
 
 
 def rewrite_checksums(directory: Path) -> None:
-    names = sorted(
-        path.name for path in directory.iterdir() if path.name not in (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
-    )
+    names = sorted(path.name for path in directory.iterdir() if path.name not in layout.CHECKSUM_FILES)
     checksums = {name: hashlib.sha256((directory / name).read_bytes()).hexdigest() for name in names}
     (directory / layout.CHECKSUMS_FILE).write_bytes(make_record.render_checksums(checksums))
 
 
 def list_findings(path: Path, at: datetime | None = None, **trust: Any) -> list[VerifyFinding]:
-    """Return the findings of verify without a store, and without the demand for a voucher."""
+    """Return the findings of verify without a store, and without the demand for a voucher.
+
+    A forger can sign with another store, so the tests of the other checks must not rely on the store's signature.
+    """
     origins = OriginCheck(Path("/nonexistent"), path, **trust)
     with check_path(path, origins, CheckOptions(at or now(), requires_voucher=False)) as result:
-        return result.findings
+        return [finding for finding in result.findings if finding.where != layout.STORE_SIGNATURE_FILE]
 
 
 def fatal_findings(path: Path, **options: Any) -> list[VerifyFinding]:

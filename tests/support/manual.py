@@ -48,6 +48,16 @@ COMMANDS_BY_CONTEXT = {
 _COMMAND = re.compile(r"([A-Z]+=\S+ )?[a-z.][\w./-]+ (?![-=<>]+ ).+")
 
 
+TYPE_PASSPHRASE = 'openssl() { command openssl "$@" -pass pass:typed-at-the-prompt; }'
+"""A shell function that stands in for whoever answers the prompts of the backup and of its way back."""
+
+
+def format_backup_unpacking(archive: str) -> str:
+    """Return the manual's command that unpacks the printed backup ``archive`` into the working directory."""
+    [command] = (block.text for block in read_code_blocks("backups.md") if "backup.tar.gz.enc" in block.text)
+    return f"{TYPE_PASSPHRASE}; {re.sub('~/[^ ]+', archive, command.strip())}"
+
+
 class Block(NamedTuple):
     """A fenced block, with its kind and its dedented text."""
 
@@ -93,6 +103,7 @@ def stay_in_directory(text: str) -> str:
 
 def adapt_host_block(text: str, directory: str) -> str:
     """Return a block's commands for root, with ``directory`` in place of any directory on the USB drive."""
+    text = re.sub(r"(\S+) \| grep CHECKSUM &&\s+", r"\1 | grep $(sha256sum \1 | cut -c -32) && ", text)
     return re.sub(r"/mnt/usb/[\w-]+", directory, text.replace("sudo ", ""))
 
 

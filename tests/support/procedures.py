@@ -63,7 +63,7 @@ def parse_terminal_steps(output: str) -> list[ShownStep]:
     """
     steps = []
     for body in re.split(r"^(?=\d{1,2}\. )", output, flags=re.MULTILINE)[1:]:
-        commands = [("", command) for command in re.findall(r"^  \(cd .*? && (.*)\)$", body, re.MULTILINE)]
+        commands = [("", command) for command in re.findall(r"^  \(cd (?!/mnt).*? && (.*)\)$", body, re.MULTILINE)]
         for names, lines in re.findall(r"^On (.*?)(?:, one at a time.*)?:\n((?:  .*\n)+)", body, re.MULTILINE):
             for host, line in zip(names.split(", "), cycle(lines.splitlines())):
                 assert line.startswith(("  sudo ", "  sh -c 'sudo "))
@@ -102,7 +102,7 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
 def _run_workstation_commands(site: Site, output: str) -> None:
     """Run each printed command that is not for a host, as it is."""
     script = ["set -e", _WORKSTATION_STUBS]
-    for line in re.findall(r"\n  ((?:bundlegen|cp|\(cd) .*)", output):
+    for line in re.findall(r"\n  ((?:bundlegen|cp|\(cd(?! /mnt)) .*)", output):
         words = shlex.split(line)
         if words[0] == "bundlegen":
             assert parse_command_line(words[1:]), line

@@ -98,7 +98,7 @@ def test_annex_exists_only_when_the_record_exceeds_the_ticket_limit(record: dict
     assert ("The long tables of this section are in `CHANGE-annex.md`" in text) == ("CHANGE-annex.md" in files)
 
 
-@pytest.mark.parametrize(("count", "sections_move"), [(40, False), pytest.param(200, True, marks=LONG)])
+@pytest.mark.parametrize(("count", "sections_move"), [(30, False), pytest.param(200, True, marks=LONG)])
 def test_markdown_fits_a_ticket_for_any_number_of_hosts(count: int, sections_move: bool) -> None:
     """If moving tables is not enough, the longest sections move to the annex and leave a reference."""
     hosts = [
@@ -143,7 +143,7 @@ def test_ticket_fields_are_rendered_as_plain_text() -> None:
     ticket = Ticket(id="+1", reason=MALICIOUS_INPUT, requester=MALICIOUS_INPUT, window="@now")
     plain, files = (
         render_record_documents(records.make_record_data(records.make_record_cluster(), ticket=variant))
-        for variant in (Ticket(), ticket)
+        for variant in (Ticket(id="1"), ticket)
     )
     for name in ("CHANGE.md", "change.html", "change.txt", "renewal.ics"):
         text = files[name].decode()

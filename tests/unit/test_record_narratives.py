@@ -34,7 +34,9 @@ def list_install_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
 def test_record_covers_only_the_hosts_in_the_change() -> None:
     record = records.make_configure_record(5, hosts=(1, 4))
     assert [command.text for command in list_install_commands(record)] == [
-        f"sudo sh /mnt/usb/prod-etcd-2-configure/{name}.run -- --write-back" for name in ("infra1", "infra4")
+        f"sudo sha256sum {path} | grep {host['sha256'][:32]} && sudo sh {path} -- --write-back"
+        for host, name in zip(record["hosts"], ("infra1", "infra4"), strict=True)
+        for path in [f"/mnt/usb/prod-etcd-2-configure/{name}.run"]
     ]
     text = render_record_documents(record)["CHANGE.md"].decode()
     assert "| infra1 | create | create |" in text
@@ -129,7 +131,7 @@ def test_markdown_preserves_every_command_with_its_host_and_output(name: str) ->
 
 def test_number_of_steps_does_not_depend_on_the_number_of_hosts() -> None:
     texts = [render_record_documents(records.make_configure_record(count))["CHANGE.md"].decode() for count in (1, 3, 7)]
-    assert [text.count(blocks.EXPECTED_OUTPUT_LABEL) for text in texts] == [7, 7, 7]
+    assert [text.count(blocks.EXPECTED_OUTPUT_LABEL) for text in texts] == [6, 6, 6]
 
 
 @pytest.mark.parametrize("name", RECORDS)

@@ -75,13 +75,16 @@ def test_every_recovery_travels_on_the_drive_and_ends_with_the_receipts_and_the_
         lines = list_lines(break_site(f"{fault} db2", choices=choices).diagnose())
         require_files_on_drive(lines)
         assert all(line.startswith(("sudo ", "sha256sum ~/")) for host, line in lines if host), fault
-        runs = [line for host, line in lines if re.search(rf"{host}\.run|-apply /mnt/usb/prod-(?!report)", line)]
+        runs = [
+            line for host, line in lines if host and re.search(rf"{host}\.run|-apply /mnt/usb/prod-(?!report)", line)
+        ]
         if runs:
             with_bundles += 1
             (_, receipts), (_, backup) = lines[-2:]
-            assert (".run" not in runs[-1] or "--write-back" in runs[-1], "-backup.tar.gz" in backup) == (True, True), (
-                fault
-            )
+            assert (".run" not in runs[-1] or "--write-back" in runs[-1], "-backup.tar.gz.enc" in backup) == (
+                True,
+                True,
+            ), fault
             assert re.search(r"/mnt/usb/[\w-]+", runs[-1])[0] in receipts.removeprefix("bundlegen reconcile "), fault
     assert with_bundles > 10
 

@@ -48,7 +48,8 @@ class Installation(JsonModel):
         ca_not_after: The expiry of that CA, in seconds since the epoch.
         not_before: The start of the validity of the bundle's certificates, in seconds since the epoch.
         not_after: The earliest expiry of an installed certificate, in seconds since the epoch.
-        has_verifier: Whether the host has bundlegen-apply, which verifies signatures.
+        has_verifier: Whether the host has a bundlegen-apply that requires the signature of a person.
+        signing_key: The public key of the store that has built the bundle, or empty.
         version: The version of bundlegen that built the bundle.
         has_same_installer: Whether its copy of the installer is the one that has written the report.
         etcd_image: The etcd image that the bundle was built for, if the report names it.
@@ -69,6 +70,7 @@ class Installation(JsonModel):
     not_after: Count = 0
     has_ca_key: bool = False
     has_verifier: bool = False
+    signing_key: str = Field(default="", pattern=r"^[A-Za-z0-9+/=]{0,512}$")
     version: Version = ""
     has_same_installer: bool = False
     etcd_image: str = Field(default="", pattern=r"^[A-Za-z0-9._:/@+-]{0,512}$")

@@ -163,6 +163,7 @@ class Site:
         names_etcd_tag: Whether the specification file sets ``etcd.imageTag``, which otherwise follows from the store.
         can_append_etcd: Whether a line that is appended to that file can add the section ``etcd``.
         lost_codes: The hosts whose latest bundle needs an unlock code that the store has lost.
+        signing_keys: The public keys with which the store can sign.
         store_conflict: The evidence in the store against its own history, with the ways out on further lines.
         output_conflict: The description of changes in ``output`` that the store lacks, and the command that moves them.
         sources: The position of each member's list item (``""``), ``address`` and ``machineID``, by host and field.
@@ -186,6 +187,7 @@ class Site:
     history: History = field(default_factory=History)
     withdrawn: frozenset[str] = frozenset()
     has_store: bool = True
+    signing_keys: frozenset[str] = frozenset()
     ca_state: CaState = CaState.VALID
     ca_problem: str = ""
     ca_dirs: Mapping[str, Path | None] = field(default_factory=dict)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.procedure.completion import BACKUP_DESCRIPTION, describe_import
 from bundlegen.record.visit import format_backup_command
-from bundlegen.recovery.inputs.site import Change
+from bundlegen.recovery.inputs.site import Change, Site
 from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
@@ -26,9 +28,13 @@ def complete_recovery(runbook: Runbook) -> None:
         _import_receipts(runbook, describe_import(has_secrets=has_secrets), expected)
     elif not runbook.plans:
         return
-    paths = (site.spec, site.signers_file, site.store)
-    command = format_backup_command(site.cluster.name, runbook.changes[-1].name, paths)
-    runbook.add_workstation_step(BACKUP_DESCRIPTION, command, "Exit status 0.")
+    runbook.steps.append(make_backup_step(site, BACKUP_DESCRIPTION, runbook.changes[-1].name))
+
+
+def make_backup_step(site: Site, description: str, change: str) -> OperatorStep:
+    """Return the step that backs up the store, with one command for a person and one for a program."""
+    backup = partial(format_backup_command, site.cluster.name, change, (site.spec, site.signers_file, site.store))
+    return OperatorStep(description, [backup()], command=backup(asks=False), expected="Exit status 0.")
 
 
 def confirm_change(runbook: Runbook, machine: Machine, change: Change) -> None:

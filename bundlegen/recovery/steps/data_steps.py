@@ -46,7 +46,8 @@ def clear_machine(runbook: Runbook, machine: Machine, description: str) -> None:
     run_verb(runbook, machine, words, description, "Exit status 0. The data is moved aside, not deleted.")
     runbook.give_up_data(machine)
     machine.change_number, machine.open_change, machine.is_blank = 0, "", True
-    machine.has_payload = machine.has_verifier = machine.has_current_installer = machine.has_edited_files = False
+    machine.has_payload = machine.has_current_installer = machine.has_edited_files = False
+    machine.has_verifier = machine.has_store_key = False
 
 
 def rejoin_members(runbook: Runbook, machines: Sequence[Machine], *, has_newer_data: bool = False) -> None:

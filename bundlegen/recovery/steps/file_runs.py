@@ -126,7 +126,9 @@ def prepare_run(
         writes_back: See :class:`~bundlegen.recovery.result.FileRun`.
     """
     trust = runbook.site.cluster.trust and (signed_for or runbook.site.cluster.trust)
-    proof: Proof = "none"
+    # An install may bring a new key, which has not signed a report.run from before it.
+    has_key = machine.has_store_key and not (machine.has_new_install and file.name == layout.REPORT_SCRIPT)
+    proof: Proof = "store" if is_accepted and has_key else "typed"
     if trust is not None:
         proof = "signature" if is_accepted and _can_verify(runbook, machine, trust) else "checksum"
     signer = "" if trust is None else trust.signer
@@ -170,7 +172,8 @@ def add_run(
     if run.leaves_receipt:
         runbook.receipt_holders[machine.target] = None
     files = [run.file, *run.host_files, *copy]
-    if run.proof != "none":
+    # Without trust, a program needs no proof, because it copies the file over the connection that carries its commands.
+    if run.proof not in ("typed", "store"):
         files += [run.file.with_name(layout.CHECKSUMS_FILE), run.file.with_name(layout.SIGNATURE_FILE)]
     runbook.add_host_step(
         machine, description, run.command, expected, copy=files, fetch=fetch, run=run, purpose=purpose

@@ -61,7 +61,8 @@ class Machine:
         expected_data: The value of ``--expect-data``. Empty if the data is unknown, or a step has replaced it.
         has_foreign_history: Whether its installed change is not in the store, so that a bundle must ignore it.
         is_blank: Whether it is known to have no bundle installed, so that report.run can tell it whom to trust.
-        has_verifier: Whether a bundle has installed bundlegen-apply on it.
+        has_verifier: Whether a bundle has installed a bundlegen-apply on it that requires the signature of a person.
+        has_store_key: Whether it has an intact one that accepts the signature of this store instead.
         enrolled_verifier: The checksum of what its bundlegen-apply trusts, if that has preceded its first bundle.
         signers_step: The command and the purpose of the last step that has named the trusted keys on it.
         has_current_installer: Whether it is known to have a complete copy of the installer that report.run contains.
@@ -83,6 +84,7 @@ class Machine:
     has_foreign_history: bool = False
     is_blank: bool = False
     has_verifier: bool = False
+    has_store_key: bool = False
     enrolled_verifier: str = ""
     signers_step: tuple[str, Purpose] | None = None
     has_payload: bool = False
@@ -134,6 +136,7 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
         expected_data=_format_expected_data(survey, target, report, is_restore=is_restore),
         has_foreign_history=is_adopted and (installed is not None or report.data is not None),
         has_verifier=installed is not None and installed.has_verifier and not _has_damaged_verifier(report),
+        has_store_key=not is_adopted and _has_store_key(survey, report),
         is_blank=installed is None and not report.interrupted_change and not report.unmounted,
         enrolled_verifier=report.verifier,
         has_edited_files=bool(report.edited_files) or report.has_code("damaged-binaries"),
@@ -158,6 +161,14 @@ def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]
     paths = problems.list_foreign_certificates(report)
     adopts_ca = is_adopted and report.installed is not None and bool(report.installed.ca_fingerprint)
     return [] if adopts_ca and any(path.endswith("/ca.crt") for path in paths) else paths
+
+
+def _has_store_key(survey: Survey, report: Report) -> bool:
+    """Return whether a report leaves no doubt that bundlegen-apply accepts what the store signs."""
+    installed = report.installed
+    if installed is None or installed.has_verifier or report.interrupted_change or _has_damaged_verifier(report):
+        return False
+    return installed.signing_key in survey.site.signing_keys
 
 
 def _has_damaged_verifier(report: Report) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from bundlegen.procedure.completion import describe_backup_before
 from bundlegen.procedure.preparation import describe_code_step
-from bundlegen.record.visit import format_backup_command
+from bundlegen.recovery.steps.completion import make_backup_step
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.steps import OperatorStep
 from bundlegen.system.invocation import Command
@@ -17,10 +17,7 @@ def add_secret_steps(runbook: Runbook) -> None:
     site = runbook.site
     if runbook.ca_key_removal is not None:
         host, name = runbook.ca_key_removal
-        command = format_backup_command(site.cluster.name, name, (site.spec, site.signers_file, site.store))
-        step = OperatorStep(
-            place="workstation", description=describe_backup_before(host), command=command, expected="Exit status 0."
-        )
+        step = make_backup_step(site, describe_backup_before(host), name)
         _insert_before_run(runbook, step, name, [host])
     for name, hosts in runbook.asking_hosts.items():
         # A program has no terminal. The file stays out of the output directory, whose contents go on the drive.

@@ -10,9 +10,20 @@ RUN='sh'             # The command that runs a bundle on this host, for use in h
 HINTED_BUNDLE_DIR='' # The directory of the bundles that hints name; empty if their names suffice.
 HINTED_OWN_NAME=''   # The name that hints use for BUNDLE_FILE, which may have been renamed.
 
-# Tests whether this bundle installs bundlegen-apply, which requires later bundles to be signed.
+# Tests whether this bundle requires later ones to be signed by a person, as the specification's `trust` does.
 demands_signature() {
-  [[ -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
+  [[ -n ${ENTRY_INDEX[${ALLOWED_SIGNERS}]-} ]]
+}
+
+# Tests whether this host has a bundlegen-apply that requires the signature of a person.
+has_required_signer() {
+  [[ -x ${APPLY_COMMAND_PATH} ]] && ! grep -q -F "readonly SIGNER=''" "${APPLY_COMMAND_PATH}"
+}
+
+# Tests whether hints run bundles with bundlegen-apply. One that was started with sh may lack a signature that this
+# host accepts, as after the loss of the store.
+prefers_apply_command() {
+  [[ -x ${APPLY_COMMAND_PATH} ]] && { [[ -z ${BUNDLE_FILE} || -v BUNDLEGEN_DIRECTORY ]] || has_required_signer; }
 }
 
 # Tests whether this host has a bundlegen-apply for this cluster.
@@ -79,7 +90,8 @@ locate_hinted_bundles() {
 # Arguments: optionally, the verb and its options.
 print_bundle_command() {
   local name=${CONF[HOST]}.run
-  if [[ -n ${HINTED_BUNDLE_DIR} && ${BUNDLE_FILE:-/${name}} == */"${name}" ]] && has_apply_command; then
+  if [[ -n ${HINTED_BUNDLE_DIR} && ${BUNDLE_FILE:-/${name}} == */"${name}" ]] \
+    && has_apply_command && prefers_apply_command; then
     printf '%s%s %q%s' "${SUDO}" "${APPLY_COMMAND_PATH}" "${HINTED_BUNDLE_DIR}" "${*:+ $*}"
   else
     print_bundle_command_of "${CONF[HOST]}" "$@"

@@ -129,11 +129,12 @@ print_installation_facts() {
   json_printf '"token": %s, "initialCluster": %s, "initialState": %s, ' \
     "$(installed_conf_value INITIAL_CLUSTER_TOKEN)" "$(installed_conf_value INITIAL_CLUSTER)" \
     "$(installed_conf_value INITIAL_STATE)"
+  json_printf '"signingKey": %s,\n  ' "$(installed_conf_value SIGNING_KEY)"
   printf '"hasSameInstaller": %s, ' "$(print_json_boolean has_same_installer)"
   printf '"sealed": %s,\n' "$(print_json_boolean test "$(installed_conf_value SEALED)" = yes)"
   printf '  "caNotAfter": %d, "notBefore": %d, "notAfter": %d, "hasCaKey": %s, "hasVerifier": %s}' \
     "${expiry}" "${not_before}" "${earliest}" "$(print_json_boolean test -s "${pki_dir}/etcd/ca.key")" \
-    "$(print_json_boolean test -x "${APPLY_COMMAND_PATH}")"
+    "$(print_json_boolean has_required_signer)"
 }
 
 # Tests whether the installer's copy on the host is this script. Otherwise, `bundlegen diagnose` does not rely on it.

@@ -25,7 +25,7 @@ place_files() {
 # were replaced early with that of another bundlegen version, the next boot could not resume an interrupted install.
 is_apply_command_deferred() {
   [[ ${VERB} == install && ${CONF[KIND]} == host && -f ${ROOT}${GOLDEN_IMAGE_DIR}/bundle/MANIFEST ]] \
-    && [[ -f ${ROOT}${APPLY_COMMAND_PATH} ]] && demands_signature
+    && [[ -f ${ROOT}${APPLY_COMMAND_PATH} && -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
 }
 
 # Installs bundlegen-apply if place_files has left it for the end of the transaction.

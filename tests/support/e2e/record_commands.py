@@ -52,7 +52,8 @@ class PrintedCommand:
 
 
 def remove_sudo_and_drive(line: str) -> str:
-    """Return a printed command for root in the bundle's directory, and without --write-back."""
+    """Return a printed command for root in the bundle's directory, without its checksum and --write-back."""
+    line = re.sub(r"^sudo sha256sum \S+ \| grep \w+ && ", "", line)
     line = re.sub(r"^sh -c '(sudo .*) /proc/\$\$/fd/1 (.*?)' \|", r"\1 - \2 |", line)
     command = shlex.split(line)[3] if line.startswith("sudo sh -c ") else line.removeprefix("sudo ")
     command = re.sub(r"(?<=bundlegen-apply )/mnt/usb/[\w-]+(?= |$)", ".", command)
