@@ -6,7 +6,7 @@ from datetime import datetime
 
 from bundlegen import layout
 from bundlegen.plan.model import Plan
-from bundlegen.record.open_steps import list_further_steps
+from bundlegen.record.further_steps import list_further_steps
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.sealing.code_choice import choose_code_numbers
 from bundlegen.spec import canonical

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from bundlegen.spec.load import read_cluster_name
+from bundlegen.spec.spec_file import read_cluster_name
 from bundlegen.system.invocation import SPEC, Command, get_invocation, use_invocation
 
 

@@ -19,8 +19,9 @@ from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
 from bundlegen.recovery.result import Answer, Finding, Recovery, SetAsideFile
 from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
-from bundlegen.spec.load import find_allowed_signers_file, load_spec
+from bundlegen.spec.load import load_spec
 from bundlegen.spec.signers import explain_unusable_signer
+from bundlegen.spec.spec_file import find_allowed_signers_file
 from bundlegen.status.recovery_site import load_site
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_recorded_specs

@@ -9,7 +9,8 @@ from contextlib import contextmanager
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import BundlegenError
 from bundlegen.pki.catalog import leaf_specs
-from bundlegen.spec.load import load_existing_spec, read_cluster_name
+from bundlegen.spec.load import load_existing_spec
+from bundlegen.spec.spec_file import read_cluster_name
 from bundlegen.store.key_generation import use_key_pool
 
 

@@ -17,7 +17,7 @@ from bundlegen.commands.dispatch import run_and_report, run_command
 from bundlegen.commands.images import format_download_commands
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.record.formatting import format_ca_round
-from bundlegen.spec.load import read_cluster_name
+from bundlegen.spec.spec_file import read_cluster_name
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import workers
 from bundlegen.system.console import Console, UrgentWarning, print_stderr

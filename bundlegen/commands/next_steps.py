@@ -24,7 +24,7 @@ from bundlegen.record.visit import (
     format_step_visit,
     name_drive_directory,
 )
-from bundlegen.spec.load import find_allowed_signers_file
+from bundlegen.spec.spec_file import find_allowed_signers_file
 from bundlegen.steps import OperatorStep, format_step
 from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
 from bundlegen.system.prose import Remark

@@ -86,7 +86,7 @@ def _omits_first_operand(words: Sequence[str], next_operand: str) -> bool:
 
 def _has_cluster_name(word: str) -> bool:
     """Return whether ``word`` is a specification, whatever its file name is."""
-    from bundlegen.spec.load import read_cluster_name  # Imported here to keep --help instant.
+    from bundlegen.spec.spec_file import read_cluster_name  # Imported here to keep --help instant.
 
     return os.path.isfile(word) and read_cluster_name(Path(word)) is not None  # noqa: PTH113 - it never raises
 

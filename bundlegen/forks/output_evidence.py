@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from bundlegen import layout
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since
 from bundlegen.record import files
-from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.store.history import History
 from bundlegen.store.lineage import ChangeGraph, ObservedChange
 from bundlegen.system.files import file_sha256
+
+if TYPE_CHECKING:
+    from bundlegen.record.schema import ChangeRecord
 
 
 def observe_change_record(record: ChangeRecord) -> ObservedChange:

@@ -19,7 +19,8 @@ from jinja2 import TemplateError
 from bundlegen import layout
 from bundlegen.errors import BundlegenError
 from bundlegen.plan.operations.narrative import render_operation_narrative
-from bundlegen.record.open_steps import NO_RECEIPT_REASON, OpenSteps, check_steps, list_follow_up_steps
+from bundlegen.record.further_steps import list_follow_up_steps
+from bundlegen.record.open_steps import NO_RECEIPT_REASON, OpenSteps, check_steps
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.visit import format_step_visit
 from bundlegen.status.changes import ChangeLog, HostRun

@@ -25,7 +25,8 @@ from bundlegen.host_files.receipt_import import (
 )
 from bundlegen.host_files.receipt_origin import find_namesake_receipts, find_superseded_receipts
 from bundlegen.plan.hints import format_first_change_hint, list_cancellation_warnings
-from bundlegen.record.open_steps import OpenSteps, check_steps, find_open_steps, list_further_steps
+from bundlegen.record.further_steps import list_further_steps
+from bundlegen.record.open_steps import OpenSteps, check_steps, find_open_steps
 from bundlegen.record.receipts import (
     HostOutcome,
     ReceiptFile,

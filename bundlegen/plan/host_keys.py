@@ -15,21 +15,23 @@ CA never certifies keys from the workstation.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from bundlegen.errors import ConflictError
 from bundlegen.pki import host_keys
 from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.issuance import key_algorithm
-from bundlegen.plan.decision import Decision
 from bundlegen.plan.hints import format_correction_hint, format_import_hint
-from bundlegen.plan.model import Plan
-from bundlegen.plan.transition import Transition
-from bundlegen.record.schema import KeyReuse
 from bundlegen.store.entries import HostKeysEntry
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
+
+if TYPE_CHECKING:
+    from bundlegen.plan.decision import Decision
+    from bundlegen.plan.model import Plan
+    from bundlegen.plan.transition import Transition
+    from bundlegen.record.schema import KeyReuse
 
 
 class KeyInventory(NamedTuple):

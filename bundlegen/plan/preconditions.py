@@ -8,17 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import takewhile
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError
 from bundlegen.plan.hints import format_import_hint, make_withdraw_command
-from bundlegen.plan.model import Plan
 from bundlegen.record.open_steps import check_steps
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
+
+if TYPE_CHECKING:
+    from bundlegen.plan.model import Plan
 
 
 class Precondition(NamedTuple):

@@ -2,35 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, TypeAlias
-
-from pydantic import BaseModel, ConfigDict, Field, model_validator
-from pydantic.alias_generators import to_camel
+from pydantic import Field
 
 from bundlegen.bundle.restart_effects import RestartEffect
-
-Sha256Hex: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$", description="SHA-256, in hexadecimal")]
-
-
-class RecordModel(BaseModel):
-    """Base class for immutable models that use camelCase JSON keys and reject unknown keys."""
-
-    model_config = ConfigDict(
-        frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True, defer_build=True
-    )
-
-    def to_json_data(self) -> Any:
-        """Return the model as JSON-compatible data with camelCase keys."""
-        return self.model_dump(mode="json", by_alias=True)
-
-
-def drop_retired_keys(*keys: str) -> Any:
-    """Return a validator with which a model still reads the JSON ``keys`` that only earlier releases wrote."""
-
-    def drop_keys(data: Any) -> Any:
-        return {key: value for key, value in data.items() if key not in keys} if isinstance(data, dict) else data
-
-    return model_validator(mode="before")(drop_keys)
+from bundlegen.record.base_model import RecordModel, Sha256Hex
 
 
 class SpecEdit(RecordModel):

@@ -6,16 +6,18 @@ import json
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from pydantic import ValidationError
 
 from bundlegen import layout
 from bundlegen.errors import UsageError, VerificationError
-from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.invocation import DEFAULT_OUTPUT, SPEC, Command
+
+if TYPE_CHECKING:
+    from bundlegen.record.schema import ChangeRecord
 
 MAX_RECORD_BYTES: Final = 512 << 20
 """Enough for the largest allowed cluster. The size grows quadratically, as each member lists all the others."""
@@ -28,6 +30,8 @@ def load_change_record(path: Path) -> ChangeRecord:
         UsageError: The file cannot be read.
         VerificationError: The file is not a valid change record.
     """
+    from bundlegen.record.schema import ChangeRecord  # status usually reads no record, and its models are many.
+
     file = path / layout.RECORD_JSON if path.is_dir() else path
     try:
         with open_regular_file(file) as stream:

@@ -7,7 +7,7 @@ from typing import Any
 from pydantic import Field
 
 from bundlegen.bundle.member import InitialClusterState
-from bundlegen.record.comparison import RecordModel, Sha256Hex
+from bundlegen.record.base_model import RecordModel, Sha256Hex
 from bundlegen.store.lineage import compute_change_id
 
 

@@ -6,8 +6,8 @@ from typing import Final, Literal, TypeAlias
 
 from pydantic import Field
 
+from bundlegen.record.base_model import RecordModel
 from bundlegen.record.blocks import WILDCARD
-from bundlegen.record.comparison import RecordModel
 
 StepPlace: TypeAlias = Literal["workstation", "host", "control-planes", "nodes", "old-etcd"]
 StepKind: TypeAlias = Literal[

@@ -13,18 +13,20 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from types import MappingProxyType
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias
 
 from pydantic import Field, ValidationError
 
 from bundlegen import layout
-from bundlegen.record.comparison import RecordModel, Sha256Hex
+from bundlegen.record.base_model import RecordModel, Sha256Hex, Timestamp
 from bundlegen.record.open_steps import OpenSteps
-from bundlegen.record.schema import ChangeRecord, RecordHost, Timestamp
 from bundlegen.store.entries import STEP_VERBS, ChangeId, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import SUCCESSFUL_OUTCOMES, UNDONE_OUTCOMES
 from bundlegen.store.receipt_order import order_receipts
 from bundlegen.system.json_model import JsonModel
+
+if TYPE_CHECKING:
+    from bundlegen.record.schema import ChangeRecord, RecordHost
 
 _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
 

@@ -7,29 +7,24 @@ from __future__ import annotations
 
 from typing import Annotated, Literal, Self, TypeAlias
 
-from pydantic import AwareDatetime, Field, PlainSerializer, model_validator
+from pydantic import Field, model_validator
 
 from bundlegen import layout
 from bundlegen.bundle.items import Place
 from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.pki.signatures import KEY_PATTERN
-from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit, drop_retired_keys
+from bundlegen.record.base_model import RecordModel, Sha256Hex, Timestamp, drop_retired_keys
+from bundlegen.record.comparison import RecordComparison, SpecEdit
 from bundlegen.record.previous import ChangeIdentity, PreviousChange
 from bundlegen.record.procedure import Procedure
 from bundlegen.store.entries import Ticket
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
-from bundlegen.system.text import format_timestamp
 
 KeyReuse: TypeAlias = Literal["", "host", "workstation"]
 CaRound: TypeAlias = Literal["", "1", "2", "now", "renewal"]
 CodeUse: TypeAlias = Literal["", "needed", "remembered"]
 UnitState: TypeAlias = Literal["enabled", "disabled", "manual"]
-Timestamp: TypeAlias = Annotated[
-    AwareDatetime,
-    PlainSerializer(format_timestamp, return_type=str, when_used="json"),
-    Field(description="a UTC time, such as 2026-11-22T19:45:00Z"),
-]
 
 
 class RecordCertificate(RecordModel):

@@ -7,9 +7,8 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from bundlegen.layout import ROLE_MEMBER, Role
-from bundlegen.record.comparison import RecordModel
+from bundlegen.record.base_model import RecordModel, Timestamp
 from bundlegen.record.open_steps import OpenSteps
-from bundlegen.record.schema import Timestamp
 from bundlegen.store.history import History
 from bundlegen.store.snapshots import RestoreProof
 

@@ -7,30 +7,23 @@ checked too. Nothing is written.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
-from bundlegen.addresses import escape_for_message
 from bundlegen.errors import BundlegenError, Problem, SpecError
 from bundlegen.spec import canonical, kubeadm_files, referenced_files
 from bundlegen.spec.etcd_version import with_etcd_tag
 from bundlegen.spec.finding import FieldPath, SpecFinding
 from bundlegen.spec.flag_fields import EXTRA_ARGS
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.spec_file import INIT_HINT, make_file_error, read_spec_text
 from bundlegen.spec.validate import validate_spec
 from bundlegen.spec.yaml_tree import YamlParseError, YamlTree, parse_yaml
-from bundlegen.system import file_types
-from bundlegen.system.files import open_regular_file
 from bundlegen.system.invocation import Command
-
-MAX_BYTES: Final = 1 << 20
-_CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
-"""Control characters other than tabs and line breaks."""
 
 
 @dataclass(frozen=True)
@@ -89,18 +82,18 @@ def load_spec(
     Raises:
         SpecError: The specification is invalid. The error lists every problem, in file order.
     """
-    text = _read_text(path)
+    text = read_spec_text(path)
     if kind := kubeadm_files.describe_kubeadm_file(text):
         command = Command(
             "init", "--from", path, "--file", "etcd-cluster.yaml" if path.stem == "cluster" else "cluster.yaml"
         )
-        raise _file_error(path, f"is {kind}, not a specification", f"to convert it, run: {command}")
+        raise make_file_error(path, f"is {kind}, not a specification", f"to convert it, run: {command}")
     try:
         tree = parse_yaml(text)
     except YamlParseError as error:
         raise SpecError(_locate_findings(error.findings, YamlTree(), path)) from error
     if tree.data is None and not tree.findings:
-        raise SpecError([Problem(f"{path}:1", "", "the specification is empty", referenced_files.INIT_HINT)])
+        raise SpecError([Problem(f"{path}:1", "", "the specification is empty", INIT_HINT)])
     _index_listed_flags(tree)
     confusables = (finding for finding in tree.find_confusables(text) if not _is_local_path_field(finding.path))
     if confusable := next(confusables, None):
@@ -155,7 +148,7 @@ def _choose_etcd(cluster: Cluster, *, recorded: RecordedSpecLookup, is_adoption:
 def load_kubeadm_documents(path: Path) -> dict[str, dict[str, Any]]:
     """Return the documents of a kubeadm configuration or a Pod manifest by kind. Raise SpecError if it is invalid."""
     try:
-        return kubeadm_files.parse_documents(_read_text(path))
+        return kubeadm_files.parse_documents(read_spec_text(path))
     except YamlParseError as error:
         raise SpecError(_locate_findings(error.findings, YamlTree(), path)) from error
 
@@ -172,25 +165,6 @@ def _index_listed_flags(tree: YamlTree) -> None:
 def load_existing_spec(path: Path, recorded: RecordedSpecLookup = lambda _cluster: ()) -> LoadedSpec:
     """Load the specification of an existing cluster, tolerating rule violations and missing downloads or CA files."""
     return load_spec(path, with_images=False, recorded=recorded, tolerates_violations=True, needs_ca=False)
-
-
-def read_cluster_name(path: Path) -> str | None:
-    """Return the cluster name in a specification file, or None if the file is unreadable or has no name."""
-    try:
-        data = parse_yaml(_read_text(path)).data
-    except (SpecError, YamlParseError):
-        return None
-    name = data.get("name") if isinstance(data, dict) else None
-    return name if isinstance(name, str) else None
-
-
-def find_allowed_signers_file(path: Path) -> Path | None:
-    """Return the allowed signers file that a specification file names, or None if it is unreadable or names none."""
-    with suppress(SpecError, YamlParseError):
-        match parse_yaml(_read_text(path)).data:
-            case {"trust": {"allowedSigners": str(name)}}:
-                return path.parent / name
-    return None
 
 
 def _find_preexisting_violations(
@@ -242,35 +216,3 @@ def _locate_findings(findings: Iterable[SpecFinding], tree: YamlTree, path: Path
     positioned = [(finding.position or tree.get_position(finding.path), finding) for finding in dict.fromkeys(findings)]
     ordered = sorted(positioned, key=lambda item: item[0])
     return [Problem(f"{path}:{line}", finding.field, finding.message, finding.hint) for (line, _), finding in ordered]
-
-
-def _read_text(path: Path) -> str:
-    """Read a specification file. Raise SpecError if it is unreadable, too large, or not plain text."""
-    try:
-        with open_regular_file(path) as file:
-            raw = file.read(MAX_BYTES + 1)
-    except (OSError, ValueError) as error:
-        raise _file_error(path, *referenced_files.explain_read_error(error)) from error
-    if len(raw) > MAX_BYTES:
-        hint = "check that this is the right file"
-        raise _file_error(path, f"is larger than {MAX_BYTES >> 20} MiB", hint)
-    if diagnosis := file_types.diagnose_non_text(raw):
-        raise _file_error(path, *diagnosis)
-    try:
-        text = file_types.decode_text(raw, "strict")
-    except UnicodeDecodeError as error:
-        line = error.object.count(b"\n", 0, error.start) + 1
-        message = f"is not valid {error.encoding.upper()}: found byte 0x{error.object[error.start]:02x}"
-        raise _file_error(path, message, "save it as UTF-8", line) from error
-    if match := _CONTROL_CHARACTER.search(text):
-        line = text.count("\n", 0, match.start()) + 1
-        hint = "remove it; a specification must be plain text"
-        raise _file_error(path, f"contains the control character {escape_for_message(match[0])}", hint, line)
-    # No field accepts a no-break space, so it can only stand for a regular one.
-    return re.sub(file_types.NO_BREAK_SPACE, " ", text)
-
-
-def _file_error(path: Path, message: str, hint: str, line: int = 0) -> SpecError:
-    """Return an error about the specification file itself, or about one line of it."""
-    escaped_path = escape_for_message(str(path), 4096)
-    return SpecError([Problem(f"{escaped_path}:{line}" if line else escaped_path, "", message, hint)])

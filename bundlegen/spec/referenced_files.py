@@ -16,6 +16,7 @@ from bundlegen.spec import signers
 from bundlegen.spec.finding import FieldPath, SpecFinding
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import CaFiles
+from bundlegen.spec.spec_file import explain_read_error
 from bundlegen.spec.validate import ValidationResult
 from bundlegen.system import clock
 from bundlegen.system.file_types import detect_compression, diagnose_non_text
@@ -26,7 +27,6 @@ _MAX_IMAGES: Final = 100
 _PEM_HEADER: Final = re.compile(rb"-----BEGIN (?:[A-Z]+ )?(PRIVATE KEY|CERTIFICATE)-----")
 _NOT_FOUND_HINT: Final = "check the path, which is relative to the specification"
 _NOT_FOUND_ERRNOS: Final = (errno.ENOENT, errno.ENOTDIR)
-INIT_HINT: Final = "to learn how to create a specification, run: bundlegen init --help"
 
 
 def resolve_ca_files(result: ValidationResult, directory: Path) -> tuple[Cluster, tuple[SpecFinding, ...]]:
@@ -254,16 +254,3 @@ def _expand_pattern(pattern: str, directory: Path) -> Iterator[Path]:
         return
     for name in sorted(glob.glob(pattern, root_dir=directory)):  # noqa: PTH207 - Path.glob takes no absolute pattern
         yield directory / name
-
-
-def explain_read_error(error: OSError | ValueError) -> tuple[str, str]:
-    """Return the message and hint for a failure to read a specification. The message follows the file name."""
-    match getattr(error, "errno", None):
-        case errno.ENOENT | errno.ENOTDIR:
-            return "does not exist", INIT_HINT
-        case errno.EACCES | errno.EPERM:
-            return "cannot be read: permission denied", "check the permissions of the file and its directory"
-        case errno.EISDIR:
-            return "is not a regular file", "specify the path of a file"
-        case _:
-            return f"cannot be read: {getattr(error, 'strerror', None) or error}", "check the path"

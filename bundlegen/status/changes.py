@@ -6,9 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from pydantic import Field
 
-from bundlegen.record.comparison import RecordModel
+from bundlegen.record.base_model import RecordModel, Timestamp
 from bundlegen.record.receipts import State, classify_run
-from bundlegen.record.schema import Timestamp
 from bundlegen.store.entries import STEP_VERBS, EarlierBuild, HistoryEntry, ReceiptEntry, Ticket
 from bundlegen.store.history import History
 from bundlegen.store.lineage import list_payload_digests

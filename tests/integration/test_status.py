@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -252,3 +253,11 @@ def test_advice_names_the_specification_only_if_it_is_for_that_cluster(two_clust
     assert "run: bundlegen renew other.yaml" in advise()
     (two_clusters / "other.yaml").rename(two_clusters / "elsewhere.yaml")
     assert "bundlegen renew SPEC" in advise()
+
+
+def test_status_loads_neither_the_planner_nor_the_record_nor_the_rules_of_a_specification(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    assert run(tmp_path, "build").returncode == 0
+    script = "import sys; from bundlegen.cli import main; assert main(['status']) == 0; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", script], cwd=tmp_path, text=True).split()
+    assert {"bundlegen.plan.decision", "bundlegen.record.schema", "bundlegen.spec.validate"}.isdisjoint(modules)

@@ -13,7 +13,7 @@ from typing import Any, Final
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.images.required import list_required_images
 from bundlegen.pki import host_keys
-from bundlegen.record.open_steps import list_further_steps
+from bundlegen.record.further_steps import list_further_steps
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.etcd_version import with_etcd_tag
 from bundlegen.spec.model import Cluster

@@ -77,6 +77,7 @@ IO_MODULES = (
     "pki.entropy",
     "spec.load",
     "spec.referenced_files",
+    "spec.spec_file",
     "system.activity",
     "system.archives",
     "system.clock",

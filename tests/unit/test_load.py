@@ -13,7 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from bundlegen.errors import SpecError
-from bundlegen.spec.load import MAX_BYTES, load_spec
+from bundlegen.spec.load import load_spec
+from bundlegen.spec.spec_file import MAX_BYTES
 from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
 VALID_SPEC = "name: a\nkubernetesVersion: v1.31.4\nhosts:\n  - {name: h0, address: 10.0.0.1}\n"
