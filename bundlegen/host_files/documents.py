@@ -32,20 +32,6 @@ _CONTAINERS: Final = (
     (re.compile(r"\A\s*<(?i:!doctype|html|head|body|meta|pre|div|p|span|code)[\s>]"), "is an HTML page"),
 )
 """The formats that escape characters. They can turn valid JSON into other valid JSON, so they are never read."""
-_ALTERATIONS: Final = (
-    (re.compile(r"&quot;|&#34;"), "was saved as HTML"),
-    (re.compile(r"=3D|\w=\n"), "was encoded for an e-mail"),
-    (re.compile(r'\\"(?:format|cluster)\\"'), "has escaped quotation marks, as in the JSON output of a tool"),
-    (re.compile(r"[\u201c\u201d\u201e]format"), "has typographic quotation marks"),
-    (re.compile(r'(?:\xa0 ?"|":\xa0)'), "has no-break spaces"),
-    (re.compile(r'\x1b\[[\d;]*+m[{"]'), "has the color codes of a terminal"),
-    (
-        re.compile(r'^.+(?:===== Facts =====|\{\n.*"format")|^ *+[^\s"{].*"format": ', re.MULTILINE),
-        "has indentation or other text at the start of its lines",
-    ),
-    (re.compile(r'^ *"\w+": "[^"\n]*+\n.', re.MULTILINE), "has wrapped lines"),
-)
-"""The signs of what has happened to a document, for the message that refuses it."""
 _MAX_SAMPLE_LENGTH: Final = 4096
 
 
@@ -71,7 +57,7 @@ def find_documents(text: str) -> list[HostDocument]:
     """Return the documents in a text, including damaged ones. Nothing that a report quotes counts as a document."""
     for pattern, container in _CONTAINERS:
         if pattern.match(text[:_MAX_SAMPLE_LENGTH]) and (kind := _find_trace(text)):
-            return [HostDocument(kind, 1, problem=f"{container}; use the file that the host wrote")]
+            return [_refuse(kind, container)]
     return list(_read_report(text) if _TRACES["report"].search(text) else _read_objects(text))
 
 
@@ -84,13 +70,13 @@ def _read_report(text: str) -> Iterator[HostDocument]:
     headings = _HEADING.finditer(text)
     first = next(headings, None)
     if first is None or first[1] != "Facts":
-        yield _refuse("report", text, "is incomplete: its beginning, with the section Facts, is missing")
+        yield _refuse("report", "is incomplete or altered: the line ===== Facts ===== is missing")
         return
     try:
         _, end = json.JSONDecoder().raw_decode(text, first.end())
         yield HostDocument("report", text.count("\n", 0, first.end()) + 1, text[first.end() : end])
     except (ValueError, RecursionError) as error:
-        yield _refuse("report", text, describe_json_error(error))
+        yield _refuse("report", describe_json_error(error))
     if second := next((heading for heading in headings if heading[1] == "Facts"), None):
         problem = (
             "starts another report in the same file, which cannot be told from text in the logs of the first; "
@@ -102,7 +88,7 @@ def _read_report(text: str) -> Iterator[HostDocument]:
 def _read_objects(text: str) -> Iterator[HostDocument]:
     """Yield the receipts and enrollments, and a problem if the other text has the remains of one."""
     decoder, position, line = json.JSONDecoder(), 0, 1
-    other_text, problem = [], "is incomplete: its beginning is missing"
+    other_text, problem = [], "is incomplete or altered: the line that opens its JSON is missing"
     while start := _OBJECT_START.search(text, position):
         try:
             value, end = decoder.raw_decode(text, start.start())
@@ -115,9 +101,8 @@ def _read_objects(text: str) -> Iterator[HostDocument]:
         if kind := _identify(value):
             yield HostDocument(kind, line, f"{source}\n")
         line += source.count("\n")
-    rest = "".join((*other_text, text[position:]))
-    if kind := _find_trace(rest):
-        yield _refuse(kind, rest, problem)
+    if kind := _find_trace("".join((*other_text, text[position:]))):
+        yield _refuse(kind, problem)
 
 
 def _identify(value: dict[str, Any]) -> Kind | None:
@@ -131,12 +116,8 @@ def _find_trace(text: str) -> Kind | None:
     return next((kind for kind, trace in _TRACES.items() if trace.search(text)), None)
 
 
-def _refuse(kind: Kind, text: str, problem: str) -> HostDocument:
-    """Return a damaged document, with the alteration that explains it, or else with ``problem``."""
-    start = max(0, text.find("format") - _MAX_SAMPLE_LENGTH // 8)
-    sample = text[start : start + _MAX_SAMPLE_LENGTH]
-    alteration = next((alteration for sign, alteration in _ALTERATIONS if sign.search(sample)), "")
-    return HostDocument(kind, 1, problem=f"{alteration}; use the file that the host wrote" if alteration else problem)
+def _refuse(kind: Kind, problem: str) -> HostDocument:
+    return HostDocument(kind, 1, problem=f"{problem}; use the file that the host wrote")
 
 
 def describe_json_error(error: ValueError | RecursionError) -> str:
