@@ -1,6 +1,8 @@
-"""The differences between two bundles that the comparison of their settings leaves out. No I/O.
+"""The further comparison of two bundles, for ``bundlegen diff``. No I/O.
 
-That comparison assumes that bundlegen has generated both bundles. ``bundlegen diff`` cannot assume that.
+``diff.bundles`` compares what an operator chooses: settings, flags, certificates and images. That suffices for a change
+record, whose bundles bundlegen has just generated from those choices. A bundle that is given to ``diff`` may have been
+edited, so this module also compares the self-extraction script (the stub), the rest of bundle.conf and every file.
 """
 
 from __future__ import annotations
@@ -30,22 +32,26 @@ _DATA_FILES: Final = (
 
 
 def diff_bundles_completely(old: Bundle, new: Bundle) -> ComparedHost:
-    """Return the result of ``diff_bundles`` with everything else that root would run."""
+    """Return the result of ``diff_bundles``, and every other difference that can affect what runs as root."""
     host = diff_bundles(old, new)
+    # A file needs no row of its own if a row already has its new checksum or explains it, or if it is only data.
     checksums = {line.sha256 for line in new.manifest}
-    shown = {parse_subject(difference).name for difference in host.changes if difference.new in checksums}
-    shown |= {*list_files_with_detailed_differences(old, new), *filter(_is_data, new.destinations)}
+    explained = {parse_subject(difference).name for difference in host.changes if difference.new in checksums}
+    explained |= {*list_files_with_detailed_differences(old, new), *filter(_is_data, new.destinations)}
     changes = (
         *host.changes,
         *_diff_stubs(old, new),
         *_diff_conf(old, new, skipped={*conf.DIFF_LABELS, *_ROUTINE_KEYS}),
-        *_diff_checksums(old, new, skipped=shown),
+        *_diff_checksums(old, new, skipped=explained),
     )
     return host.model_copy(update={"changes": changes})
 
 
 def diff_bundles_exactly(old: Bundle, new: Bundle) -> ComparedHost:
-    """Return even the routine differences and those of the data, for bundles that have no others."""
+    """Return why two bundles are not identical although :func:`diff_bundles_completely` has found no difference.
+
+    The answer is the first of these that differs: the routine keys of bundle.conf, the data files, or MANIFEST itself.
+    """
     changes = (*_diff_conf(old, new, skipped=()),) or (*_diff_checksums(old, new, skipped=()),)
     if not changes and old.digest != new.digest:
         changes = (_make_difference(SubjectKind.FILE, layout.MANIFEST, old.digest, new.digest),)

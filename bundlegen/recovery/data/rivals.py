@@ -1,4 +1,8 @@
-"""The copies that may have acknowledged writes which the data to keep lacks.
+"""Copies of etcd's data that may hold acknowledged writes which a recovery would lose.
+
+A *copy* is any data that a report has found, such as a data directory or a snapshot (``inputs.copies``). The *kept*
+copies are those with which the cluster continues after the steps, and the *baseline* is those with which it would
+continue without any step.
 
 etcd acknowledges a write once it is in the WAL of a majority. Any other majority therefore includes a member that has
 it, unless a disk was reverted. A report cannot rule that out, but it can prove it: if it shows an entry as committed
@@ -21,15 +25,16 @@ _STATUS_SKEW_ENTRIES: Final = 1000
 
 
 def list_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy]:
-    """Return the copies with committed writes beyond the ``kept`` log that Raft would elect, the furthest first."""
+    """Return the copies that have committed writes beyond the most advanced ``kept`` one, the newest first."""
     # Members that serve without their files have a position that no report shows, and the others catch up with it.
     if not kept or (survey.members_serving_from_memory and not any(copy.report.etcd.has_leader for copy in kept)):
         return []
     best = max(kept, key=lambda copy: copy.position)
-    earlier = (copy for item in survey.set_aside for copy in list_copies(item.report))
+    in_outdated_reports = (copy for item in survey.set_aside for copy in list_copies(item.report))
+    candidates = (*survey.copies, *(copy for copy in in_outdated_reports if copy.cluster_id == best.cluster_id != ""))
     newer = [
         copy
-        for copy in (*survey.copies, *(copy for copy in earlier if copy.cluster_id == best.cluster_id != ""))
+        for copy in candidates
         if copy not in kept and not _is_part_of_data_dir(copy) and compare(copy.committed, best) is Order.AHEAD
         # The end of a misplaced WAL may never have been committed.
         if copy.form is not Form.MISPLACED_WAL and not any(_may_have_caught_up(survey, item, copy) for item in kept)
@@ -38,32 +43,42 @@ def list_newer_copies(survey: Survey, kept: Sequence[DataCopy]) -> list[DataCopy
 
 
 def _is_part_of_data_dir(copy: DataCopy) -> bool:
+    """Return whether a WAL or a database is already counted with the data directory on its machine."""
     if copy.form is Form.LONE_WAL:
         return copy.report.data is not None
     return copy.form is Form.DATABASE and copy.report.has_usable_wal
 
 
 def _may_have_caught_up(survey: Survey, kept: DataCopy, copy: DataCopy) -> bool:
-    """Return whether a serving member may have received the writes of ``copy`` after it wrote its report."""
-    report, witness, now = kept.report, copy.report, survey.site.now
-    if not (report.etcd.has_leader or report.etcd.is_silent) or is_from_earlier_round(witness, report, now):
+    """Return whether ``kept`` only looks behind ``copy``, because its member wrote its report first and kept serving.
+
+    The reports are written one after the other, so in a running cluster, the later one usually shows more writes.
+    """
+    kept_report, copy_report, now = kept.report, copy.report, survey.site.now
+    may_be_serving = kept_report.etcd.has_leader or kept_report.etcd.is_silent
+    if not may_be_serving or is_from_earlier_round(copy_report, kept_report, now):
         return False
     # No committed entry can follow one of a later term, however much time has passed.
     if (copy.commit and 0 < copy.term < kept.term) or _was_seen_behind(kept, copy):
         return False
-    view = find_view(report, witness)
-    was_in_contact = witness.etcd.has_leader or (view is not None and view.is_healthy) or not copy.index
-    return was_in_contact or (report.etcd.has_leader and is_from_earlier_round(report, witness, now))
+    # A view is what one host has seen of another member while it wrote its report.
+    view = find_view(kept_report, copy_report)
+    was_in_contact = copy_report.etcd.has_leader or (view is not None and view.is_healthy) or not copy.index
+    return was_in_contact or (kept_report.etcd.has_leader and is_from_earlier_round(kept_report, copy_report, now))
 
 
 def _was_seen_behind(kept: DataCopy, copy: DataCopy) -> bool:
-    """Return whether the host of ``copy`` found a member behind it. It asks the members after it reads its data."""
-    witness = copy.report
-    view = next((peer for peer in witness.peers if peer.address in kept.report.machine.addresses), None)
-    if view is None or not view.applied_index or (not copy.index and copy.written_at >= witness.created_at.timestamp()):
+    """Return whether the host of ``copy`` found the member of ``kept`` behind it, which rules out a mere delay.
+
+    A host asks the other members for their positions after it has read its own data.
+    """
+    copy_report = copy.report
+    view = next((peer for peer in copy_report.peers if peer.address in kept.report.machine.addresses), None)
+    may_be_newer_than_view = not copy.index and copy.written_at >= copy_report.created_at.timestamp()
+    if view is None or not view.applied_index or may_be_newer_than_view:
         return False
     # A busy member can lag behind another one that serves.
-    is_current = witness.follows_leader and copy.form in (Form.DATA_DIR, Form.DATABASE, Form.RECORD)
+    is_current = copy_report.follows_leader and copy.form in (Form.DATA_DIR, Form.DATABASE, Form.RECORD)
     lag = _STATUS_SKEW_ENTRIES if is_current else 0
     seen = replace(kept, index=view.applied_index + lag, revisions=span_revisions(view.revision, lag))
     return compare(copy.committed, seen) is Order.AHEAD
