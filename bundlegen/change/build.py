@@ -212,7 +212,12 @@ def _warn_about_files(
     existing, signature_file = plan.existing_entry, plan.directory / layout.SIGNATURE_FILE
     if existing is not None and entry.earlier_builds and regeneration.is_regeneration(existing, plan.request):
         yield regeneration.format_regeneration_warning(existing)
-    if plan.settings.replace and existing is not None and existing.request.ticket.id and existing.sums != entry.sums:
+    if (
+        plan.settings.replace
+        and existing is not None
+        and existing.request.ticket.id
+        and existing.checksums_digest != entry.checksums_digest
+    ):
         yield (
             f"--replace changed the files of {plan.name}, so its earlier approval checksum is void; delete every "
             f"earlier copy, including any that is attached to the ticket {existing.request.ticket.id}"

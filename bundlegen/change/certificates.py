@@ -78,7 +78,7 @@ def _load_leaving_hosts(plan: Plan, store: Store) -> IssuedCertificates | None:
         return None
     required = RequiredCertificates(
         plan.previous_cluster,
-        previous_change.issues,
+        previous_change.cert_generations,
         CaSelection(previous_change.cas),
         public_keys=previous_change.public_keys,
     )

@@ -55,10 +55,16 @@ def describe_previous_change(plan: Plan, store: Store, store_token: str) -> Prev
     )
     cas = tuple(ca.certificate_pem.decode() for ca in dict.fromkeys((issued.ca, issued.signer)))
     return PreviousChange(
-        identity=identity, sha256=previous.sums or None, sealed=previous.request.seal, cas=cas, hosts=tuple(hosts)
+        identity=identity,
+        sha256=previous.checksums_digest or None,
+        sealed=previous.request.seal,
+        cas=cas,
+        hosts=tuple(hosts),
     )
 
 
 def _load_certificates(change: HistoryEntry, cluster: Cluster, store: Store) -> IssuedCertificates:
     cas = CaSelection(change.cas, needs_keys=False)
-    return store.load_remaining(RequiredCertificates(cluster, change.issues, cas, public_keys=change.public_keys), "")
+    return store.load_remaining(
+        RequiredCertificates(cluster, change.cert_generations, cas, public_keys=change.public_keys), ""
+    )

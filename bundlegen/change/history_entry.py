@@ -31,10 +31,10 @@ def make_history_entry(
         members_before=tuple(NamedAddress(name=name, address=address) for name, address in plan.members_before),
         members=plan.members,
         cas=tuple(dict.fromkeys((issued.ca.fingerprint, issued.signer.fingerprint))),
-        issues=dict(plan.cert_generations),
+        cert_generations=dict(plan.cert_generations),
         token="" if token == issued.token else token,
         hosts={host.name: _collect_checksums(host) for host in record.hosts},
-        sums=checksums_digest,
+        checksums_digest=checksums_digest,
         public_keys={host: dict(keys) for host, keys in plan.required_certificates.public_keys.items()},
         restore_revision=plan.restore_revision,
         moves_in=plan.moves_in,
@@ -42,9 +42,9 @@ def make_history_entry(
         further_steps=list_further_steps(record),
         snapshot_summary=record.snapshot_summary,
         sealed_snapshot=record.sealed_snapshot,
-        codes=choose_code_numbers(plan) if existing is None else existing.codes,
+        code_numbers=choose_code_numbers(plan) if existing is None else existing.code_numbers,
+        hosts_forget_codes=existing is not None and existing.hosts_forget_codes,
         signing_keys=record.signing_keys,
-        forgets_codes=existing is not None and existing.forgets_codes,
     )
 
 

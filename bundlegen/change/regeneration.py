@@ -122,14 +122,16 @@ def list_earlier_builds(plan: Plan, issued: IssuedCertificates) -> tuple[Earlier
 def describe_build(change: HistoryEntry) -> EarlierBuild:
     """Return what identifies the files of the most recent build of ``change``."""
     hosts = {name: bundle.model_copy(update={"files": {}}) for name, bundle in change.hosts.items()}
-    return EarlierBuild(bundlegen=change.bundlegen, request=change.request, hosts=hosts, sums=change.sums)
+    return EarlierBuild(
+        bundlegen=change.bundlegen, request=change.request, hosts=hosts, checksums_digest=change.checksums_digest
+    )
 
 
 def find_earlier_build(directory: Path, change: HistoryEntry) -> EarlierBuild | None:
     """Return the earlier build of ``change`` that ``directory`` is a copy of, unless its ticket was replaced since."""
     digest = file_sha256(directory / layout.CHECKSUMS_FILE)
     for build in change.earlier_builds:
-        is_copy = build.sums == digest if build.sums else has_bundles(directory, build)
+        is_copy = build.checksums_digest == digest if build.checksums_digest else has_bundles(directory, build)
         if is_copy and build.request.ticket == change.request.ticket:
             return build
     return None

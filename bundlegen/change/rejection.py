@@ -58,7 +58,7 @@ def warn_about_outdated_signers(plan: Plan, history: History, directory: Path) -
     edits = [(old, new) for old, new in pairwise(changes) if old.spec.get("trust") != new.spec.get("trust")]
     for old, new in edits[-1:]:
         trust = parse_recorded_spec(old).trust
-        hosts = [host for host in plan.hosts if host in old.issues and history.is_lacking(host, new)]
+        hosts = [host for host in plan.hosts if host in old.cert_generations and history.is_lacking(host, new)]
         if hosts and trust is not None and signature.explain_refused_signature(directory, trust):
             yield UrgentWarning(
                 f"{new.name} has receipts, but none shows that {', '.join(truncate_list(hosts))} completed it; a host "

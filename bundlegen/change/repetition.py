@@ -78,7 +78,7 @@ def require_replaceable_directory(plan: BuildPlan) -> None:
     directory, existing = plan.directory, plan.existing_entry
     require_directory(directory)
     inventory = take_inventory(directory, list_builds(plan.history, plan.name))
-    is_latest_build = existing is not None and inventory.written.get(layout.CHECKSUMS_FILE) == existing.sums
+    is_latest_build = existing is not None and inventory.written.get(layout.CHECKSUMS_FILE) == existing.checksums_digest
     # Other files may be what a killed build, or another copy of the store, has written. Only their bytes can tell.
     if is_latest_build or not os.path.lexists(directory / layout.CHECKSUMS_FILE):
         require_free_names(directory, _list_new_names(plan), inventory)

@@ -44,7 +44,9 @@ def load_store_facts(
     # The certificates of a recent, unconfirmed change are probably not installed on any host yet.
     settled_history = history if recent is None else history.before_change(recent.number)
     latest = settled_history.latest
-    generations, cas, public_keys = ({}, (), {}) if latest is None else (latest.issues, latest.cas, latest.public_keys)
+    generations, cas, public_keys = (
+        ({}, (), {}) if latest is None else (latest.cert_generations, latest.cas, latest.public_keys)
+    )
     # After the loss of a store, the hosts have another CA than the first change of the new one.
     is_first_rollout = transition.request.now and transition.request.new and len(settled_history.changes) == 1
     if operation.rotates_ca and len(cas) == 1 and not is_first_rollout:

@@ -31,7 +31,7 @@ def load_workstation_keys(store: Path, spec: Cluster, history: History) -> dict[
     for host in cluster.all_hosts:
         keys = {}
         with suppress(FileNotFoundError, ValueError):
-            for request in host_cert_requests(cluster, host, change.issues.get(host.name, 0)):
+            for request in host_cert_requests(cluster, host, change.cert_generations.get(host.name, 0)):
                 digest = request_digest(request, change.cas[-1])
                 directory = key_pairs.leaf_dir_for_digest(store, host.name, request.name, digest)
                 keys[request.name] = host_keys.extract_public_key(

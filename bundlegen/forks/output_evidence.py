@@ -36,7 +36,7 @@ def find_unknown_directories(graph: ChangeGraph, cluster_output: Path) -> dict[P
 
 def _observe_directories(history: History, cluster_output: Path) -> Iterator[tuple[Path, ObservedChange]]:
     """Yield the change directories with their changes, except for those whose checksums the history has."""
-    known_checksums = {build.sums for build in history.builds if build.sums}
+    known_checksums = {build.checksums_digest for build in history.builds if build.checksums_digest}
     # An adoption may leave the first change of the lost store in place.
     is_adopted = any(build.operation == "adopt" for build in history.builds)
     for name in list_changes_since(cluster_output, FIRST_CHANGE_NUMBER + 1 if is_adopted else FIRST_CHANGE_NUMBER):

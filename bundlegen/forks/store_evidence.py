@@ -82,7 +82,7 @@ def _exclude_used_leaves(store: Path, history: History, directories: Collection[
             break
         cluster = parse_recorded_spec(build)
         for host in (host for host in cluster.all_hosts if host.name in hosts):
-            generation, keys = build.issues.get(host.name, 0), build.public_keys.get(host.name, {})
+            generation, keys = build.cert_generations.get(host.name, 0), build.public_keys.get(host.name, {})
             remaining -= {
                 key_pairs.leaf_dir_for_digest(store, host.name, request.name, request_digest(request, issuer))
                 for request in host_cert_requests(cluster, host, generation, keys)

@@ -101,7 +101,8 @@ def _list_recorded_files(directory: Path, builds: Sequence[Build] | None) -> Ite
     digest = file_sha256(checksums_file)
     # The earliest releases did not record the checksum of SHA256SUMS.
     is_recorded = builds is None or any(
-        build.sums == digest if build.sums else has_bundles(directory, build) for build in builds
+        build.checksums_digest == digest if build.checksums_digest else has_bundles(directory, build)
+        for build in builds
     )
     if not digest or not is_recorded:
         return

@@ -49,7 +49,7 @@ def choose_archive_path(directory: Path, request: Request, builds: Sequence[Buil
 
 def find_written_archive(directory: Path, builds: Sequence[Build]) -> tuple[Path, ...]:
     """Return the files of the archive that one of ``builds`` has written for a change directory."""
-    checksums = {build.sums for build in builds}
+    checksums = {build.checksums_digest for build in builds}
     requests = [build.request for build in builds if build.request.ticket.id or build.request.extension]
     candidates = {
         files

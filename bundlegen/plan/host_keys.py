@@ -147,7 +147,7 @@ def _list_rekeyed_hosts(
 ) -> set[str]:
     """Return the hosts whose keys the change should replace."""
     previous_change = transition.prior_history.latest
-    previous = {} if previous_change is None else previous_change.issues
+    previous = {} if previous_change is None else previous_change.cert_generations
     return {
         name for name in hosts if name in generations and (ca_round == "1" or generations[name] != previous.get(name))
     }

@@ -172,7 +172,7 @@ def _plan_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> tupl
 
 
 def _get_recorded_scope(change: HistoryEntry) -> _Scope:
-    return _Scope(tuple(change.hosts), change.issues, change.cas)
+    return _Scope(tuple(change.hosts), change.cert_generations, change.cas)
 
 
 def _can_build_only_defaults(history: History, spec: Cluster, request: Request, now: datetime) -> bool:
@@ -311,7 +311,7 @@ def _compute_scope(decision: Decision, requested: tuple[str, ...], unused: Mappi
         hosts += tuple(name for name in changed if name not in hosts)
 
     previous_change = transition.prior_history.latest
-    previous_generations = {} if previous_change is None else previous_change.issues
+    previous_generations = {} if previous_change is None else previous_change.cert_generations
     generations = {name: previous_generations.get(name, 0) for name in transition.all_host_names}
     # A control plane that was removed earlier may return, and its old certificates may have expired by then.
     rekeyed = (*_list_added_control_planes(transition), *operation.list_rekeyed_hosts(transition, requested))

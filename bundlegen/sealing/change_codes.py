@@ -21,9 +21,9 @@ def find_hosts_with_lost_code(plan: Plan, store: Path) -> frozenset[str]:
     if not os.path.lexists(store / STORE_JSON):
         # A preview may have only a copy of the history, which says nothing about the codes in the real store.
         return frozenset()
-    recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
+    recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
     numbers = {host: number for host, number in choose_code_numbers(plan).items() if host not in recorded}
-    used = {code for build in plan.prior_history.builds for code in build.codes.items()}
+    used = {code for build in plan.prior_history.builds for code in build.code_numbers.items()}
     lost = (
         host
         for host in numbers.keys() - unlock_codes.read_unlock_codes(store, numbers).keys()
@@ -34,7 +34,7 @@ def find_hosts_with_lost_code(plan: Plan, store: Path) -> frozenset[str]:
 
 def require_original_codes(plan: Plan, history: History, store: Path) -> None:
     """Raise StoreError if the build seals an existing change again, and the store lacks one of its codes."""
-    recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
+    recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
     numbers = choose_code_numbers(plan)
     if plan.outcome.may_issue:
         numbers = {host: number for host, number in numbers.items() if recorded.get(host) == number}

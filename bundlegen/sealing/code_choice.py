@@ -24,7 +24,7 @@ def list_hosts_with_code(plan: Plan) -> tuple[str, ...]:
 
 def choose_code_numbers(plan: Plan) -> dict[str, int]:
     """Return the number of the code of each host that has one in the change. A rebuild keeps the recorded numbers."""
-    recorded = {} if plan.existing_entry is None else plan.existing_entry.codes
+    recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
     numbers = {}
     for host in list_hosts_with_code(plan):
         number = recorded[host] if host in recorded else _find_reusable_code(plan, host)
@@ -46,15 +46,17 @@ def _is_unusable(plan: Plan, host: str, number: int) -> bool:
 def _find_reusable_code(plan: Plan, host: str) -> int | None:
     """Return the number of the code that ``host`` keeps, or None if it gets a new one."""
     history = plan.prior_history
-    last_use = next((change for change in reversed(history.list_changes_for(host)) if host in change.codes), None)
+    last_use = next(
+        (change for change in reversed(history.list_changes_for(host)) if host in change.code_numbers), None
+    )
     if last_use is None:
         # A former host of this name, or one that ran a withdrawn change, may know the first code.
-        return None if any(host in build.codes for build in history.builds) else FIRST_CODE
+        return None if any(host in build.code_numbers for build in history.builds) else FIRST_CODE
     is_replaced = plan.host_plans[host].position.replaced == host or _is_other_machine(plan, host, last_use)
     has_new_ca_key = plan.ca_round in ("1", "now") and len(plan.previous_cas) == 1
     if is_replaced or has_new_ca_key or _was_retired_after(history, host, last_use):
         return None
-    return last_use.codes[host]
+    return last_use.code_numbers[host]
 
 
 def _is_other_machine(plan: Plan, name: str, change: HistoryEntry) -> bool:

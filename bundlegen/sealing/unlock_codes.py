@@ -81,12 +81,12 @@ def find_unlock_code(store: Path, host: str, change: str) -> str:
 def get_change_code_numbers(history: History, name: str) -> Mapping[str, int] | None:
     """Return the numbers of the codes of a change, even a withdrawn one, or None if no change has this name."""
     change = history.find_by_name(name) or next((item for item in reversed(history.builds) if item.name == name), None)
-    return None if change is None else change.codes
+    return None if change is None else change.code_numbers
 
 
 def get_current_code_numbers(history: History) -> dict[str, int]:
     """Return the number of the code that each present or former host had in the last change that gave it one."""
-    return {host: number for change in history.changes for host, number in change.codes.items()}
+    return {host: number for change in history.changes for host, number in change.code_numbers.items()}
 
 
 def list_code_files(store: Path) -> list[tuple[str, int]]:
@@ -113,7 +113,9 @@ def find_lost_codes(store: Path, history: History) -> dict[str, int]:
         return {}
     changes = {host: history.latest_change_for(host) for host in (*latest.members_by_name, *latest.control_planes)}
     changes |= dict.fromkeys(latest.hosts, latest)
-    numbers = {host: change.codes[host] for host, change in changes.items() if change and host in change.codes}
+    numbers = {
+        host: change.code_numbers[host] for host, change in changes.items() if change and host in change.code_numbers
+    }
     codes = read_unlock_codes(store, numbers)
     return {host: numbers[host] for host in sorted(numbers) if host not in codes}
 

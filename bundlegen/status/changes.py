@@ -82,7 +82,7 @@ class ChangeLog:
         entries = self._builds[change.number]
         candidates: list[HistoryEntry | EarlierBuild] = [*entries, *change.earlier_builds]
         builds = {
-            build.sums: build.bundlegen
+            build.checksums_digest: build.bundlegen
             for build in candidates
             if host in build.hosts and build.hosts[host].payload_digest == run.payload_digest
         }

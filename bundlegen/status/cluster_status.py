@@ -232,7 +232,7 @@ def _read_certificate_expiries(
     """Yield the expiry and name of each certificate that ``change`` gave ``host``."""
     issuers = tuple(dict.fromkeys((*reversed(change.cas), info.ca.fingerprint)))
     for request in host_cert_requests(
-        cluster, host, change.issues.get(host.name, 0), change.public_keys.get(host.name, {})
+        cluster, host, change.cert_generations.get(host.name, 0), change.public_keys.get(host.name, {})
     ):
         digests = [request_digest(request, issuer) for issuer in issuers]
         candidates = [key_pairs.leaf_dir_for_digest(store, host.name, request.name, digest) for digest in digests]

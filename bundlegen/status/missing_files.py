@@ -96,7 +96,7 @@ def _find_missing_leaves(store: Path, change: HistoryEntry, hosts: Collection[st
         names = key_pairs.LEAF_FILES[:1] if public_keys else key_pairs.LEAF_FILES
         directories = (
             key_pairs.leaf_dir_for_digest(store, host.name, request.name, request_digest(request, change.cas[-1]))
-            for request in host_cert_requests(cluster, host, change.issues.get(host.name, 0), public_keys)
+            for request in host_cert_requests(cluster, host, change.cert_generations.get(host.name, 0), public_keys)
         )
         files = (directory / name for directory in directories for name in names)
         if paths := [path for path in files if not path.exists()]:

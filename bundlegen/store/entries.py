@@ -1,7 +1,8 @@
 """The entries of a cluster's history: changes, withdrawals, imported receipts and public keys.
 
 ``changes.jsonl`` is append-only, holds one JSON object per line and contains no secrets. Rebuilding a change appends a
-line with the same number, which supersedes the earlier one.
+line with the same number, which supersedes the earlier one. A *change* is what a number names, and a *build* is one
+such line. An ``alias`` is the JSON key of an attribute, which existing stores have and which therefore never changes.
 """
 
 from __future__ import annotations
@@ -26,11 +27,13 @@ STEP_VERBS: Final = ("link", "apply-config")
 FIRST_CODE: Final = 0
 """The number of a host's first unlock code. A later code has the number of the change that brought it."""
 MAX_SUPERSEDED_NUMBER: Final = 100_000
+"""The limit for the number in ``SUPERSEDES_FILE``, which comes from the hosts' reports."""
 TOKEN_FILE: Final = "token"  # noqa: S105
+"""The file with the hosts' initial cluster token in a store that ``diagnose`` is rebuilding after a loss."""
 INHERITED_TOKEN_PATTERN: Final = "[A-Za-z0-9][A-Za-z0-9._-]{0,103}"  # noqa: S105
 """The tokens that a rebuilt store takes from the hosts. They leave room for the suffix of a restore."""
 SUPERSEDES_FILE: Final = "supersedes"
-"""The file that names the hosts' latest change in a store that is being rebuilt. The first change records it."""
+"""The file that names the hosts' latest change in such a store. The first change records it."""
 BOOTSTRAP_FILE: Final = "bootstrap"
 """The file with the hosts' bootstrap settings in such a store. Each line is ``NAME STATE INITIAL_CLUSTER``."""
 ID_LENGTH: Final = 16
@@ -41,6 +44,8 @@ HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}
 Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
 ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
 CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
+CodeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CODE, le=1_000_000)]
+OptionalSha256: TypeAlias = Annotated[str, Field(pattern=r"^([0-9a-f]{64})?$")]
 Feature: TypeAlias = Literal["encrypted-ca-key", "intermediate-ca", "renewed-ca"]
 Protection: TypeAlias = Literal["sealing", "signature", "image-signer", "ca-key-encryption"]
 StoredKeySet: TypeAlias = Annotated[
@@ -123,7 +128,7 @@ class Request(JsonModel):
     within: int | None = None
     by: str = ""
     now: bool = False
-    snapshot: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    snapshot: OptionalSha256 = ""
     seal: bool = False
     base: bool = False
     thin: bool = False
@@ -144,7 +149,7 @@ class EarlierBuild(JsonModel):
     bundlegen: str
     request: Request = Field(alias="options")
     hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
-    sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    checksums_digest: OptionalSha256 = Field(default="", alias="sums")
     quirks: SkipJsonSchema[frozenset[Quirk]] = Field(default=frozenset(), exclude=True)
 
 
@@ -194,29 +199,34 @@ class HistoryEntry(_Line):
     """One change in the history.
 
     Attributes:
+        number: Its place in the history. A withdrawn change keeps its number.
+        bundlegen: The version that made this build.
+        spec: The specification after the change, in the form of ``spec.canonical``.
         cas: The fingerprints of the active CAs after the change. Hosts trust the first, and the last one signs.
-        issues: The certificate generation of each host.
+        cert_generations: For each host, a counter that rises whenever it is to get new certificates.
         hosts: The hosts that received a bundle, with its checksums.
         token: The initial cluster token. If empty, the store's token applies.
-        sums: The SHA-256 checksum of the change's SHA256SUMS file.
+        checksums_digest: The SHA-256 checksum of the change's SHA256SUMS file, which an approver signs off.
         earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
         public_keys: The certified keys of each host, if hosts generate their own keys.
         payload: The image archives, and what each bundle embeds. None without binaries and images.
         restore_revision: The revision at which a restore starts the cluster, or 0.
-        moves_in: Whether the change starts the cluster from the snapshot of another one.
+        moves_in: Whether the change creates the cluster from a snapshot of another etcd, such as a stacked one.
         id: The identity of the change, which all its builds share; see ``lineage``.
         has_computed_id: Whether ``migration`` has computed the ID, which the bundles and receipts therefore lack.
         parent: The ID of the change that it was built on.
         certificates: The checksums of the certificate files that the ID covers. Empty before 0.12.
-        receipts: The shortened digests of the receipts that its first build knew, and that no earlier entry lists.
+        receipts: The shortened digests of the receipts that were imported between the previous change and its first
+            build. A rebuild is planned from those alone, even after a merge has put others above it.
         supersedes: In a rebuilt store, the highest number of a change that the hosts had from the earlier store.
         lapsed_protections: The protections that the cluster had or required, and that this build lacks.
         tools: The versions of Python and zlib that the change record names.
         further_steps: The steps besides the installs that the change needs to be complete.
         snapshot_summary: What the snapshot of a restore contains. None if no build had the file.
         sealed_snapshot: The sealed copy of that snapshot. None if it travels in the clear.
-        codes: The number of each host's unlock code. Empty if nothing is sealed.
-        forgets_codes: Whether the hosts may have run a build whose installer does not remember a code.
+        code_numbers: Which of its unlock codes each host needs; see ``FIRST_CODE``. Empty if nothing is sealed.
+        hosts_forget_codes: Whether the hosts may have run a build of 0.10 or earlier, which asks for its code every
+            time instead of keeping it on the host.
         signing_keys: The store's public keys that sign it, of which its hosts keep the last. Empty before 0.12.
         quirks: What follows from the release that built it. This is never recorded.
     """
@@ -232,10 +242,10 @@ class HistoryEntry(_Line):
     members_before: tuple[NamedAddress, ...]
     members: tuple[StoredMember, ...] = Field(min_length=1)
     cas: tuple[Sha256, ...] = Field(min_length=1)
-    issues: dict[HostName, CertGeneration]
+    cert_generations: dict[HostName, CertGeneration] = Field(alias="issues")
     hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
     token: str = ""
-    sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    checksums_digest: OptionalSha256 = Field(default="", alias="sums")
     earlier_builds: tuple[EarlierBuild, ...] = ()
     public_keys: dict[HostName, StoredKeySet] = Field(default_factory=dict)
     payload: StoredPayload | None = None
@@ -252,8 +262,8 @@ class HistoryEntry(_Line):
     further_steps: tuple[StoredStep, ...] = ()
     snapshot_summary: RestoredSnapshot | None = None
     sealed_snapshot: SealedSnapshot | None = None
-    codes: dict[HostName, Annotated[int, Field(ge=FIRST_CODE, le=1_000_000)]] = Field(default_factory=dict)
-    forgets_codes: bool = False
+    code_numbers: dict[HostName, CodeNumber] = Field(default_factory=dict, alias="codes")
+    hosts_forget_codes: bool = Field(default=False, alias="forgetsCodes")
     signing_keys: tuple[Annotated[str, Field(pattern=f"^{KEY_PATTERN}$")], ...] = ()
     quirks: SkipJsonSchema[frozenset[Quirk]] = Field(default=frozenset(), exclude=True)
 
@@ -264,8 +274,8 @@ class HistoryEntry(_Line):
 
     @property
     def remembered_codes(self) -> Mapping[str, int]:
-        """The items of ``codes`` that the hosts still have after they have run the change."""
-        return {} if self.forgets_codes else self.codes
+        """The items of ``code_numbers`` that the hosts still have after they have run the change."""
+        return {} if self.hosts_forget_codes else self.code_numbers
 
     @property
     def control_planes(self) -> frozenset[str]:
@@ -319,7 +329,7 @@ class ReceiptEntry(_Line):
     ended_at: AwareDatetime
     receipt_digest: Sha256
     undone: tuple[ChangeNumber, ...] = ()
-    file_digest: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    file_digest: OptionalSha256 = ""
     previous_receipt_digest: Sha256 | None = None
     change_id: ChangeId = ""
     operator: str = ""
@@ -350,7 +360,7 @@ class HostKeysEntry(_Line):
     time: AwareDatetime
     public_keys: StoredKeySet
     signed_by: str = ""
-    verifier: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    verifier: OptionalSha256 = ""
     after_change: SkipJsonSchema[int] = Field(default=0, exclude=True)
 
 

@@ -343,7 +343,7 @@ class History:
         generations: dict[str, int] = {}
         for entry in self.entries:
             if isinstance(entry, HistoryEntry):
-                for host, generation in entry.issues.items():
+                for host, generation in entry.cert_generations.items():
                     generations[host] = max(generation, generations.get(host, 0))
         return generations
 

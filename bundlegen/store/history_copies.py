@@ -69,7 +69,7 @@ def _parse_copied_line(path: Path, line: bytes) -> HistoryLine | HistoryNote:
 def _identify(entry: HistoryLine | HistoryNote) -> Hashable:
     """Return what is the same if two workstations have each recorded the same build, receipt or other event."""
     if isinstance(entry, HistoryEntry):
-        return entry.id, entry.sums
+        return entry.id, entry.checksums_digest
     if isinstance(entry, ReceiptEntry):
         return entry.receipt_digest
     return entry.model_dump_json(exclude={"time", "format"})

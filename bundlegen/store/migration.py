@@ -62,9 +62,9 @@ def _derive_fields(build: HistoryEntry) -> dict[str, Any]:
     may_have_steps = build.operation != "create" or build.control_planes
     if parse_release(build.bundlegen) < _FIRST_RELEASE_WITH_STEPS and may_have_steps:
         fields["further_steps"] = (UNRECORDED_STEPS,)
-    if build.request.seal and not build.codes:
+    if build.request.seal and not build.code_numbers:
         # Up to 0.10, a host had only its first code, and asked for it every time.
-        fields |= {"codes": dict.fromkeys(build.hosts, FIRST_CODE), "forgets_codes": True}
+        fields |= {"code_numbers": dict.fromkeys(build.hosts, FIRST_CODE), "hosts_forget_codes": True}
     return fields
 
 
@@ -99,7 +99,7 @@ def _is_rebuild(build: HistoryEntry, builds_of_change: Sequence[HistoryEntry], a
     if any(list_payload_digests(build) & list_payload_digests(other) for other in builds_of_change):
         return True
     latest = builds_of_change[-1]
-    if any(getattr(latest, name) != getattr(build, name) for name in ("name", "cas", "issues", "token")):
+    if any(getattr(latest, name) != getattr(build, name) for name in ("name", "cas", "cert_generations", "token")):
         return False
     if latest.bundlegen != build.bundlegen:
         return True

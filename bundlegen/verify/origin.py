@@ -193,9 +193,9 @@ def _index_current_builds(history: History) -> _RecordedBuilds:
     builds = list(_list_current_builds(history))
     bundles = [frozenset(bundle.sha256 for bundle in build.hosts.values()) for build in builds]
     return _RecordedBuilds(
-        frozenset(build.sums for build in builds),
+        frozenset(build.checksums_digest for build in builds),
         frozenset().union(*bundles),
-        frozenset(checksums for build, checksums in zip(builds, bundles, strict=True) if not build.sums),
+        frozenset(checksums for build, checksums in zip(builds, bundles, strict=True) if not build.checksums_digest),
     )
 
 

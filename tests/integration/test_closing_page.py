@@ -103,7 +103,7 @@ def test_each_change_with_new_receipts_gets_its_page_and_a_look_alters_none(tmp_
 
 def test_page_names_the_build_that_the_hosts_ran_after_a_regeneration(tmp_path: Path) -> None:
     site = thaw_site("0.10.0", "protected", tmp_path)
-    approved = {entry.name: entry.sums for entry in load_history(site / "pki/prod").changes}["2-configure"]
+    approved = {entry.name: entry.checksums_digest for entry in load_history(site / "pki/prod").changes}["2-configure"]
     options = ("--sign-key", "id", "--ca-passphrase-file", "passphrase")
     assert run_cli_in_process(site, "build", "cluster.yaml", "--change", "2-configure", *options).returncode == 0
     receipts = map(str, site.glob("receipts/2-configure-*"))

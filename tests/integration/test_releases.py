@@ -116,7 +116,7 @@ def test_cluster_is_renewed_with_its_ca_and_without_restarts(version: str, tmp_p
         # Only a history that is appended to can be merged with another copy.
         assert (site / "pki/prod/changes.jsonl").read_bytes().startswith(lines)
         assert codes.items() <= read_tree(site / "pki/prod/unlock").items()
-        assert previous.codes.get("infra0", 0) == renewal.codes["infra0"] == 0
+        assert previous.code_numbers.get("infra0", 0) == renewal.code_numbers["infra0"] == 0
         comparison = run_cli_in_process(site, "diff", f"out/prod/{previous.name}", result["folder"])
         assert (comparison.returncode, "server.crt" in comparison.stdout) == (1, True), comparison.stderr
 

@@ -47,7 +47,7 @@ def make_history_entry(
             for name in members
         ),
         cas=(DIGEST,),
-        issues=dict.fromkeys(members, 0),
+        cert_generations=dict.fromkeys(members, 0),
         hosts={host: BundleChecksums(payload_digest=DIGEST, sha256=DIGEST) for host in hosts},
     ).model_copy(update=fields)
 

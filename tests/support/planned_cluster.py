@@ -56,7 +56,7 @@ class PlannedCluster:
             "members": plan.members,
             "members_before": tuple(NamedAddress(name=name, address=address) for name, address in plan.members_before),
             "cas": tuple(f"{plan.number:064x}" if ca == NEW_CA else ca for ca in cas),
-            "issues": plan.cert_generations,
+            "cert_generations": plan.cert_generations,
             "public_keys": plan.required_certificates.public_keys,
         }
         self.append(make_history_entry(plan.number, plan.operation.name, plan.hosts).model_copy(update=recorded))

@@ -223,7 +223,7 @@ def test_member_that_a_withdrawn_change_added_may_be_running_until_its_address_i
 
 
 def test_certificate_generation_is_never_reused_even_after_a_withdrawal() -> None:
-    renewal = make_history_entry(2, "renew", issues={"infra0": 1})
+    renewal = make_history_entry(2, "renew", cert_generations={"infra0": 1})
     history = History((CREATE, renewal, make_withdrawal(2)))
     assert [history.next_cert_generation(host) for host in ("infra0", "infra1", "unknown")] == [2, 1, 0]
 

@@ -99,9 +99,9 @@ def _find_replaced_members(transition: Transition) -> frozenset[str]:
         return frozenset()
     if transition.existing_entry is None:
         return transition.new_members.intersection(previous_change.members_by_name)
-    generations = transition.existing_entry.issues
+    generations = transition.existing_entry.cert_generations
     return frozenset(
         name
         for name in previous_change.members_by_name
-        if name in generations and generations[name] != previous_change.issues.get(name)
+        if name in generations and generations[name] != previous_change.cert_generations.get(name)
     )

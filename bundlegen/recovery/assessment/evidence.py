@@ -230,7 +230,7 @@ class Evidence:
         """Return whether the host's bundle of ``change`` exists, is valid, and has keys that the machine can use."""
         bundle = change.details.bundles[host]
         has_keys = not bundle.key_ids or (report is not None and bundle.key_ids <= report.key_ids)
-        if host in change.codes and host in self.site.lost_codes and change.built_at is not None:
+        if host in change.code_numbers and host in self.site.lost_codes and change.built_at is not None:
             installed = None if report is None else report.installed
             has_keys &= change.remembers_codes and installed is not None and installed.change == change.name
         return bundle.exists and has_keys and (bundle.expiry is None or bundle.expiry > self.site.now)

@@ -35,7 +35,7 @@ def summarize_changes(
             hosts=frozenset(entry.hosts),
             members={member.name: member.address for member in entry.members},
             load_details=partial(load_details, entry),
-            codes=entry.codes,
+            code_numbers=entry.code_numbers,
             # The hosts may have run a build by an earlier release, which has recorded no codes.
             remembers_codes=bool(entry.remembered_codes),
             cluster_id=cluster_id,

@@ -78,7 +78,7 @@ class Change:
         hosts: The hosts that have a bundle.
         members: The addresses of the members after the change, by name.
         load_details: Returns the other facts. That is slow, and a diagnosis needs them for only a few changes.
-        codes: The number of the unlock code of each host whose bundle needs one.
+        code_numbers: The number of the unlock code of each host whose bundle needs one.
         remembers_codes: Whether a host has its code after the run.
         cluster_id: The ID that etcd has after the change, in hexadecimal. Empty for an adopted cluster.
         joining: The members that the change adds or replaces.
@@ -93,7 +93,7 @@ class Change:
     hosts: frozenset[str]
     members: Mapping[str, str]
     load_details: Callable[[], ChangeDetails]
-    codes: Mapping[str, int] = field(default_factory=dict)
+    code_numbers: Mapping[str, int] = field(default_factory=dict)
     remembers_codes: bool = True
     cluster_id: str = ""
     joining: frozenset[str] = frozenset()

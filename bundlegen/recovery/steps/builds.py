@@ -71,7 +71,7 @@ def build_change(runbook: Runbook, description: str, request: Request, *options:
         hosts=frozenset(plan.hosts),
         members={member.name: member.address for member in plan.members},
         load_details=lambda: details,
-        codes=choose_code_numbers(plan),
+        code_numbers=choose_code_numbers(plan),
     )
     for machine in runbook.machines_by_target.values():
         # The change takes an enrollment that the operator has imported already.

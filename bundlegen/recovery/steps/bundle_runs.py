@@ -113,7 +113,7 @@ def run_bundle(
 
 def _track_secrets(runbook: Runbook, machine: Machine, change: Change, verb: str) -> None:
     """Note whether a run asks for an unlock code, and whether it takes the CA key off the machine."""
-    host, code = machine.target.name, change.codes.get(machine.target.name)
+    host, code = machine.target.name, change.code_numbers.get(machine.target.name)
     if verb == "uninstall" or (machine.is_blank and machine in runbook.given_up):
         machine.known_codes.clear()
     if verb in ("install", "prepare") and code is not None and code not in machine.known_codes:

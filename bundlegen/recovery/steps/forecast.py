@@ -156,11 +156,11 @@ class Forecast:
             members_before=tuple(NamedAddress(name=name, address=address) for name, address in plan.members_before),
             members=plan.members,
             cas=tuple(digest if ca == catalog.NEW_CA else ca for ca in cas),
-            issues=dict(plan.cert_generations),
+            cert_generations=dict(plan.cert_generations),
             hosts=dict.fromkeys(plan.hosts, BundleChecksums(payload_digest=digest, sha256=digest)),
             public_keys={host: dict(keys) for host, keys in plan.required_certificates.public_keys.items()},
             moves_in=plan.moves_in,
-            codes=choose_code_numbers(plan),
+            code_numbers=choose_code_numbers(plan),
         )
 
 

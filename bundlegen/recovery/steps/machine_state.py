@@ -152,8 +152,8 @@ def describe_machine(survey: Survey, target: Target, report: Report | None, *, i
 def _list_known_codes(survey: Survey, host: str, number: int) -> set[int]:
     """Return the code of the last change up to ``number`` that gave the host one. It may have skipped the others."""
     changes = (change for change in reversed(survey.site.changes) if change.number <= number)
-    change = next((change for change in changes if host in change.codes), None)
-    return {change.codes[host]} if change is not None and change.remembers_codes else set()
+    change = next((change for change in changes if host in change.code_numbers), None)
+    return {change.code_numbers[host]} if change is not None and change.remembers_codes else set()
 
 
 def _list_certificates_to_move(report: Report, *, is_adopted: bool) -> list[str]:

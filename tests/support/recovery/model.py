@@ -86,7 +86,7 @@ class Built:
 
     def get_code(self, host: str) -> tuple[str, str, int] | None:
         """Return what identifies the unlock code of a bundle, if it needs one."""
-        number = self.change.codes.get(host)
+        number = self.change.code_numbers.get(host)
         return None if number is None else (self.store, host, number)
 
     @property
@@ -248,7 +248,7 @@ class Model:
         change = replace(change, built_at=self.now)
         keys = {host: self._keys_by_id[compute_key_ids(keys)] for host, keys in history.latest.public_keys.items()}
         self.enrolled = {host: key for host, key in self.enrolled.items() if keys.get(host) != key}
-        earlier = plan.prior_history.latest.issues if plan.prior_history.latest else {}
+        earlier = plan.prior_history.latest.cert_generations if plan.prior_history.latest else {}
         expiry = {
             host: previous.expiry[host] if earlier.get(host) == generation else FUTURE
             for host, generation in plan.cert_generations.items()
