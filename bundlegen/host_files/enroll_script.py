@@ -126,8 +126,18 @@ def _list_entries(
 
 
 def _render_verifier_conf(cluster: str) -> bytes:
-    """Return the bundle.conf with which bundlegen-apply runs the script, once it has verified it."""
-    values = {"KIND": "script", "CLUSTER": cluster, "CHANGE": cluster}
+    """Return the bundle.conf with which bundlegen-apply runs the script, once it has verified it.
+
+    The bundlegen-apply of 0.10 also requires one of the machine's addresses, and a change that is not older than the
+    installed one. Without the last two values, no signed host of that release could report or enroll.
+    """
+    values = {
+        "KIND": "script",
+        "CLUSTER": cluster,
+        "CHANGE": cluster,
+        "CHANGE_NUMBER": "9999999",
+        "ADDRESS": "127.0.0.1",
+    }
     return "".join(f"{key}='{value}'\n" for key, value in values.items()).encode()
 
 
