@@ -1,4 +1,7 @@
-"""Earlier releases, extracted from the git history for compatibility tests."""
+"""Earlier releases, extracted from the Git history.
+
+Tests run only the previous release. For the others, they have the frozen files of tests/support/frozen.py.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,7 @@ from tests.support.builds import ROOT, TIMEOUT, make_environment
 from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 
 RELEASE_COMMITS: Final = {fact.version: fact.checksum for fact in load_release_facts("commit")}
+PREVIOUS_RELEASE: Final = [*RELEASE_COMMITS][-1]
 RELEASED_ETCD_IMAGE: Final = "registry.k8s.io/etcd:3.5.15-0"
 """The etcd that releases up to 0.10 chose for ``make_spec_data``, which is kubeadm's default."""
 PARTS = ("bundlegen", "docs", "examples", "templates", "setup.cfg")  # A release finds its data next to setup.cfg.
@@ -60,7 +64,7 @@ class ReleaseRunResult(NamedTuple):
 class OldRelease:
     """An earlier release of bundlegen that runs under the tests' interpreter."""
 
-    def __init__(self, directory: Path, version: str = "0.1.0", **variables: str) -> None:
+    def __init__(self, directory: Path, version: str = PREVIOUS_RELEASE, **variables: str) -> None:
         """Extract the release into ``directory``. Its commands get the environment ``variables``."""
         extract_release(version, directory, *PARTS)
         self._environment = make_environment(PYTHONPATH=str(directory), **variables)

@@ -1,4 +1,4 @@
-"""Renewing certificates after all of them have expired, on a cluster that has the defaults of 0.10."""
+"""Renewing certificates after all of them have expired, on a cluster of the previous release."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def running(
     hosts = boot(BuiltCluster("renewed", tmp_path_factory.mktemp("nothing"), members, 2379))
     issue_time = int((datetime.now(UTC) - timedelta(hours=24) + REMAINING_VALIDITY).timestamp())
 
-    release = OldRelease(tmp_path_factory.mktemp("release"), "0.10.0", SOURCE_DATE_EPOCH=str(issue_time))
+    release = OldRelease(tmp_path_factory.mktemp("release"), SOURCE_DATE_EPOCH=str(issue_time))
 
     def build_backdated(args: Sequence[str], directory: Path) -> None:
         release.run([*args, "--source-date"], directory)

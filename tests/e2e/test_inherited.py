@@ -1,4 +1,4 @@
-"""Changing a cluster whose hosts and PKI store were set up by an earlier release."""
+"""Changing a cluster whose hosts and PKI store were set up by the previous release."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference
 from tests.e2e.rig.writer import Writer, keys_of
-from tests.older import RELEASE_COMMITS, OldRelease
+from tests.older import PREVIOUS_RELEASE, OldRelease
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle, run_bundlegen
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 from tests.support.e2e.running_cluster import install_all
@@ -21,8 +21,6 @@ from tests.support.e2e.running_cluster import install_all
 HEALTH = "/usr/local/sbin/bundlegen-health"
 FLAG = "--snapshot-count=20000"
 KEY_COUNT = 20
-# The oldest release and the two latest. tests/integration/test_releases.py covers the store and receipts of every one.
-RELEASES = (next(iter(RELEASE_COMMITS)), *[*RELEASE_COMMITS][-2:])
 
 pytestmark = pytest.mark.long(
     "tests/integration/test_legacy_store.py covers old stores, and tests/shell/test_run_failures.py old journals"
@@ -58,26 +56,23 @@ class Inherited:
         return self.hosts[name].snapshot(without=without, times=times)
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module")
 def inherited(
-    request: pytest.FixtureRequest,
     make_cluster: Callable[..., BuiltCluster],
     boot: Callable[..., list[Host]],
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Inherited:
-    older = OldRelease(tmp_path_factory.mktemp("older"), request.param)
+    older = OldRelease(tmp_path_factory.mktemp("older"))
     # An exact rollback is possible only if the host keeps the CA key. test_new_defaults.py covers its removal.
     pki = {"encryptionAlgorithm": "ECDSA-P256", "caKeyHost": "infra0"}
     first = make_cluster("inherited", pki=pki, built_by=older.run)
-    assert json.loads((first.change_dir / "change.json").read_text())["versions"]["bundlegen"] == request.param
+    assert json.loads((first.change_dir / "change.json").read_text())["versions"]["bundlegen"] == PREVIOUS_RELEASE
     hosts = {host.name: host for host in boot(first)}
     install_all(first, hosts)
     for number in range(KEY_COUNT):
         argv = (f"--endpoints={first.endpoints}", "put", f"kept/{number:02}", f"value {number}")
         etcdctl(session, first, *argv, keys_of=hosts["infra0"])
-    # The first build with this version records the specification that the earlier release used.
-    run_bundlegen(["build", "cluster.yaml"], first.directory)
     change = first.edit_and_build(etcd={"extraArgs": {"snapshot-count": "20000"}})
     assert change.change_name == "2-configure"
     return Inherited(first, change, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))

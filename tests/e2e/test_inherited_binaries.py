@@ -1,4 +1,4 @@
-"""Changing a cluster that an earlier release installed on bare hosts, with `binaries`, `images` or a golden image."""
+"""Changing a cluster that the previous release installed on bare hosts, with `binaries`, `images` or a golden image."""
 
 from __future__ import annotations
 
@@ -20,23 +20,21 @@ pytestmark = pytest.mark.long("tests/integration/test_releases.py compares the f
 
 REFUSED = 11
 PKI = {"encryptionAlgorithm": "ECDSA-P256"}
-IMAGES_FILE = "images.tar.gz"
-OLDEST_IMAGE_RELEASE = "0.9.0"  # The changelog says to bake the images of earlier releases again.
 
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
-    return OldRelease(tmp_path_factory.mktemp("release"), "0.4.0")
+    return OldRelease(tmp_path_factory.mktemp("release"))
 
 
 def test_clone_of_an_earlier_image_joins_with_only_a_thin_bundle(
     make_cluster: Callable[..., BuiltCluster],
+    release: OldRelease,
     session: Session,
     binaries: Binaries,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     """This test is the first, because the cluster of the other tests keeps its host names until the end."""
-    release = OldRelease(tmp_path_factory.mktemp("image-release"), OLDEST_IMAGE_RELEASE)
     fields = release_spec_fields(binaries, tmp_path_factory.mktemp("downloads"))
     cluster = make_cluster(
         "baked", addresses=["10.0.0.6"], pki=PKI, build_options=["--base"], built_by=release.run, **fields
@@ -64,12 +62,10 @@ def running(
     binaries: Binaries,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[RunningCluster]:
-    """Install the cluster with release 0.4, and leave none of its files next to the later bundles."""
+    """Install the cluster with the previous release, and leave none of its files next to the later bundles."""
     fields = release_spec_fields(binaries, tmp_path_factory.mktemp("downloads"))
-    cluster = make_cluster("inherited", pki=PKI, build_options=["--shared-images"], built_by=release.run, **fields)
+    cluster = make_cluster("inherited", pki=PKI, built_by=release.run, **fields)
     hosts = boot_bare_hosts(session, [(host.name, host.address) for host in cluster.hosts])
-    for host in hosts.values():
-        copy_bundle_to_host(host, cluster.change_dir / IMAGES_FILE)
     install_all(cluster, hosts)
     for host in hosts.values():
         host.exec(["rm", "-r", USB_DIR])
@@ -96,7 +92,7 @@ def test_small_renewal_and_its_rollback_restart_nothing(running: RunningCluster)
 
 
 def test_change_of_settings_does_not_restart_containerd(running: RunningCluster) -> None:
-    """infra0 has rolled back the renewal, so this change replaces the installer of 0.4 there."""
+    """infra0 has rolled back the renewal, so this change replaces the previous installer there."""
     processes = _list_processes(running)
     running.cluster.edit(etcd={"extraArgs": {"snapshot-count": "20000"}})
     change = running.cluster.build_next()

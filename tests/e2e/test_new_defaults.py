@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.older import OldRelease
-from tests.support.e2e.running_cluster import HEALTH, PKI, installed_cert_serials, served_cert_serials
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, ClusterHost
+from tests.support.e2e.running_cluster import HEALTH, PKI, installed_cert_serials, served_cert_serials, start_cluster
+from tests.support.frozen import thaw_case
 
 pytestmark = pytest.mark.long("tests/unit/test_defaults.py covers the plan, and tests/shell the removal of the CA key")
 
@@ -13,8 +14,10 @@ TIMERS = ("bundlegen-health.timer", "bundlegen-snapshot.timer")
 
 
 @pytest.fixture(scope="module")
-def running(run_three, tmp_path_factory):
-    return run_three("earlier", built_by=OldRelease(tmp_path_factory.mktemp("release"), "0.10.0").run)
+def running(boot, session, tmp_path_factory):
+    site = thaw_case("0.10.0", "test-hosts", tmp_path_factory.mktemp("release"))
+    members = tuple(ClusterHost(f"infra{number}", address) for number, address in enumerate(GUIDE_ADDRESSES))
+    return start_cluster(BuiltCluster("prod", site, members, 2379), boot, session, tmp_path_factory.mktemp("client"))
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +31,7 @@ def list_active_timers(host):
 
 def find_ca_key(running, host):
     """Return the files on a host that contain the CA key."""
-    line = (running.cluster.directory / "pki/earlier/ca/ca.key").read_text().splitlines()[2]
+    line = (running.cluster.directory / "pki/prod/ca/ca.key").read_text().splitlines()[2]
     search = [
         "grep",
         "--recursive",
@@ -55,7 +58,7 @@ def test_renewal_brings_the_defaults_without_a_restart_or_a_lost_write(running, 
         assert served_cert_serials(host) == installed_cert_serials(host)
         for timer in reversed(TIMERS):
             host.exec(["systemctl", "start", timer.replace(".timer", ".service")])
-        assert list(host.path("/var/lib/bundlegen/earlier/snapshots").glob("*.db"))
+        assert list(host.path("/var/lib/bundlegen/prod/snapshots").glob("*.db"))
 
 
 def test_rollback_returns_to_the_earlier_certificates_and_timers_but_not_the_ca_key(running, renewal):

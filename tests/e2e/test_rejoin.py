@@ -1,4 +1,4 @@
-"""``rejoin`` under a write load, on a cluster that release 0.5 installed."""
+"""``rejoin`` under a write load, on a cluster that the previous release installed."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ FAULTS = (
 
 @pytest.fixture(scope="module")
 def running(run_three: Callable[..., RunningCluster], tmp_path_factory: pytest.TempPathFactory) -> RunningCluster:
-    return run_three("rejoined", built_by=OldRelease(tmp_path_factory.mktemp("release"), "0.5.0").run)
+    return run_three("rejoined", built_by=OldRelease(tmp_path_factory.mktemp("release")).run)
 
 
 def list_member_ids(running: RunningCluster) -> dict[str, int]:

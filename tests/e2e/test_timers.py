@@ -1,6 +1,6 @@
 """The timers' services on three real members with more than 100 MiB of data, while the site disturbs them.
 
-The cluster starts out with the installer of 0.9. The tests depend on each other.
+The tests depend on each other.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ import json
 import re
 import shlex
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
@@ -17,8 +16,7 @@ from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.watcher import etcdctl_argv
-from tests.older import OldRelease
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster, wait_until
 
 pytestmark = pytest.mark.long("fills a cluster; tests/shell covers the decisions, the locks and the dead share")
@@ -26,7 +24,6 @@ pytestmark = pytest.mark.long("fills a cluster; tests/shell covers the decisions
 ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 DATABASE = "/var/lib/etcd/member/snap/db"
 BACKUP_DIR = "/srv/etcd-snapshots"
-WARNING = "installer of bundlegen 0.9"
 LIVE_MIB = 110
 # Each service, and a condition that holds while it is at work.
 AT_WORK = {
@@ -43,10 +40,8 @@ def running(
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> RunningCluster:
-    release = OldRelease(tmp_path_factory.mktemp("release"), "0.9.0")
     cluster = make_cluster(
         "nightly",
-        built_by=release.run,
         pki={"encryptionAlgorithm": "ECDSA-P256"},
         maintenance={"timer": True},
         health={"timer": True},
@@ -79,23 +74,6 @@ def read_property(host: Host, service: str, name: str) -> str:
 def read_check(host: Host, name: str, *options: str) -> dict[str, str]:
     report = json.loads(host.exec([HEALTH, "--json", *options], check=False).stdout)
     return next(check for check in report["checks"] if check["name"] == name)
-
-
-def test_change_that_status_names_replaces_the_installer_without_a_restart(running: RunningCluster) -> None:
-    directory, pids = running.cluster.directory, running.pids()
-    warning = " ".join(run_bundlegen(["status"], directory).stderr.split())
-    assert WARNING in warning
-    run_bundlegen(shlex.split(re.search(r"bundlegen (renew .*--new)", warning)[1]), directory)
-    renewal = running.cluster.with_change("2-renew")
-    installer = Path("/var/lib/bundlegen/nightly/bundle/install.sh")
-    with running.background_writer() as writer:
-        for name, host in running.hosts.items():
-            assert "defragment_offline" in host.read(str(installer))
-            running.run(renewal, name)
-            assert "defragment_offline" not in host.read(str(installer))
-    assert (writer.report.harm(), running.pids()) == ("", pids)
-    renewal.import_receipts(running.hosts)
-    assert WARNING not in " ".join(run_bundlegen(["status"], directory).stderr.split())
 
 
 def test_routine_check_compares_a_large_database_without_a_scan(running: RunningCluster) -> None:

@@ -9,13 +9,13 @@ import subprocess
 import pytest
 
 from bundlegen import __version__
-from tests.older import OldRelease
+from tests.older import PREVIOUS_RELEASE, OldRelease
 from tests.support import records
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
+from tests.support.frozen import thaw_site
 from tests.support.manual import read_code_blocks
 
-OLD = "0.8.0"
 CONTROL_PLANE = {"endpoint": "k8s.example.net", "hosts": [{"name": "cp0", "address": "10.0.1.1"}]}
 
 
@@ -42,7 +42,7 @@ def released_site(tmp_path_factory):
     root = tmp_path_factory.mktemp("released")
     (directory := root / "site").mkdir()
     write_spec(directory, make_spec_data(1))
-    OldRelease(root / "old", OLD).run(["build", "cluster.yaml"], directory)
+    OldRelease(root / "old").run(["build", "cluster.yaml"], directory)
     return directory
 
 
@@ -55,13 +55,13 @@ def test_summary_names_a_new_installer_until_the_host_is_known_to_have_it(site):
     import_receipt(site, "create")
     succeed(site, "renew")
     rows = read_rows(site, "2-renew")
-    assert f"from bundlegen {OLD} to {__version__}" in rows["New installer"]
+    assert f"from bundlegen {PREVIOUS_RELEASE} to {__version__}" in rows["New installer"]
     assert "scripts that run as root" in rows["Risk"]
     succeed(site, "verify", "out/prod/2-renew")
 
     # The host may skip a renewal.
     succeed(site, "renew", "--new")
-    assert f"{OLD} to {__version__}" in read_rows(site, "3-renew")["New installer"]
+    assert f"{PREVIOUS_RELEASE} to {__version__}" in read_rows(site, "3-renew")["New installer"]
     before = read_tree(site / "out/prod/3-renew")
     import_receipt(site, "3-renew")
     shutil.rmtree(site / "out/prod/3-renew")
@@ -89,13 +89,13 @@ def test_regenerated_change_does_not_hide_the_new_installer(site):
     shutil.rmtree(site / "out")
     succeed(site, "build")
     succeed(site, "renew")
-    assert f"{OLD} to {__version__}" in read_rows(site, "2-renew")["New installer"]
+    assert f"{PREVIOUS_RELEASE} to {__version__}" in read_rows(site, "2-renew")["New installer"]
 
 
 def test_first_change_names_the_installer_of_the_change_that_it_is_compared_with(site, tmp_path):
     write_spec(tmp_path, make_spec_data(1))
     succeed(tmp_path, "build", "--previous", str(site / "out/prod/create"))
-    assert f"{OLD} to {__version__}" in read_rows(tmp_path, "create")["New installer"]
+    assert f"{PREVIOUS_RELEASE} to {__version__}" in read_rows(tmp_path, "create")["New installer"]
 
 
 def test_diff_lists_the_functions_of_a_new_release_for_changes_bundles_and_scripts(site):
@@ -107,14 +107,14 @@ def test_diff_lists_the_functions_of_a_new_release_for_changes_bundles_and_scrip
         brief, complete, as_json = (run(site, "diff", *paths, *options) for options in ([], ["--lines"], ["--json"]))
         assert (brief.returncode, complete.returncode) == (1, 1), brief.stderr
         [installer] = json.loads(as_json.stdout)["installers"]
-        assert (installer["oldVersion"], installer["newVersion"]) == (OLD, __version__)
+        assert (installer["oldVersion"], installer["newVersion"]) == (PREVIOUS_RELEASE, __version__)
         can_change_host = [change["canChangeHost"] for change in installer["changes"]]
         assert can_change_host == sorted(can_change_host, reverse=True) != []
         assert [change for change in installer["changes"] if change["name"] not in complete.stdout] == []
         assert ("\n@@" in brief.stdout, "\n@@" in complete.stdout) == (False, True)
     [block] = read_code_blocks("change-record.md", "Review a new release")
     for line in block.text.replace("prod-etcd", "prod").splitlines():
-        assert f"from bundlegen {OLD} to" in run(site, *shlex.split(line, comments=True)[1:]).stdout
+        assert f"from bundlegen {PREVIOUS_RELEASE} to" in run(site, *shlex.split(line, comments=True)[1:]).stdout
     assert run(site, "diff", "create/install.sh", "create/install.sh").returncode == 0
 
 
@@ -153,7 +153,7 @@ def test_renewal_is_approved_from_its_record_and_a_short_extract_of_its_bundle(s
         (bundle, "--effects", "--task", "nothing"): "has no task or verb nothing",
         (bundle, "--effects", "--json"): "cannot be combined",
         (bundle, "--task", "renew"): "requires --effects",
-        ("out/prod/create/infra0.run", "--effects"): "has no table",
+        (f"{thaw_site('0.8.0', 'plain', site)}/out/prod/create/infra0.run", "--effects"): "has no table",
     }
     for arguments, message in refusals.items():
         result = run(site, "inspect", *arguments)

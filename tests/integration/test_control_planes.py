@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from bundlegen import layout
-from tests.older import OldRelease
 from tests.support.builds import build_cluster_in_process as build
 from tests.support.builds import (
     call_main,
@@ -152,15 +151,6 @@ def test_record_has_the_command_and_the_restarts_of_an_edit(
     assert {"cp0", "cp1"} < {*list_bundle_hosts(change)}
     assert command in (change / "CHANGE.md").read_text()
     assert re.search(r"^Restarts: (?=.*API server).*cp0 and cp1", (change / "change.txt").read_text(), re.MULTILINE)
-
-
-def test_restore_of_release_0_8_verifies_although_its_control_planes_lack_the_revision(
-    directory: Path, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    restore = ["restore", "cluster.yaml", "--snapshot", f"sha256:{'5c' * 32}"]
-    OldRelease(tmp_path_factory.mktemp("release"), "0.8.0").run(restore, directory)
-    result = run(directory, "verify", "out/prod/1-restore")
-    assert result.returncode == 0, result.stdout
 
 
 def test_restore_record_stops_and_starts_api_servers(directory: Path) -> None:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import json
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from bundlegen.pki import key_encryption
-from tests.older import OldRelease
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, write_spec
 from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
-from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pem, write_private_file
+from tests.support.company_pki import PASSPHRASE, WITH_PASSPHRASE, make_ca, write_pem, write_private_file
+from tests.support.frozen import edit_frozen_spec, thaw_site
 from tests.support.spec_changes import import_fake_receipts
 from tests.support.terminal import answer_prompts
 
@@ -71,15 +73,13 @@ def test_existing_store_keeps_its_key_and_the_next_change_removes_the_copy_on_th
     assert "up to date" in run_ok(workdir, *rebuild)
 
 
-def test_printed_remedy_takes_the_key_off_the_host_that_release_0_10_chose(
-    workdir: Path, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    """Without an edit, a build would only repeat a change that is this recent."""
-    OldRelease(tmp_path_factory.mktemp("release"), "0.10.0").run(["build", "cluster.yaml"], workdir)
-    assert "set pki.caKeyHost to none" in run_ok(workdir, *ENCRYPT)
-    write_pki_spec(workdir, caKeyHost="none")
-    assert "2-configure" in run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
-    assert read_pki_file(workdir, "2-configure", "etcd/ca.key") is None
+def test_printed_remedy_takes_the_key_off_the_host_that_release_0_10_chose(workdir: Path) -> None:
+    site = thaw_site("0.10.0", "plain", workdir)
+    shutil.copy(workdir / "passphrase", site)
+    assert "set pki.caKeyHost to none" in run_ok(site, *ENCRYPT)
+    edit_frozen_spec(site, pki={"caKeyHost": "none"})
+    assert "3-configure" in run_ok(site, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    assert read_pki_file(site, "3-configure", "etcd/ca.key") is None
 
 
 def test_rotated_ca_is_encrypted_too_and_the_passphrase_can_be_changed(workdir: Path) -> None:
@@ -161,16 +161,17 @@ def test_several_specifications_share_a_passphrase_from_a_pipe(workdir: Path) ->
 @pytest.mark.long("test_releases.py opens the stores of these releases")
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0"])
 @pytest.mark.parametrize("feature", ["encrypted key", "intermediate CA"])
-def test_store_of_an_earlier_release_takes_the_feature(
-    version: str, feature: str, workdir: Path, tmp_path_factory: pytest.TempPathFactory
-) -> None:
-    release = OldRelease(tmp_path_factory.mktemp("release"), version)
-    release.run(["build", "cluster.yaml"], workdir)
+def test_store_of_an_earlier_release_takes_the_feature(version: str, feature: str, workdir: Path) -> None:
+    shutil.copytree(thaw_site(version, "plain", workdir), workdir, dirs_exist_ok=True)
     run_ok(workdir, "build", "cluster.yaml")
     if feature == "encrypted key":
         run_ok(workdir, *ENCRYPT)
         run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
     else:
-        write_pki_spec(workdir, ca=write_pem(workdir / "ca.pem", make_ca("etcd CA", ROOT_CA)))
+        ca = make_ca("etcd CA", make_ca("Root CA", days=37000), days=36900)
+        spec = json.loads((workdir / "cluster.yaml").read_text())
+        del spec["pki"]["caCertificateValidityPeriod"]
+        spec["pki"]["ca"] = write_pem(workdir / "ca.pem", ca)
+        write_spec(workdir, spec)
         run_ok(workdir, "rotate-ca", "cluster.yaml")
     run_ok(workdir, "plan", "cluster.yaml", "renew", *WITH_PASSPHRASE)

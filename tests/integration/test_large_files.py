@@ -17,12 +17,12 @@ import pytest
 from bundlegen.bundle import pieces
 from bundlegen.reader import piece_scan
 from bundlegen.reader.bundle_file import read_bundle
-from tests.older import OldRelease
 from tests.support import image_archives
 from tests.support.binaries import write_release_files
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
 from tests.support.bundle_verification import rewrite_checksums
 from tests.support.etcd_database import make_snapshot
+from tests.support.frozen import thaw_site
 
 CHANGE = "out/prod/create"
 HUGE = 100 << 30
@@ -112,23 +112,22 @@ def test_damaged_piece_in_the_output_is_compressed_again(site: Path) -> None:
 
 def test_payload_that_0_10_recorded_keeps_its_bytes_without_the_output(tmp_path: Path) -> None:
     def read_file_checksum(change: str) -> Any:
-        return json.loads((tmp_path / change / "change.json").read_text())["payload"]["sha256"]
+        return json.loads((site / change / "change.json").read_text())["payload"]["sha256"]
 
-    write_site(tmp_path, 1)
-    OldRelease(tmp_path / "release", "0.10.0").run(["build", "cluster.yaml", "--thin"], tmp_path)
+    site = thaw_site("0.10.0", "payload", tmp_path)
     recorded = read_file_checksum(CHANGE)
-    run(tmp_path, f"verify {CHANGE}")
-    shutil.rmtree(tmp_path / "out")
-    assert json.loads(run(tmp_path, "payload cluster.yaml --json"))["sha256"] == recorded
-    shutil.rmtree(tmp_path / "out")
-    run(tmp_path, "build cluster.yaml --change create")
+    run(site, f"verify {CHANGE}")
+    shutil.rmtree(site / "out")
+    assert json.loads(run(site, "payload cluster.yaml --json"))["sha256"] == recorded
+    shutil.rmtree(site / "out")
+    run(site, "build cluster.yaml --change create")
     assert read_file_checksum(CHANGE) == recorded
-    run(tmp_path, "renew cluster.yaml --thin")
+    run(site, "renew cluster.yaml --thin")
     assert read_file_checksum("out/prod/2-renew") == recorded
-    output = read_tree(tmp_path / "out/prod/2-renew")
-    shutil.rmtree(tmp_path / "out")
-    run(tmp_path, "build cluster.yaml --change 2-renew")
-    assert read_tree(tmp_path / "out/prod/2-renew")["payload.tar.gz"] == output["payload.tar.gz"]
+    output = read_tree(site / "out/prod/2-renew")
+    shutil.rmtree(site / "out")
+    run(site, "build cluster.yaml --change 2-renew")
+    assert read_tree(site / "out/prod/2-renew")["payload.tar.gz"] == output["payload.tar.gz"]
 
 
 def make_header_of_huge_file() -> bytes:

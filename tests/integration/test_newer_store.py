@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.store import formats
-from tests.older import RELEASE_COMMITS, OldRelease
+from tests.older import OldRelease
 from tests.support.cli import run_bundlegen
 
 SPEC = """\
@@ -22,7 +22,7 @@ hosts: [{name: a, address: 10.0.0.6}]
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
-    return OldRelease(tmp_path_factory.mktemp("release"), [*RELEASE_COMMITS][-1])
+    return OldRelease(tmp_path_factory.mktemp("release"))
 
 
 def test_store_with_a_later_change_is_newer_to_the_release_and_to_this_one(release: OldRelease, tmp_path: Path) -> None:

@@ -12,13 +12,14 @@ import pytest
 
 from bundlegen.store.history_file import load_history_or_inherit
 from bundlegen.system.text import format_timestamp
-from tests.older import RELEASE_COMMITS, OldRelease
+from tests.older import PREVIOUS_RELEASE, OldRelease
 from tests.support import records
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.frozen import FROZEN_RELEASES, thaw_case
 from tests.support.hints import FAILURE_POINTS, full_disk_at, run_printed_shell_command, write_external_ca
 from tests.support.parametrization import LONG
 
-VERSIONS = (None, *RELEASE_COMMITS)
+VERSIONS = (None, *FROZEN_RELEASES)
 """The release that makes the store. None is the current version."""
 MAX_HINTS = 5
 RESTORE = ("restore", "--snapshot", f"sha256:{'5c' * 32}")
@@ -29,7 +30,7 @@ class Operator:
 
     def __init__(self, directory, rng):
         self.directory, self.rng = directory, rng
-        self.spec = make_spec_data(3)
+        self.spec = json.loads((directory / "cluster.yaml").read_text())
         self.applied_spec = copy.deepcopy(self.spec)
         self.specs_by_change = {}
         self.records = {}
@@ -175,18 +176,20 @@ class Operator:
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=LONG) for seed in range(16)])
 def test_following_hints_always_leads_forward(tmp_path, seed):
     rng, version = random.Random(seed), VERSIONS[seed % len(VERSIONS)]
-    (directory := tmp_path / "work/cluster").mkdir(parents=True)
+    if version in (None, PREVIOUS_RELEASE):
+        (directory := tmp_path / "work/cluster").mkdir(parents=True)
+        write_spec(directory, make_spec_data(3))
+    else:
+        directory = thaw_case(version, "three-hosts", tmp_path / "work")
     operator = Operator(directory, rng)
-    write_spec(directory, operator.spec)
     if version is None:
         operator.achieve("build")
-    else:
-        release = OldRelease(tmp_path / "release", version)
-        release.run(["build", "cluster.yaml"], directory)
-        if version != "0.1.0":
-            release.run([rng.choice(("build", "renew", "rotate-ca")), "cluster.yaml"], directory)
-            operator.specs_by_change["create"] = copy.deepcopy(operator.spec)
-        operator.track_changes()
+    elif version == PREVIOUS_RELEASE:
+        release = OldRelease(tmp_path / "release")
+        for command in ("build", rng.choice(("build", "renew", "rotate-ca"))):
+            release.run([command, "cluster.yaml"], directory)
+    operator.specs_by_change["create"] = copy.deepcopy(operator.spec)
+    operator.track_changes()
     for number in range(1, 9):
         operator.take_step(number)
         operator.require_way_forward(tmp_path / "scratch/cluster")

@@ -11,7 +11,7 @@ import pytest
 from bundlegen.plan.operations.registry import OPERATIONS
 from bundlegen.record.procedure import Procedure, StepKind
 from bundlegen.record.step_kinds import STEP_KINDS
-from tests.older import OldRelease
+from tests.support.frozen import thaw_case
 from tests.support.team import Host, Workstation
 
 COMPLETE = "The change is complete."
@@ -171,11 +171,11 @@ def test_apply_config_without_upgrade_does_not_confirm_the_step_of_an_upgrade(si
         assert ("apply-config --upgrade" in output) == (outcome == "applied")
 
 
-def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(site, tmp_path):
-    release, hosts = OldRelease(tmp_path / "release", "0.7.0"), [Host(tmp_path, name) for name in ("infra0", "cp0")]
-    release.run(["build", "cluster.yaml"], site.path)
-    site.edit(controlPlane=CONTROL_PLANE, health={"timer": True})
-    release.run(["build", "cluster.yaml"], site.path)
+def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(tmp_path):
+    site, hosts = (
+        Workstation(thaw_case("0.7.0", "linked", tmp_path)),
+        [Host(tmp_path, name) for name in ("infra0", "cp0")],
+    )
     for host in hosts:
         host.install(site.output / "2-configure")
         host.copy_receipts(site.path)
@@ -184,9 +184,8 @@ def test_link_of_release_0_7_is_not_confirmed_and_keeps_the_exit_status(site, tm
     assert "confirmed" not in site.run("status")
 
 
-def test_status_and_reconcile_agree_that_a_new_cluster_of_release_0_7_is_complete(site, tmp_path):
-    site.edit()
-    OldRelease(tmp_path / "release", "0.7.0").run(["build", "cluster.yaml"], site.path)
+def test_status_and_reconcile_agree_that_a_new_cluster_of_release_0_7_is_complete(tmp_path):
+    site = Workstation(thaw_case("0.7.0", "rotated", tmp_path) / "before")
     host = Host(tmp_path)
     host.install(site.output / "create")
     host.copy_receipts(site.path)

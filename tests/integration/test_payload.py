@@ -13,11 +13,11 @@ from typing import Any
 import pytest
 
 from bundlegen.reader.bundle_file import read_bundle
-from tests.older import RELEASED_ETCD_IMAGE, OldRelease
 from tests.support import image_archives
 from tests.support.binaries import make_executable, write_release_files
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
+from tests.support.frozen import thaw_case
 
 VERSION = "v1.31.4"
 NEXT_ETCD = "3.6.99-0"
@@ -181,30 +181,19 @@ def test_upgrade_is_refused_without_its_downloads(site: Path) -> None:
     run_bundlegen(site, "build", "cluster.yaml", "--thin", expect=3)
 
 
-def build_with_release_0_4(directory: Path, *options: str) -> Path:
-    site = directory / "site"
-    site.mkdir()
-    write_site(site, controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.21"}]})
-    add_image(site, "etcd.tar", RELEASED_ETCD_IMAGE)
-    OldRelease(directory / "release", "0.4.0").run(["build", "cluster.yaml", *options], site)
-    return site
-
-
-@pytest.mark.long("it checks out and runs release 0.4")
+@pytest.mark.long("test_releases.py renews a store of 0.4 with its images")
 def test_renewal_names_no_images_if_only_some_of_0_4_are_left(tmp_path: Path) -> None:
-    site = build_with_release_0_4(tmp_path, "--shared-images")
+    site = thaw_case("0.4.0", "shared-images", tmp_path)
     shutil.rmtree(site / "downloads")
     (site / "out/prod/create/images.tar.gz").unlink()
     assert "the bundles name no images" in run_bundlegen(site, "renew", "cluster.yaml").stderr
     run_bundlegen(site, "payload", "cluster.yaml", expect=3)
 
 
-@pytest.mark.long("it checks out and runs release 0.4")
-@pytest.mark.parametrize("options", [[], ["--shared-images"]], ids=["embedded", "shared"])
-def test_store_of_0_4_builds_small_bundles_and_recovers_its_images_from_the_output(
-    tmp_path: Path, options: list[str]
-) -> None:
-    site = build_with_release_0_4(tmp_path, *options)
+@pytest.mark.long("test_releases.py renews a store of 0.4 with its images")
+@pytest.mark.parametrize("name", ["embedded-images", "shared-images"])
+def test_store_of_0_4_builds_small_bundles_and_recovers_its_images_from_the_output(tmp_path: Path, name: str) -> None:
+    site = thaw_case("0.4.0", name, tmp_path)
     shutil.copytree(site, tmp_path / "copy")
     edit_spec(tmp_path / "copy", backup={"keep": 3})
     assert list_embedded(build(tmp_path / "copy", "build")) == set()

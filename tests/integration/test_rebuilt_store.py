@@ -2,12 +2,11 @@
 
 import json
 import shutil
-import time
 from datetime import timedelta
 
 import pytest
 
-from tests.older import OldRelease
+from tests.support.frozen import thaw_case
 from tests.support.team import Host, Workstation
 
 
@@ -104,17 +103,11 @@ def test_rebuilt_store_that_was_never_rolled_out_does_not_override_later_changes
 
 
 @pytest.mark.long("test_store_adopted_by_hand_is_no_fork_but_the_lost_one_is_outdated has such a store daily")
-def test_store_that_an_earlier_release_has_rebuilt_keeps_working(team, tmp_path):
-    ann, bob, host = team
-    shutil.rmtree(bob.output)
-    shutil.rmtree(bob.store)
-    bob.store.mkdir(mode=0o700)
-    shutil.copytree(ann.store / "ca", bob.store / "ca")
-    release = OldRelease(tmp_path / "release", "0.7.0")
-    # That release judges by the clock, in whole seconds.
-    time.sleep(1)
-    for command in ("adopt", "renew"):
-        release.run([command, "cluster.yaml"], bob.path)
+def test_store_that_an_earlier_release_has_rebuilt_keeps_working(tmp_path):
+    case, host = thaw_case("0.7.0", "rebuilt", tmp_path), Host(tmp_path)
+    ann, bob = Workstation(case / "lost"), Workstation(case / "new")
+    for change in ("create", "2-renew"):
+        host.install(ann.output / change)
     bob.run("renew --new")
     assert host.judge(bob.output / "3-renew") == "ok"
     host.install(bob.output / "3-renew")

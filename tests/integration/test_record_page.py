@@ -166,7 +166,7 @@ def test_summary_with_every_optional_row_fits_the_first_sheet(browser: Any, tmp_
         "kubernetesVersion": "v1.32.4",
     }
     write_spec(tmp_path, make_spec_data(5, **fields))
-    OldRelease(tmp_path / "old", "0.8.0").run(["build", "cluster.yaml"], tmp_path)
+    OldRelease(tmp_path / "old").run(["build", "cluster.yaml"], tmp_path)
     members = [(f"staging-etcd{number}", f"10.9.0.{number}") for number in range(5)]
     (tmp_path / "snap.db").write_bytes(make_snapshot_with_writes([], members))
     _run(tmp_path, "restore", "--snapshot", "snap.db")

@@ -3,18 +3,18 @@
 import json
 import shutil
 import subprocess
-from datetime import UTC, datetime
 
 import pytest
 
 from bundlegen import __version__, layout
 from bundlegen.reader.bundle_file import read_bundle
+from bundlegen.system import clock
 from bundlegen.system.text import format_timestamp
-from tests.older import RELEASE_COMMITS, RELEASED_ETCD_IMAGE, OldRelease
+from tests.older import PREVIOUS_RELEASE, RELEASED_ETCD_IMAGE, OldRelease
 from tests.support import image_archives, records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.frozen import FROZEN_RELEASES, thaw_case, turn_clock_back
 
-LATEST_RELEASE = [*RELEASE_COMMITS][-1]
 ONE_RELEASE = pytest.mark.long("the same test runs daily for one release")
 CREATE = "out/prod/create"
 
@@ -31,7 +31,7 @@ def run_json(directory, command, code=0):
 
 def write_receipts(directory, record, **changes):
     (directory / "receipts").mkdir(exist_ok=True)
-    now = format_timestamp(datetime.now(UTC))
+    now = format_timestamp(clock.now())
     for index, host in enumerate(record["hosts"]):
         receipt = records.make_receipt_json(record, index, startedAt=now, endedAt=now, **changes)
         (directory / f"receipts/{host['name']}.json").write_bytes(receipt)
@@ -57,7 +57,7 @@ def released_cluster(tmp_path_factory):
     root = tmp_path_factory.mktemp("released")
     (directory := root / "cluster").mkdir()
     write_spec(directory, make_spec_data(2, backup={"keep": 2}))
-    OldRelease(root / "old", LATEST_RELEASE).run(["build", "cluster.yaml"], directory)
+    OldRelease(root / "old").run(["build", "cluster.yaml"], directory)
     return directory
 
 
@@ -74,7 +74,7 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     planned, built = run_json(cluster, "plan cluster.yaml"), run_json(cluster, "build cluster.yaml")
     assert [text for text in planned["warnings"] if "nightly maintenance" not in text] == built["warnings"]
     *others, regenerated_warning = built["warnings"]
-    assert LATEST_RELEASE in regenerated_warning
+    assert PREVIOUS_RELEASE in regenerated_warning
     assert (built["written"], built["madeBy"], built["issued"]) == (True, __version__, [])
     assert list_fixed_files(built["change"]) == list_fixed_files(original)
     assert read_tree(cluster / "pki/prod/hosts") == keys
@@ -92,7 +92,7 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     assert read_tree(cluster / CREATE) == regenerated
 
     run(cluster, "verify cluster.yaml --output copy --pki pki")
-    assert run_json(cluster, "build cluster.yaml --change create --output copy")["madeBy"] == LATEST_RELEASE
+    assert run_json(cluster, "build cluster.yaml --change create --output copy")["madeBy"] == PREVIOUS_RELEASE
     with (cluster / "copy/prod/create/SHA256SUMS").open("a") as file:
         file.write("\n")
     assert "SHA256SUMS contains an invalid line" in run(cluster, "verify cluster.yaml --output copy", 6).stdout
@@ -126,59 +126,47 @@ def test_adding_a_ticket_keeps_earlier_receipts_but_supersedes_the_earlier_recor
 
 @pytest.mark.long("tests/integration/test_no_dead_ends.py regenerates later changes too")
 @pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
-def test_every_change_of_a_history_is_regenerated(tmp_path, version):
-    fields = {"backup": {"keep": 2}, "controlPlane": {"endpoint": "10.0.0.100:6443"}}
-    fields["controlPlane"]["hosts"] = [{"name": "cp0", "address": "10.0.0.20"}]
-    write_spec(tmp_path, make_spec_data(2, **(fields if version == "0.3.0" else {})))
-    snapshot = f"--snapshot sha256:{'5' * 64}"
-    commands = ["build", "renew --seal", "rotate-ca", "rotate-ca", f"restore {snapshot}", "replace infra1"]
-    old = OldRelease(tmp_path / "old", version)
-    results = old.run_all([(tmp_path, [word, "cluster.yaml", *more]) for word, *more in map(str.split, commands)])
-    assert [result.stderr for result in results if result.returncode] == []
-    (tmp_path / "out").rename(tmp_path / "copy")
+def test_every_change_of_a_history_is_regenerated(tmp_path, monkeypatch, version):
+    turn_clock_back(monkeypatch)
+    site, snapshot = thaw_case(version, "history", tmp_path), f"--snapshot sha256:{'5' * 64}"
+    (site / "out").rename(site / "copy")
 
-    run(tmp_path, "withdraw cluster.yaml")
-    assert run_json(tmp_path, f"restore cluster.yaml {snapshot}")["folder"] == "out/prod/5-restore"
-    run(tmp_path, "withdraw cluster.yaml")
+    run(site, "withdraw cluster.yaml")
+    assert run_json(site, f"restore cluster.yaml {snapshot}")["folder"] == "out/prod/5-restore"
+    run(site, "withdraw cluster.yaml")
     for name in ("create", "2-renew", "3-rotate-ca", "4-rotate-ca", "5-restore"):
-        original = load_record(tmp_path / "copy/prod" / name)
-        built = run_json(tmp_path, f"build cluster.yaml --change {name}")
+        original = load_record(site / "copy/prod" / name)
+        built = run_json(site, f"build cluster.yaml --change {name}")
         assert list_fixed_files(built["change"]) == list_fixed_files(original)
-        write_receipts(tmp_path, original)
-        run(tmp_path, f"reconcile out/prod/{name} receipts --pki pki")
-        run(tmp_path, f"verify out/prod/{name}")
-        assert run_json(tmp_path, f"build cluster.yaml --change {name}")["written"] is False
+        write_receipts(site, original)
+        run(site, f"reconcile out/prod/{name} receipts --pki pki")
+        run(site, f"verify out/prod/{name}")
+        assert run_json(site, f"build cluster.yaml --change {name}")["written"] is False
 
 
 @pytest.mark.parametrize(
-    "version", ["0.3.0", *(pytest.param(v, marks=ONE_RELEASE) for v in RELEASE_COMMITS if v != "0.3.0")]
+    "version", ["0.3.0", *(pytest.param(v, marks=ONE_RELEASE) for v in FROZEN_RELEASES[:10] if v != "0.3.0")]
 )
-def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(tmp_path, version):
-    def write_image(seed):
-        files = image_archives.make_docker_archive_files(RELEASED_ETCD_IMAGE, content=image_archives.make_layer(seed))
-        image_archives.write_image_archive(tmp_path / "etcd.tar", files)
-
-    write_image("first")
-    write_spec(tmp_path, make_spec_data(1, images=["etcd.tar"]))
-    for key in ("key", "other"):
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], cwd=tmp_path, check=True)
-    (tmp_path / "signers").write_text(f"ops {(tmp_path / 'key.pub').read_text()}")
-    original = "cluster.yaml --base --split 9M --sign-key key"
-    OldRelease(tmp_path / "old", version).run(["build", *original.split()], tmp_path)
-    before = read_tree(tmp_path / "out")
+def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(tmp_path, monkeypatch, version):
+    turn_clock_back(monkeypatch)
+    site, original = thaw_case(version, "signed-parts", tmp_path), "cluster.yaml --base --split 9M --sign-key key"
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", "other"], cwd=site, check=True)
+    (site / "signers").write_text(f"ops {(site / 'key.pub').read_text()}")
+    before = read_tree(site / "out")
     # Only a build adds the history that a store of 0.1 lacks.
     for command in ("build", "plan") if version == "0.1.0" else ("plan", "build"):
         for arguments in (original, "cluster.yaml"):
-            assert run_json(tmp_path, f"{command} {arguments}")["outcome"] == "keep"
+            assert run_json(site, f"{command} {arguments}")["outcome"] == "keep"
 
     signer = "--require-signer ops --allowed-signers signers"
     edits = [f"{original} {option}" for option in (signer, "--extension txt", "--thin", "--seal")]
     for arguments in (*edits, original.replace("9M", "50K"), original.replace("key key", "key other")):
-        run(tmp_path, f"build {arguments}", 4)
-    run(tmp_path, f"build {original} --encrypt-ca-key", 2)
-    write_image("second")
-    run(tmp_path, f"build {original}", 4)
-    assert read_tree(tmp_path / "out") == before
+        run(site, f"build {arguments}", 4)
+    run(site, f"build {original} --encrypt-ca-key", 2)
+    files = image_archives.make_docker_archive_files(RELEASED_ETCD_IMAGE, content=image_archives.make_layer("second"))
+    image_archives.write_image_archive(site / "etcd.tar", files)
+    run(site, f"build {original}", 4)
+    assert read_tree(site / "out") == before
 
-    assert run_json(tmp_path, f"build {original} {signer} --replace")["outcome"] == "replace"
-    assert b"ops" in read_bundle(tmp_path / CREATE / "base.run").content(layout.SPEC_FILE)
+    assert run_json(site, f"build {original} {signer} --replace")["outcome"] == "replace"
+    assert b"ops" in read_bundle(site / CREATE / "base.run").content(layout.SPEC_FILE)

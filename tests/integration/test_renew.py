@@ -5,12 +5,12 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
 from bundlegen import layout
-from tests.older import OldRelease
 from tests.support.builds import build_cluster_in_process as build
 from tests.support.builds import (
     call_main,
@@ -20,9 +20,9 @@ from tests.support.builds import (
     read_host_bundle,
     read_installed_file,
     read_tree,
-    write_spec,
 )
 from tests.support.builds import run_cli_in_process as run
+from tests.support.frozen import BUILT_AT, thaw_case
 from tests.support.spec_changes import (
     HEARTBEAT_150,
     HEARTBEAT_200,
@@ -190,14 +190,13 @@ def test_expired_ca_allows_only_single_round_rotation(workdir: Path) -> None:
 @pytest.mark.long("test_legacy_store.py covers stores of version 0.1, and this module covers expiry")
 @pytest.mark.parametrize("builds_first", [True, False])
 def test_expired_legacy_store_can_be_renewed(tmp_path: Path, builds_first: bool) -> None:
-    write_spec(tmp_path, make_spec_data())
-    OldRelease(tmp_path / "older").run(["build", "cluster.yaml"], tmp_path)
+    site, expired_at = thaw_case("0.1.0", "one-year", tmp_path), (BUILT_AT + timedelta(days=8 * 365)).timestamp()
     if builds_first:
         # Recording the first change works even after all certificates have expired.
-        env = make_environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 3600 * 24 * 500))
-        result = run(tmp_path, "build", "cluster.yaml", "--source-date", env=env)
+        env = make_environment(SOURCE_DATE_EPOCH=str(int(expired_at)))
+        result = run(site, "build", "cluster.yaml", "--source-date", env=env)
         assert result.returncode == 0, result.stderr
-    assert "2-renew" in run_renew(tmp_path, later=24 * 500)
+    assert "2-renew" in run_renew(site, later=int(expired_at - time.time()) // 3600)
 
 
 def test_invalid_renew_arguments_are_refused(cwd: Path, run_refused: Callable[..., str]) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 
@@ -11,10 +10,10 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.system.clock import now
-from tests.older import OldRelease
 from tests.support import image_archives
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import run_cli_in_process
 from tests.support.bundle_verification import fatal_findings, fatal_locations, list_findings, rewrite_checksums
+from tests.support.frozen import thaw_case
 
 SHARED_FILE = layout.SHARED_IMAGES_FILE
 CHANGE = "out/prod/create"
@@ -25,19 +24,9 @@ def write_image(directory: Path, layer_size: int) -> None:
     image_archives.write_image_archive(directory / "etcd.tar", files)
 
 
-@pytest.fixture(scope="module")
-def built_site(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("shared")
-    write_image(directory, 9000)
-    write_spec(directory, make_spec_data(hosts=1) | {"images": ["*.tar"]})
-    release = OldRelease(tmp_path_factory.mktemp("release"), "0.10.0")
-    release.run(["build", "cluster.yaml", "--shared-images"], directory)
-    return directory
-
-
 @pytest.fixture
-def site(built_site: Path, tmp_path: Path) -> Path:
-    return Path(shutil.copytree(built_site, tmp_path / "site"))
+def site(tmp_path: Path) -> Path:
+    return thaw_case("0.10.0", "shared-images", tmp_path)
 
 
 def run(site: Path, *arguments: str) -> str:
@@ -49,7 +38,7 @@ def run(site: Path, *arguments: str) -> str:
 def test_change_is_verified_and_kept(site: Path) -> None:
     assert fatal_findings(site / CHANGE) == []
     assert fatal_findings(site / CHANGE / "infra0.run") == []
-    assert json.loads(run(site, "build", "cluster.yaml", "--json"))["outcome"] == "keep"
+    assert json.loads(run(site, "build", "cluster.yaml", "--change", "create", "--json"))["outcome"] == "keep"
 
 
 def test_next_change_takes_the_images_from_the_file_and_reports_no_other_image(site: Path) -> None:

@@ -11,8 +11,10 @@ import pytest
 
 from bundlegen.output.directory import _make_temporary_sibling
 from bundlegen.sealing.unlock_codes import load_unlock_codes
-from tests.older import RELEASE_COMMITS, OldRelease
+from tests.older import PREVIOUS_RELEASE, OldRelease
 from tests.support.builds import read_tree
+from tests.support.frozen import FROZEN_RELEASES, thaw_case
+from tests.support.parametrization import LONG
 from tests.support.spec_changes import HEARTBEAT_150, HEARTBEAT_200
 from tests.support.team import Host, Workstation
 
@@ -172,24 +174,26 @@ def test_store_adopted_by_hand_is_no_fork_but_the_lost_one_is_outdated(mine, the
     assert host.judge(theirs.output / "2-renew") == "failed"
 
 
-@pytest.mark.parametrize(
-    "version",
-    [
-        *(
-            pytest.param(version, marks=pytest.mark.long("the latest release runs daily"))
-            for version in [*RELEASE_COMMITS][1:-1]
-        ),
-        [*RELEASE_COMMITS][-1],
-    ],
-)
-def test_changes_of_a_release_are_recognized_also_after_regeneration(version, tmp_path):
-    release, mine, host = OldRelease(tmp_path / "release", version), Workstation(tmp_path / "a/site"), Host(tmp_path)
+def make_fork(version, directory):
+    """Return two workstations on which a release has built different second changes."""
+    if version != PREVIOUS_RELEASE:
+        case = thaw_case(version, "fork", directory)
+        return Workstation(case / "mine"), Workstation(case / "theirs")
+    release, mine = OldRelease(directory / "release"), Workstation(directory / "a/site")
     mine.edit()
     release.run(["build", "cluster.yaml"], mine.path)
-    theirs = mine.clone(tmp_path / "b/site")
+    theirs = mine.clone(directory / "b/site")
     for station, fields in ((mine, HEARTBEAT_200), (theirs, HEARTBEAT_150)):
         station.edit(**fields)
         release.run(["build", "cluster.yaml"], station.path)
+    return mine, theirs
+
+
+@pytest.mark.parametrize(
+    "version", [*(pytest.param(version, marks=LONG) for version in FROZEN_RELEASES[1:10]), PREVIOUS_RELEASE]
+)
+def test_changes_of_a_release_are_recognized_also_after_regeneration(version, tmp_path):
+    (mine, theirs), host = make_fork(version, tmp_path), Host(tmp_path)
     merged = mine.clone(tmp_path / "c/site")
     merged.merge_store(theirs.store)
     assert "has forked" in merged.run("plan", 4)

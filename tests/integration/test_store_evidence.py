@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from tests.older import OldRelease
 from tests.support.builds import make_spec_data, read_tree, write_spec
+from tests.support.frozen import thaw_case
 from tests.support.spec_changes import HEARTBEAT_200
 from tests.support.team import Host, Workstation
 
@@ -79,11 +79,8 @@ def test_ca_that_is_too_late_for_a_failed_build_shows_that_a_merge_has_dropped_c
 
 
 def test_rotation_by_a_release_without_copies_is_missed_by_means_of_its_ca_and_ledger(tmp_path):
-    release, created = OldRelease(tmp_path / "release", "0.7.0"), Workstation(tmp_path / "created/site")
-    created.edit()
-    release.run(["build", "cluster.yaml"], created.path)
-    mine = created.clone(tmp_path / "mine/site")
-    release.run(["rotate-ca", "cluster.yaml", "--now"], mine.path)
+    case = thaw_case("0.7.0", "rotated", tmp_path)
+    created, mine = Workstation(case / "before"), Workstation(case / "after")
     assert "warning" not in mine.run("status")
     shutil.rmtree(mine.output)
 

@@ -3,19 +3,11 @@
 import re
 import shlex
 
-import pytest
-
-from tests.older import OldRelease
-from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.enrollment import write_receipt
+from tests.support.frozen import thaw_case, thaw_site
 
 WARNING = "may still have the installer of bundlegen 0.9"
-
-
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    return OldRelease(tmp_path_factory.mktemp("release"), "0.9.0")
 
 
 def read_warning(site):
@@ -33,24 +25,20 @@ def import_receipts(site, change, *hosts, **fields):
     )
 
 
-def test_warning_lasts_until_receipts_show_the_named_renewal_on_every_member(release, tmp_path):
-    write_spec(tmp_path, make_spec_data(3, maintenance={"timer": True}))
-    release.run(["build"], tmp_path)
-    release.run(["renew", "cluster.yaml"], tmp_path)
-    warning = read_warning(tmp_path)
+def test_warning_lasts_until_receipts_show_the_named_renewal_on_every_member(tmp_path):
+    site = thaw_case("0.9.0", "maintained", tmp_path)
+    warning = read_warning(site)
     assert f"infra0, infra1, infra2 {WARNING}" in warning
     assert "if you have enabled it" not in warning
 
-    run_bundlegen(tmp_path, *shlex.split(re.search(r"bundlegen (renew .*--new)", warning)[1]))
-    assert "run the bundles of 3-renew" in read_warning(tmp_path)
-    import_receipts(tmp_path, "3-renew", "infra0", "infra2")
-    assert f": infra1 {WARNING}" in read_warning(tmp_path)
-    import_receipts(tmp_path, "3-renew", "infra0", "infra1", "infra2")
-    assert read_warning(tmp_path) == ""
+    run_bundlegen(site, *shlex.split(re.search(r"bundlegen (renew .*--new)", warning)[1]))
+    assert "run the bundles of 3-renew" in read_warning(site)
+    import_receipts(site, "3-renew", "infra0", "infra2")
+    assert f": infra1 {WARNING}" in read_warning(site)
+    import_receipts(site, "3-renew", "infra0", "infra1", "infra2")
+    assert read_warning(site) == ""
 
 
-@pytest.mark.parametrize(("fields", "expected"), [({}, True), ({"maintenance": {"timer": False}}, False)])
-def test_warning_needs_a_timer_that_may_be_enabled(release, tmp_path, fields, expected):
-    write_spec(tmp_path, make_spec_data(1, **fields))
-    release.run(["build"], tmp_path)
-    assert ("if you have enabled it" in read_warning(tmp_path)) == expected
+def test_warning_needs_a_timer_that_may_be_enabled(tmp_path):
+    assert "if you have enabled it" in read_warning(thaw_site("0.9.0", "plain", tmp_path))
+    assert "if you have enabled it" not in read_warning(thaw_case("0.9.0", "unmaintained", tmp_path))

@@ -8,10 +8,10 @@ from unittest.mock import patch
 import pytest
 
 from bundlegen.bundle import pieces
-from tests.older import PARTS, extract_release
 from tests.support import pythons
 from tests.support.builds import TIMEOUT, make_environment, make_spec_data, read_tree, write_spec
 from tests.support.cli import run_bundlegen
+from tests.support.frozen import thaw_case, thaw_site
 from tests.support.site_choices import FULL_SITE
 from tests.support.sites import OUTPUT, SPEC_FILE, Site
 
@@ -69,12 +69,13 @@ def test_oldest_and_newest_python_build_the_same_bytes_from_one_store(interprete
 
 @NEEDS_DOWNLOADS
 def test_change_that_either_python_built_with_release_0_8_verifies_and_is_kept(interpreters, tmp_path):
-    extract_release("0.8.0", tmp_path / "release", *PARTS)
-    for number, (first, second) in enumerate((interpreters, interpreters[::-1])):
-        (site := tmp_path / str(number)).mkdir()
-        write_spec(site, make_spec_data(1))
-        run_with(first, site, "build", PYTHONPATH=str(tmp_path / "release"))
+    sites = thaw_case("0.8.0", "newer-python", tmp_path), thaw_site("0.8.0", "plain", tmp_path)
+    for site, python in zip(sites, interpreters, strict=True):
         before = read_tree(site / "out")
-        for command in (("verify", "cluster.yaml"), ("verify", "out/prod/create"), ("build",)):
-            run_with(second, site, *command)
+        for command in (
+            ("verify", "cluster.yaml"),
+            ("verify", "out/prod/create"),
+            ("build", "cluster.yaml", "--change", "create"),
+        ):
+            run_with(python, site, *command)
         assert read_tree(site / "out") == before

@@ -4,14 +4,8 @@ Unless a host is reinstalled, every member that serves has exactly the acknowled
 members that serve different data, and a bundle stops its member if, and only if, it differs from the majority.
 """
 
-import subprocess
-import sys
-
 import pytest
 
-from bundlegen.bundle.install_script import CALL
-from tests.older import PARTS, extract_release
-from tests.support.builds import make_environment
 from tests.support.shell.decision_tables import load_installer
 from tests.support.shell.restore_decisions import start_restore_decisions
 from tests.support.shell.restore_model import Explorer, Site, ViolationError
@@ -37,12 +31,8 @@ def test_no_order_of_events_splits_the_data_unnoticed(depth):
     assert explorer.detected_splits > 0
 
 
-def test_search_finds_the_split_of_release_0_8(tmp_path):
-    extract_release("0.8.0", tmp_path, *PARTS)
-    code = "from bundlegen.bundle.install_script import build_install_script as build; print(build().decode(), end='')"
-    environment = make_environment(PYTHONPATH=str(tmp_path))
-    script = subprocess.check_output([sys.executable, "-P", "-c", code], env=environment, text=True)
-    with start_restore_decisions(script.removesuffix(CALL)) as installer:
-        explorer = Explorer(installer, is_release_0_8=True)
+def test_search_finds_the_split_if_hosts_forget_that_they_have_started():
+    with start_restore_decisions(f"{load_installer(False)}\nwrite_start_record() {{ :; }}\n") as installer:
+        explorer = Explorer(installer)
         with pytest.raises(ViolationError, match=r"instead of the acknowledged writes .* after: .*delete"):
             explorer.explore(explorer.play(Site(), STOPPED_AGAIN), 10)

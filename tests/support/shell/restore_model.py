@@ -74,8 +74,8 @@ class Explorer:
         detected_splits: How many of those states have members that serve different data, which health has reported.
     """
 
-    def __init__(self, installer: RestoreDecisions, *, is_release_0_8: bool = False) -> None:
-        self.installer, self.is_release_0_8 = installer, is_release_0_8
+    def __init__(self, installer: RestoreDecisions) -> None:
+        self.installer = installer
         self.detected_splits = 0
 
     def explore(self, start: Site, depth: int) -> int:
@@ -172,7 +172,7 @@ class Explorer:
     def _compare(self, host: Host, others: tuple[Host, ...]) -> Host:
         build = host.run[0]
         host = host._replace(run=(), journals=(*host.journals[:-1], host.journals[-1]._replace(is_open=False)))
-        if not host.is_serving or self.is_release_0_8:
+        if not host.is_serving:
             return host
         logs = [member.data.log for member in (host, *others) if member.is_serving and member.data.cluster == build]
         call = "spy write_divergence_marker; HEALTH_LEVEL=member; compare_started_member"
@@ -186,7 +186,7 @@ class Explorer:
         journal, data = host.journals[-1], host.data
         if data.cluster == journal.build:
             facts = _describe(host, journal.build)
-            if not self.is_release_0_8 and "forgotten" in self.installer.ask("remove_unused_start_record", 0, facts):
+            if "forgotten" in self.installer.ask("remove_unused_start_record", 0, facts):
                 host = host._replace(start_records=host.start_records.replace(str(journal.build), ""))
             # No bundle looks at any other data again.
             if data.has_served and not data.is_marked:
@@ -199,7 +199,7 @@ class Explorer:
             acknowledged = "".join(digit for written_to, digit in site.writes if written_to == cluster)
             if not site.was_reinstalled and any(log != acknowledged for log in logs):
                 raise ViolationError(f"members serve {logs} instead of the acknowledged writes {acknowledged!r}")
-            if logs and not self.is_release_0_8:
+            if logs:
                 call = 'fetch_member_statuses "${MEMBERS[@]}"; report_data_hashes; show "${CHECK_VERDICT[@]}"'
                 is_split = len(set(logs)) > 1
                 if self.installer.ask(call, cluster, _describe_logs(logs)) != {"failed" if is_split else "ok"}:
