@@ -17,7 +17,7 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
@@ -26,15 +26,14 @@ from docopt import docopt
 
 from bundlegen.upstream import parse_version
 from tests.older import RELEASED_ETCD_IMAGE, OldRelease
-from tests.support import company_pki, enrollment, image_archives, unlock_codes
+from tests.support import company_pki, enrollment, image_archives
 from tests.support.binaries import write_release_files
 from tests.support.builds import make_environment, make_spec_data, write_spec
 from tests.support.etcd_database import make_snapshot_with_writes
-from tests.support.frozen import ARCHIVES, SIGNER
+from tests.support.frozen import ARCHIVES, BUILT_AT, SIGNER
+from tests.support.operator import Operator
 from tests.support.shell.sandbox import Sandbox
 
-BUILT_AT: Final = datetime(2026, 1, 1, tzinfo=UTC)
-"""Every change is dated so long ago that no rule about recent changes applies to it, whenever the tests run."""
 CENTURY: Final = {"certificateValidityPeriod": "860000h", "caCertificateValidityPeriod": "876000h"}
 CONTROL_PLANE: Final = {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "endpoint": "k8s.example.com"}
 PASSPHRASE_FILES: Final = {
@@ -96,14 +95,11 @@ def freeze_plain(site: Site) -> None:
     """One member with the release's defaults. Its installer writes the receipts, and only the first is imported."""
     site.describe(1, manifest="rendered", kubelet={"binary": "/usr/local/sbin/kubelet"})
     site.build("build")
-    unlock_codes.remember_command(site.path, [])
     with tempfile.TemporaryDirectory() as directory, Sandbox(Path(directory)) as host:
         host.path("/var/run").symlink_to("/run")
 
         def install(change: str) -> None:
-            shutil.copy(site.path / f"out/prod/{change}/infra0.run", host.path("/media"))
-            result = host.execute("/bin/sh", "/media/infra0.run")
-            assert result.returncode == 0, result.stdout + result.stderr
+            Operator(site.path, [host]).run_bundle(change)
             shutil.copytree(host.path("/var/lib/bundlegen/prod/receipts"), site.path / "receipts", dirs_exist_ok=True)
 
         install("create")

@@ -26,7 +26,6 @@ from bundlegen.spec.validate import parse_spec
 from tests.e2e.rig import binaries, etcd_image, images, machine, systems
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
-from tests.support import unlock_codes
 from tests.support.builds import ROOT, write_spec
 from tests.support.terminal import Screen, run_on_terminal
 
@@ -71,7 +70,6 @@ def record_transcripts(directory: Path, session: Session) -> list[Transcript]:
     data = yaml.safe_load((ROOT / "examples/three-hosts.yaml").read_text()) | {"kubernetesVersion": kubernetes.version}
     write_spec(directory, data)
     cluster = with_etcd_tag(parse_spec(data), ())
-    unlock_codes.remember_command(directory, ())
     build = transcribe("workstation", "bundlegen build", run_on_terminal(directory, "build", columns=COLUMNS))
     hosts = session.boot(
         [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts],
@@ -84,6 +82,7 @@ def record_transcripts(directory: Path, session: Session) -> list[Transcript]:
         host.exec(["useradd", "--create-home", "--shell", "/bin/bash", USER])
         host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
         shutil.copytree(directory / "out" / cluster.name / "create", host.path(drive))
+        host.codes.note_delivery(directory / "out" / cluster.name / "create", drive, host.name)
         installs.append(run_on_host_terminal(host, f"sudo sh {drive}/{host.name}.run -- --write-back"))
     return [build, installs[-1], run_on_host_terminal(hosts[-1], f"sudo {HEALTH_COMMAND} --cluster")]
 

@@ -90,6 +90,7 @@ def test_reinstalled_host_returns_with_its_renewal_bundle_and_the_shared_file(
         host.exec(["sh", "-c", "systemctl stop kubelet; kill -KILL $(pgrep --exact etcd)"])
         subprocess.run(["tar", "-C", host.path("/var/lib"), "-cf", data_disk, "etcd"], check=True)
         host.reset()
+        host.codes.look_up(renewal.change_dir, name)
         host.exec(["tar", "-C", "/var/lib", "-xf", host.put(data_disk)])
         assert (
             f"bundlegen payload cluster.yaml --change {renewal.change_name}"

@@ -33,19 +33,7 @@ def test_steps_replace_the_ca_with_only_the_codes_that_they_name(run_three: Call
         shutil.rmtree(directory / "pki")
         diagnosis = diagnose()
         assert (diagnosis["outcome"], diagnosis["loss"]) == ("recoverable", None), diagnosis
-        for step in diagnosis["steps"]:
-            print(step["host"] or step["place"], step["description"], step["command"])
-            if step["place"] == "workstation":
-                site.type(step["command"], step["exitCodes"])
-            elif step["place"] == "host":
-                host = running.hosts[step["host"]]
-                for file in step["copy"]:
-                    host.put(directory / file)
-                codes = "".join(file.read_text() for file in directory.glob("*-unlock-codes.txt"))
-                result = host.exec(["bash", "-c", step["command"]], cwd="/root", stdin=codes, check=False, timeout=600)
-                assert result.returncode in step["exitCodes"], result.stdout + result.stderr
-                for file in step["fetch"]:
-                    shutil.copyfile(host.path(file["source"]), directory / file["destination"])
+        site.follow(diagnosis)
         keys_of(running.hosts["infra0"], running.credentials)
         writer.endpoints(running.cluster.endpoints.split(","))
     print(writer.report)

@@ -14,11 +14,11 @@ import pytest
 from tests.e2e.rig.host import RESTLESS, Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference, take
-from tests.support import unlock_codes
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle, run_bundlegen
 from tests.support.e2e.image_baking import FIRSTBOOT_DIR, wait_for_firstboot
 from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key, run_packer_build
 from tests.support.e2e.site_preparation import prepare_site
+from tests.support.unlock_codes import read_announced_code
 
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py covers the same bake")
 
@@ -174,8 +174,7 @@ def clones(baked: Baked, cluster: BuiltCluster, session: Session, layers: tuple[
         user_data = session.folder / f"user-data-{index}"
         (user_data / FIRSTBOOT_DIR.lstrip("/")).mkdir(parents=True, mode=0o700)
         shutil.copy(cluster.bundle(index), user_data / FIRSTBOOT_DIR.lstrip("/"))
-        codes = unlock_codes.choose_input(cluster.hosts[index].name, [cluster.bundle(index)])
-        (user_data / FIRSTBOOT_DIR.lstrip("/") / "unlock-code").write_text(codes or "")
+        (user_data / FIRSTBOOT_DIR.lstrip("/") / "unlock-code").write_text(read_announced_code(cluster.bundle(index)))
         [host] = session.boot([specs[index]], (user_data, baked.image, *layers))
         prepare_site(session, cluster.change_dir)
         wait_for_firstboot(host)

@@ -11,6 +11,7 @@ import re
 import shutil
 from collections import Counter
 from dataclasses import dataclass, field, replace
+from operator import itemgetter
 
 import pytest
 import yaml
@@ -23,7 +24,6 @@ from tests.e2e.rig.hardening import OPERATOR, Hardening
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
-from tests.support import unlock_codes
 from tests.support.download_server import list_release_pages, serve_downloads
 from tests.support.e2e.bare_hosts import bare_layers, containerd_archive
 from tests.support.e2e.host_keys import only_write_spec
@@ -70,9 +70,8 @@ class Operator:
             elif NEEDLESS in line:
                 continue
             elif "bundlegen unlock-codes" in line:
-                # This shell has no terminal. The test hosts type the codes of the stores that they know.
+                # This shell has no terminal.
                 self.type(f"{line.strip()} --file ~/unlock-codes.txt")
-                unlock_codes.remember_command(self.shell.directory, ())
             elif names:
                 for name in names:
                     self.visit(name, line.strip())
@@ -108,6 +107,9 @@ class Operator:
         for record in self.shell.drive.glob("*/change.json"):
             if record.parent.name in command and name != SPARE:
                 prepare_site(self.session, record.parent)
+            if record.parent.name in command:
+                cluster, change = itemgetter("cluster", "change")(json.loads(record.read_text()))
+                host.codes.note_delivery(self.shell.directory / "out" / cluster / change, MOUNT_POINT, name)
         shutil.move(self.shell.drive, host.path(MOUNT_POINT))
         result = host.exec(["runuser", "--login", OPERATOR, "--command", command], check=False, timeout=400)
         assert result.returncode == 0, f"{name}: {command}\n{result.stdout}{result.stderr}"

@@ -49,6 +49,7 @@ def uninstall_and_reinstall(running: RunningCluster, last: BuiltCluster, older: 
     keys, member_ids = read_all_keys(running), read_member_ids(running)
     for name, host in running.hosts.items():
         running.run_installed_script(name, "uninstall")
+        host.codes.look_up(last.change_dir, name)
         assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     for name, change in older.items():
         refused = running.run(running.cluster.with_change(change), name, expect=PREFLIGHT_FAILED)
@@ -119,6 +120,7 @@ def test_replaced_members_can_be_reinstalled(running: RunningCluster) -> None:
     for name in ("infra1", "infra2", "infra0"):
         running.run_installed_script(name, "uninstall")
     for name, change in last.items():
+        running.hosts[name].codes.look_up(change.change_dir, name)
         result = running.run(change, name)
         assert DATA_MOVED_BACK.search(result.stdout), result.stdout
     at_once([partial(assert_installed_and_healthy, running, change, name) for name, change in last.items()])

@@ -1,14 +1,12 @@
 """A host that gives up the CA key keeps no copy of it."""
 
 import json
-import shutil
 
 import pytest
 from cryptography.hazmat.primitives import serialization
 
-from tests.older import RELEASE_COMMITS, OldRelease
-from tests.shell.test_other_releases import SANDBOX_FIELDS
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.frozen import edit_frozen_spec, thaw_site
+from tests.support.operator import Operator
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import (
     THREE_MEMBERS,
@@ -89,31 +87,21 @@ def test_failed_run_restores_the_key(host):
     assert_files_are_healthy(host)
 
 
-@pytest.mark.parametrize(
-    "version", [pytest.param(version, marks=LONG) for version in [*RELEASE_COMMITS][-3:-1]] + [[*RELEASE_COMMITS][-1]]
-)
+@pytest.mark.parametrize("version", [pytest.param("0.9.0", marks=LONG), "0.10.0"])
 def test_installer_of_an_earlier_release_does_not_miss_the_key_after_a_rollback(host, tmp_path, version):
-    release, site = OldRelease(tmp_path / "release", version), tmp_path / "site"
-    site.mkdir()
+    """By default, these releases gave the first host the CA key, and started no health timer."""
+    site = thaw_site(version, "plain", tmp_path)
+    operator = Operator(site, [host])
     host.path("/var/run").symlink_to("/run")
 
-    def run_bundle(change, *arguments):
-        shutil.copy(site / f"out/prod/{change}/infra0.run", host.path("/media/infra0.run"))
-        result = host.execute("/bin/sh", "/media/infra0.run", "--", *arguments)
-        assert result.returncode == 0, result.stdout + result.stderr
-
-    spec = make_spec_data(1, **SANDBOX_FIELDS)
-    spec["pki"] = spec.get("pki", {}) | {"seal": False, "caKeyHost": "infra0"}
-    write_spec(site, spec | {"health": {"timer": False}})
-    release.run(["build", "cluster.yaml"], site)
-    run_bundle("create")
+    operator.run_bundle("create")
+    operator.run_bundle("2-renew")
     key = host.path(CA_KEY).read_bytes()
-    spec["pki"]["caKeyHost"] = "none"
-    write_spec(site, spec | {"health": {"timer": True}})
-    assert run_cli_in_process(site, "build", "cluster.yaml").returncode == 0
-    run_bundle("2-configure")
+    edit_frozen_spec(site, pki={"caKeyHost": "none", "seal": False}, health={"timer": True})
+    operator.type("bundlegen build cluster.yaml")
+    operator.run_bundle("3-configure")
     assert (find_copies(host, key), host.read_stub("health-timer")) == ([], "enable\n")
-    run_bundle("2-configure", "rollback")
+    operator.run_bundle("3-configure", "rollback")
     assert host.read_stub("health-timer") == "disable\n"
     assert_files_are_healthy(host, "/usr/local/sbin/bundlegen-health")
     assert host.run("/var/lib/bundlegen/prod/bundle", "uninstall").returncode == 0

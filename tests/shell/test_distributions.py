@@ -54,7 +54,7 @@ def test_hint_makes_read_only_usr_local_writable(host):
 def test_openssl_that_refuses_every_salt_is_not_reported_as_a_wrong_code(host, tmp_path):
     write_spec(tmp_path, make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}, manifest="rendered"))
     bundle = build_cluster_in_process(tmp_path, "--seal") / "infra0.run"
-    host.path("/media/infra0.run").write_bytes(bundle.read_bytes())
+    host.put(bundle)
     host.path("/var/run").symlink_to("/run")
     script = '[[ $1 != pkcs8 ]] || { echo "invalid salt length" >&2; exit 1; }\n/usr/bin/openssl "$@"'
     write_tool(host, "openssl", script)
@@ -111,7 +111,7 @@ def test_control_plane_preflight_predicts_system_verification(host, tmp_path):
     control_plane = {"hosts": [{"name": "cp0", "address": "10.0.0.21"}]}
     write_spec(tmp_path, make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}, controlPlane=control_plane))
     (bundle,) = build_cluster_in_process(tmp_path).rglob("cp0.run")
-    host.path("/media/cp0.run").write_bytes(bundle.read_bytes())
+    host.put(bundle)
     env = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
     host.execute("/bin/sh", "-c", "ip address add 10.0.0.21/24 dev lo", env=env)
     for version, kernel, expected in (

@@ -45,7 +45,7 @@ def drive(host, site):
     write_spec(site, make_spec_data(1, **SANDBOX_FIELDS))
     run_bundlegen(site, "build")
     run(host, f"mkdir '{DRIVE}' && mount -t tmpfs -o size=2m,uid={OWNER} drive '{DRIVE}'")
-    return shutil.copytree(site / "out/prod/create", host.path(DRIVE), dirs_exist_ok=True)
+    return host.path(host.put(site / "out/prod/create", DRIVE))
 
 
 def reconcile(site, drive, expect):
@@ -113,7 +113,7 @@ def carry(host, site, *words):
     """Run a command on the workstation, copy its result as it says, and return its commands for the host."""
     output = run_bundlegen(site, *words).stdout.replace(MOUNT_POINT, "/media")
     [(source, target)] = re.findall(r"^  cp -rT (\S+) (\S+)$", output, re.MULTILINE)
-    shutil.copytree(site / source, host.path(target), dirs_exist_ok=True)
+    host.put(site / source, target)
     return re.findall(r"^  (sudo .*(?:\n  sha256sum .*)?)$", output, re.MULTILINE)
 
 

@@ -47,7 +47,7 @@ def workstation(host, tmp_path):
     write_spec(directory, spec)
     bundlegen(directory, "enroll", "cluster.yaml")
     (script,) = directory.rglob("enroll.run")
-    host.path("/media/enroll.run").write_bytes(script.read_bytes())
+    host.put(script)
     host.path("/var/run").symlink_to("/run")
     return directory
 
@@ -84,7 +84,7 @@ def test_invalid_options_are_usage_errors(host):
 def test_control_plane_offers_next_keys_even_if_it_was_killed_after_the_commit(host, workstation):
     def copy_bundle(change):
         (bundle,) = workstation.glob(f"out/*/{change}/cp0.run")
-        host.path("/media/cp0.run").write_bytes(bundle.read_bytes())
+        host.put(bundle)
         return bundle.parent
 
     set_address(host, "add", "10.0.1.21")

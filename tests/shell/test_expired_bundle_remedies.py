@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from bundlegen.system import clock
-from tests.shell.test_workstation_remedies import OLD_TAG, Site, find_commands
+from tests.shell.test_workstation_remedies import OLD_TAG, edit_spec, find_commands, start_site
 from tests.support.builds import run_cli_in_process
 from tests.support.shell.change_payloads import THREE_MEMBERS, replace_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
@@ -31,39 +31,41 @@ def long_ago():
 
 
 @pytest.fixture
-def site(host, tmp_path):
+def operator(host, tmp_path):
     """A cluster whose first bundles have expired."""
-    site = Site(host, tmp_path / "workstation")
-    site.edit(OLD_TAG)
+    operator = start_site(host, tmp_path / "workstation")
+    edit_spec(operator, OLD_TAG)
     with long_ago():
-        site.type("bundlegen build cluster.yaml")
-    return site
+        operator.type("bundlegen build cluster.yaml")
+    return operator
 
 
-def test_cluster_that_never_ran_is_built_again_as_the_hint_says(site):
-    build = find_commands(site.run("create", expect=11))[0]
+def test_cluster_that_never_ran_is_built_again_as_the_hint_says(operator):
+    build = find_commands(operator.run_bundle("create", expect=11).stderr)[0]
     for name in ("pki", "out"):
-        (site.directory / name).rename(site.directory / f"{name}.expired")
-    site.type(build)
-    site.run("create")
+        (operator.directory / name).rename(operator.directory / f"{name}.expired")
+    operator.type(build)
+    operator.run_bundle("create")
 
 
-def test_expired_restore_bundle_is_replaced_by_the_steps_of_diagnose(site):
-    for path in (site.directory / "snap.db", site.host.path("/media/snap.db")):
+def test_expired_restore_bundle_is_replaced_by_the_steps_of_diagnose(host, operator):
+    for path in (operator.directory / "snap.db", host.path("/media/snap.db")):
         path.write_bytes(VALID_SNAPSHOT)
     with long_ago():
-        site.type("bundlegen restore cluster.yaml --snapshot snap.db")
-    assert DIAGNOSE_HINT in site.run("2-restore", expect=11)
-    site.type("bundlegen report cluster.yaml")
-    shutil.copy(site.directory / "out/prod/report/report.run", site.host.path("/media"))
-    assert site.host.execute("/bin/sh", "/media/report.run", "--", "--write-back").returncode == 0
-    report = shutil.copy(site.host.path("/media/infra0.report.txt"), site.directory)
-    result = run_cli_in_process(site.directory, "diagnose", "cluster.yaml", report, "--snapshot", "snap.db", "--json")
+        operator.type("bundlegen restore cluster.yaml --snapshot snap.db")
+    assert DIAGNOSE_HINT in operator.run_bundle("2-restore", expect=11).stderr
+    operator.type("bundlegen report cluster.yaml")
+    host.put(operator.directory / "out/prod/report/report.run")
+    assert host.execute("/bin/sh", "/media/report.run", "--", "--write-back").returncode == 0
+    report = shutil.copy(host.path("/media/infra0.report.txt"), operator.directory)
+    result = run_cli_in_process(
+        operator.directory, "diagnose", "cluster.yaml", report, "--snapshot", "snap.db", "--json"
+    )
     for step in json.loads(result.stdout)["steps"]:
         if step["place"] == "workstation" and re.match("bundlegen (?!reconcile)", step["command"]):
-            site.type(step["command"])
-    site.run("4-restore")
-    assert site.host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE
+            operator.type(step["command"])
+    operator.run_bundle("4-restore")
+    assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE
 
 
 def test_uninstalled_member_of_a_running_cluster_can_be_replaced(three):
@@ -82,10 +84,12 @@ def test_uninstalled_member_of_a_running_cluster_can_be_replaced(three):
         (["--now"], ["rotate-ca --now"]),
     ],
 )
-def test_workstation_continues_a_rotation_after_its_certificates_expired(site, rounds, remedy):
+def test_workstation_continues_a_rotation_after_its_certificates_expired(operator, rounds, remedy):
     with long_ago():
         for option in rounds:
-            site.type(f"bundlegen rotate-ca cluster.yaml {option}")
+            operator.type(f"bundlegen rotate-ca cluster.yaml {option}")
     for command in remedy:
-        site.type(f"bundlegen {command} cluster.yaml")
-    assert list(site.directory.glob(f"out/prod/{len(rounds) + len(set(remedy) - {'withdraw'}) + 1}-rotate-ca/*.run"))
+        operator.type(f"bundlegen {command} cluster.yaml")
+    assert list(
+        operator.directory.glob(f"out/prod/{len(rounds) + len(set(remedy) - {'withdraw'}) + 1}-rotate-ca/*.run")
+    )

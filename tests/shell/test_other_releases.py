@@ -3,15 +3,15 @@
 import hashlib
 import json
 import re
-import shutil
 from pathlib import Path
 
 import pytest
 
-from tests.older import RELEASE_COMMITS, OldRelease
+from tests.older import OldRelease
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.frozen import FROZEN_RELEASES, thaw_site
+from tests.support.operator import Operator
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, renew_payload, restore_payload
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
@@ -26,45 +26,40 @@ SANDBOX_FIELDS = {
 REFUSED_STORE = 4
 
 
-def run_bundle(host, site, change, *arguments):
-    shutil.copy(site / f"out/prod/{change}/infra0.run", host.path("/media/infra0.run"))
-    result = host.execute("/bin/sh", "/media/infra0.run", "--", *arguments)
-    assert result.returncode == 0, result.stdout + result.stderr
-    return result.stdout
-
-
 @pytest.mark.parametrize(
     "version", [pytest.param(version, marks=() if version == "0.1.0" else LONG) for version in FROZEN_RELEASES]
 )
 def test_host_of_a_release_is_renewed_rolled_back_and_uninstalled(host, tmp_path, version):
     site = thaw_site(version, "plain", tmp_path)
+    operator = Operator(site, [host])
     host.path("/var/run").symlink_to("/run")
     certificate, key = (host.path(f"/etc/kubernetes/pki/etcd/server.{suffix}") for suffix in ("crt", "key"))
-    run_bundle(host, site, "create")
+    operator.run_bundle("create")
     if (site / "out/prod/2-renew").exists():
-        run_bundle(host, site, "2-renew")
+        operator.run_bundle("2-renew")
     original = certificate.read_bytes(), key.read_bytes()
     renewal = Path(json.loads(run_bundlegen(site, "renew", "cluster.yaml", "--json").stdout)["folder"]).name
 
-    checks = json.loads(run_bundle(host, site, renewal, "preflight", "--json"))["checks"]
+    checks = json.loads(operator.run_bundle(renewal, "preflight", "--json").stdout)["checks"]
     assert {check["verdict"] for check in checks if check["name"] in ("edits", "history")} == {"ok"}
-    run_bundle(host, site, renewal)
+    operator.run_bundle(renewal)
     assert (certificate.read_bytes(), key.read_bytes()) != original
-    run_bundle(host, site, renewal, "rollback")
+    operator.run_bundle(renewal, "rollback")
     assert (certificate.read_bytes(), key.read_bytes()) == original
     assert host.is_listening("10.0.0.6", 2379)
 
     # This version's installer must also undo the journals that the release has written.
-    run_bundle(host, site, renewal, "uninstall")
+    operator.run_bundle(renewal, "uninstall")
     assert not host.is_listening("10.0.0.6", 2379)
     assert not host.path("/etc/kubernetes/pki/etcd").exists()
     assert list(host.path("/var/lib").glob("etcd*/**/snap"))
 
 
 def test_latest_release_and_this_version_take_turns_on_a_host(host, tmp_path):
-    release, site = OldRelease(tmp_path / "release", [*RELEASE_COMMITS][-1]), tmp_path / "site"
+    release, site = OldRelease(tmp_path / "release"), tmp_path / "site"
     site.mkdir()
     write_spec(site, make_spec_data(1, **SANDBOX_FIELDS))
+    operator = Operator(site, [host])
     host.path("/var/run").symlink_to("/run")
     for snapshot in (site / "night.db", host.path("/media/night.db")):
         snapshot.write_bytes(VALID_SNAPSHOT)
@@ -77,15 +72,15 @@ def test_latest_release_and_this_version_take_turns_on_a_host(host, tmp_path):
     assert [attempt.returncode for attempt in attempts] == [REFUSED_STORE] * 2
 
     # The bundles that the earlier release has already built work before this one's, and after its rollback.
-    run_bundle(host, site, "create")
-    run_bundle(host, site, "2-restore", "stop")
-    run_bundle(host, site, "2-restore")
-    run_bundle(host, site, "3-renew")
-    run_bundle(host, site, "3-renew", "rollback")
-    run_bundle(host, site, "2-restore", "rollback")
-    run_bundle(host, site, "2-restore", "stop")
-    run_bundle(host, site, "2-restore")
-    run_bundle(host, site, "3-renew")
+    operator.run_bundle("create")
+    operator.run_bundle("2-restore", "stop")
+    operator.run_bundle("2-restore")
+    operator.run_bundle("3-renew")
+    operator.run_bundle("3-renew", "rollback")
+    operator.run_bundle("2-restore", "rollback")
+    operator.run_bundle("2-restore", "stop")
+    operator.run_bundle("2-restore")
+    operator.run_bundle("3-renew")
     assert host.is_listening("10.0.0.6", 2379)
 
 

@@ -32,7 +32,7 @@ def build_onto_usb_drive(host, directory, *options):
     sandbox_fields = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
     write_spec(directory, make_spec_data(1, name="prod-etcd", **sandbox_fields))
     shutil.rmtree(host.path(USB_DIR), ignore_errors=True)
-    shutil.copytree(build_cluster_in_process(directory, *options), host.path(USB_DIR))
+    host.put(build_cluster_in_process(directory, *options), USB_DIR)
 
 
 def run_command(host, command):

@@ -188,7 +188,7 @@ def test_restore_with_empty_store_starts_a_new_cluster_from_the_snapshot(host, t
     result = run_cli_in_process(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db")
     assert result.returncode == 0, result.stderr
     for path in (tmp_path / "snap.db", tmp_path / "out/prod/1-restore/infra0.run"):
-        shutil.copy(path, host.path("/media"))
+        host.put(path)
     result = host.execute("/bin/sh", "/media/infra0.run")
     assert result.returncode == 0, result.stdout + result.stderr
     assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.older import OldRelease
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.frozen import thaw_site
 from tests.support.shell.hints import read_report_file
 
 DATABASE_DIR = "/var/lib/etcd/member/snap"  # The fake etcd writes only a WAL.
@@ -22,7 +22,7 @@ def write_report_script(host, directory, **fields):
     directory.mkdir(exist_ok=True)
     write_spec(directory, make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}) | fields)
     assert run_cli_in_process(directory, "report", "cluster.yaml").returncode == 0
-    host.path("/media/report.run").write_bytes((directory / "out/prod/report/report.run").read_bytes())
+    host.put(directory / "out/prod/report/report.run")
     host.path("/var/run").symlink_to("/run")
 
 
@@ -57,10 +57,11 @@ def test_machine_that_is_no_host_reports_without_a_name(host, tmp_path):
     ],
 )
 def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_path, version):
-    site = tmp_path / "site"
-    write_report_script(host, site, manifest="rendered")
-    assert OldRelease(tmp_path / "release", version).run(["build", "cluster.yaml"], site).returncode == 0
-    host.path("/media/infra0.run").write_bytes((site / "out/prod/create/infra0.run").read_bytes())
+    site = thaw_site(version, "plain", tmp_path)
+    write_report_script(host, tmp_path / "other", manifest="rendered")
+    if version != "0.1.0":
+        assert run_cli_in_process(site, "withdraw", "cluster.yaml").returncode == 0
+    host.put(site / "out/prod/create/infra0.run")
     run_in_media(host, f"sh infra0.run && mkdir -p {DATABASE_DIR} && echo data > {DATABASE_DIR}/db && sh report.run")
     report = read_report(host, "infra0.report.txt")
     assert (report.installed.host, report.installed.change) == ("infra0", "create")
@@ -87,7 +88,7 @@ def test_control_plane_is_checked_against_its_installed_bundle_and_not_the_speci
     data = make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}, **fields)
     write_spec(tmp_path, data | {"hosts": [{"name": "etcd0", "address": "10.0.0.7"}]})
     assert run_cli_in_process(tmp_path, "build", "cluster.yaml").returncode == 0
-    host.path("/media/infra0.run").write_bytes((tmp_path / "out/prod/create/infra0.run").read_bytes())
+    host.put(tmp_path / "out/prod/create/infra0.run")
     run_in_media(host, "sh infra0.run -- --ignore etcd --ignore forwarding && sh report.run")
     report = read_report(host, "infra0.report.txt")
     assert (report.installed.has_same_installer, report.find_problem("files")) == (True, None)

@@ -6,8 +6,8 @@ import shutil
 import pytest
 import yaml
 
-from tests.older import OldRelease
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.frozen import thaw_case, thaw_site
 from tests.support.shell.members import lose_address
 from tests.support.shell.payload import POD_MANIFEST
 
@@ -25,16 +25,13 @@ def put_report_script(host, site, spec):
     site.mkdir()
     write_spec(site, spec)
     assert run_cli_in_process(site, "report", "cluster.yaml").returncode == 0
-    host.path("/media/report.run").write_bytes((site / "out/prod/report/report.run").read_bytes())
+    host.put(site / "out/prod/report/report.run")
 
 
 def install_release(host, directory, version):
-    site = directory / "old-site"
-    site.mkdir()
-    write_spec(site, SPEC)
-    OldRelease(directory / "release", version).run(["build", "cluster.yaml"], site)
+    site = thaw_site(version, "plain", directory)
     host.path("/var/run").symlink_to("/run")
-    host.path("/media/infra0.run").write_bytes((site / "out/prod/create/infra0.run").read_bytes())
+    host.put(site / "out/prod/create/infra0.run")
     result = host.execute("/bin/sh", "/media/infra0.run", env=ENV)
     assert result.returncode == 0, result.stdout + result.stderr
 
@@ -45,7 +42,7 @@ def test_verbs_use_the_installed_settings_although_the_specification_was_edited(
     install_release(host, tmp_path, version)
     edits = {"hosts": [{"name": "renamed", "address": host.address}], "etcd": {"dataDir": "/srv/etcd"}}
     put_report_script(host, tmp_path / "site", SPEC | edits)
-    assert "infra0 of prod is serving" in run_report_script(host, "stop --local", expect=11)
+    assert "no member to spare" in run_report_script(host, "stop --local", expect=11)
     run_report_script(host, "--host renamed uninstall --local", expect=10)
     assert "no other member" in run_report_script(host, "rejoin", expect=11)
     run_report_script(host, "stop --local --accept-downtime")
@@ -89,12 +86,8 @@ def test_blank_machine_is_left_alone_and_only_local_verbs_are_accepted(host, tmp
 
 @pytest.mark.long("test_link.py covers the verb every day")
 def test_link_finishes_a_change_on_a_control_plane_of_release_0_6(host, tmp_path):
-    spec = SPEC | {"hosts": [{"name": "etcd0", "address": "10.0.0.7"}]}
-    spec["controlPlane"] = {"hosts": [{"name": "infra0", "address": host.address}]}
-    site = tmp_path / "site"
-    site.mkdir()
-    write_spec(site, spec)
-    OldRelease(tmp_path / "release", "0.6.0").run(["build", "cluster.yaml"], site)
+    site = thaw_case("0.6.0", "control-plane", tmp_path)
+    spec = json.loads((site / "cluster.yaml").read_text())
     host.path("/var/run").symlink_to("/run")
     shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
     result = host.execute("/bin/sh", "/media/infra0.run", "--", "--ignore", "etcd", "--ignore", "forwarding")

@@ -1,7 +1,6 @@
 """The `edits` check with bundles from the generator, on control planes."""
 
 import json
-import shutil
 
 import pytest
 
@@ -19,8 +18,7 @@ SANDBOX_FIELDS = {
 
 
 def run_bundle(host, bundle, *arguments):
-    shutil.copy(bundle, host.path("/media/host.run"))
-    return host.execute("/bin/sh", "/media/host.run", "--", *arguments)
+    return host.execute("/bin/sh", host.put(bundle), "--", *arguments)
 
 
 def test_control_plane_refuses_to_overwrite_an_edit(host, tmp_path):

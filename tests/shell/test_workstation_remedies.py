@@ -1,12 +1,12 @@
 """Host hints that name a bundlegen command. The tests run that command, and then the bundle that it builds."""
 
 import re
-import shlex
 import shutil
 
 import pytest
 
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.operator import Operator
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, upgrade_payload
 from tests.support.shell.etcd_responses import DATABASE, snapshot_response, version_response
 from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
@@ -17,46 +17,32 @@ OLD_TAG, NEW_TAG = "3.5.26-0", "3.6.4-0"
 V2_REQUEST = bytes(48) + bytes.fromhex("08001002180722 2c08 8794b5c09bd1a8a0a001 120451474554 1a00220028003200")
 
 
-class Site:
-    """A workstation directory and the sandbox host of its one-member cluster."""
+def start_site(host, directory):
+    """Return the operator of a one-member cluster, whose host has the images of both versions."""
+    directory.mkdir()
+    host.set_stub("snapshot", snapshot_response())
+    images = "".join(f"registry.k8s.io/{name}\n" for name in (f"etcd:{OLD_TAG}", f"etcd:{NEW_TAG}", "pause:3.10.1"))
+    host.set_stub("images", host.read_stub("images") + images)
+    host.set_stub("version", version_response("3.5.26", "3.5.0"))
+    return Operator(directory, [host])
 
-    def __init__(self, host, directory):
-        self.host, self.directory = host, directory
-        directory.mkdir()
-        host.set_stub("snapshot", snapshot_response())
-        images = "".join(f"registry.k8s.io/{name}\n" for name in (f"etcd:{OLD_TAG}", f"etcd:{NEW_TAG}", "pause:3.10.1"))
-        host.set_stub("images", host.read_stub("images") + images)
-        host.set_stub("version", version_response("3.5.26", "3.5.0"))
 
-    def edit(self, tag, flags=None, kubelet_binary="/usr/local/sbin/kubelet"):
-        kubelet = {"binary": kubelet_binary, "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock"}
-        etcd = {"imageTag": tag, "extraArgs": flags or {}}
-        fields = {"kubernetesVersion": "v1.34.3", "manifest": "rendered", "kubelet": kubelet, "etcd": etcd}
-        write_spec(self.directory, make_spec_data(1, **fields))
+def edit_spec(operator, tag, flags=None, kubelet_binary="/usr/local/sbin/kubelet"):
+    kubelet = {"binary": kubelet_binary, "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock"}
+    etcd = {"imageTag": tag, "extraArgs": flags or {}}
+    fields = {"kubernetesVersion": "v1.34.3", "manifest": "rendered", "kubelet": kubelet, "etcd": etcd}
+    write_spec(operator.directory, make_spec_data(1, **fields))
 
-    def type(self, command):
-        result = run_cli_in_process(self.directory, *shlex.split(command)[1:])
-        assert result.returncode == 0, f"{command}\n{result.stderr}"
-        return result.stdout
 
-    def run(self, change, *arguments, expect=0):
-        shutil.copy(self.directory / f"out/prod/{change}/infra0.run", self.host.path("/media"))
-        result = self.host.execute("/bin/sh", "/media/infra0.run", "--", *arguments)
-        assert result.returncode == expect, result.stdout + result.stderr
-        return result.stderr
-
-    def apply(self, change, tag, expect=0):
-        self.edit(tag)
-        self.type("bundlegen build cluster.yaml")
-        return self.run(change, expect=expect)
-
-    def manifest(self):
-        return self.host.path(POD_MANIFEST).read_text()
+def install_version(operator, change, tag, expect=0):
+    edit_spec(operator, tag)
+    operator.type("bundlegen build cluster.yaml")
+    return operator.run_bundle(change, expect=expect).stderr
 
 
 @pytest.fixture
-def site(host, tmp_path):
-    return Site(host, tmp_path / "workstation")
+def operator(host, tmp_path):
+    return start_site(host, tmp_path / "workstation")
 
 
 def find_commands(output):
@@ -65,25 +51,25 @@ def find_commands(output):
 
 
 @pytest.mark.long("builds and runs four changes")
-def test_upgrade_refused_for_v2_requests_succeeds_after_the_printed_steps(site):
-    site.apply("create", OLD_TAG)
-    (wal,) = site.host.path("/var/lib/etcd/member/wal").iterdir()
+def test_upgrade_refused_for_v2_requests_succeeds_after_the_printed_steps(host, operator):
+    install_version(operator, "create", OLD_TAG)
+    (wal,) = host.path("/var/lib/etcd/member/wal").iterdir()
     wal.write_bytes(wal.read_bytes() + V2_REQUEST)
-    hint = site.apply("2-upgrade", NEW_TAG, expect=11)
+    hint = install_version(operator, "2-upgrade", NEW_TAG, expect=11)
     withdraw, build_configure, build_upgrade = find_commands(hint)
     flags = dict(re.findall(r'add ([a-z-]+): "(\d+)" to etcd.extraArgs', hint))
 
-    site.type(withdraw)
-    site.edit(OLD_TAG, flags)
-    site.type(build_configure)
-    site.run("3-configure")
-    assert "--snapshot-count=10\n" in site.manifest()
+    operator.type(withdraw)
+    edit_spec(operator, OLD_TAG, flags)
+    operator.type(build_configure)
+    operator.run_bundle("3-configure")
+    assert "--snapshot-count=10\n" in host.path(POD_MANIFEST).read_text()
     # The real etcd writes this Raft snapshot when it restarts with the flag.
-    site.host.write("/var/lib/etcd/member/snap/0000000000000002-000000000000000b.snap")
-    site.edit(NEW_TAG, flags)
-    site.type(build_upgrade)
-    site.run("4-upgrade")
-    assert NEW_TAG in site.manifest()
+    host.write("/var/lib/etcd/member/snap/0000000000000002-000000000000000b.snap")
+    edit_spec(operator, NEW_TAG, flags)
+    operator.type(build_upgrade)
+    operator.run_bundle("4-upgrade")
+    assert NEW_TAG in host.path(POD_MANIFEST).read_text()
 
 
 @pytest.mark.long("tests only a hint")
@@ -95,46 +81,48 @@ def test_refused_upgrade_names_the_members_to_roll_back(three):
 
 
 @pytest.mark.long("builds and runs three changes")
-def test_finished_upgrade_is_reversed_by_the_restore_that_rollback_advises(site):
-    host = site.host
-    site.apply("create", OLD_TAG)
-    site.apply("2-upgrade", NEW_TAG)
+def test_finished_upgrade_is_reversed_by_the_restore_that_rollback_advises(host, operator):
+    install_version(operator, "create", OLD_TAG)
+    install_version(operator, "2-upgrade", NEW_TAG)
     host.set_stub("version", version_response("3.6.4", "3.6.0"))
-    hint = site.run("2-upgrade", "rollback", expect=11)
+    hint = operator.run_bundle("2-upgrade", "rollback", expect=11).stderr
     (restore,) = find_commands(hint)
     (snapshot,) = host.path(re.search(r"/\S+/snapshots", hint)[0]).iterdir()
-    shutil.copy(snapshot, site.directory / restore.split()[-1])
-    site.edit(OLD_TAG)
-    site.type(restore)
+    shutil.copy(snapshot, operator.directory / restore.split()[-1])
+    edit_spec(operator, OLD_TAG)
+    operator.type(restore)
 
     # A host that no longer has the previous image keeps its member running.
     images = host.read_stub("images")
     host.set_stub("images", images.replace(f"registry.k8s.io/etcd:{OLD_TAG}\n", ""))
-    assert "error: images: " in site.run("3-restore", "stop", expect=11)
+    assert "error: images: " in operator.run_bundle("3-restore", "stop", expect=11).stderr
     host.set_stub("images", images)
-    site.run("3-restore", "stop")
+    operator.run_bundle("3-restore", "stop")
     host.set_stub("version", version_response("3.5.26", "3.5.0"))
-    site.run("3-restore")
-    assert OLD_TAG in site.manifest()
+    operator.run_bundle("3-restore")
+    assert OLD_TAG in host.path(POD_MANIFEST).read_text()
     assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE
 
     # Rolling back both changes would start the previous etcd on the upgraded data.
-    assert "cluster version is already 3.6.0" in site.run("3-restore", "rollback", "--to", "create", "--yes", expect=11)
-    site.run("3-restore", "rollback")
-    assert NEW_TAG in site.manifest()
+    assert (
+        "cluster version is already 3.6.0"
+        in operator.run_bundle("3-restore", "rollback", "--to", "create", "--yes", expect=11).stderr
+    )
+    operator.run_bundle("3-restore", "rollback")
+    assert NEW_TAG in host.path(POD_MANIFEST).read_text()
 
 
 @pytest.mark.long("builds three changes")
-def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(site):
-    site.edit(OLD_TAG, kubelet_binary="/opt/missing/kubelet")
-    site.type("bundlegen build cluster.yaml")
-    site.run("create", expect=11)
-    _, _, hint = site.apply("2-configure", OLD_TAG, expect=11).partition("error: history: ")
+def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(operator):
+    edit_spec(operator, OLD_TAG, kubelet_binary="/opt/missing/kubelet")
+    operator.type("bundlegen build cluster.yaml")
+    operator.run_bundle("create", expect=11)
+    _, _, hint = install_version(operator, "2-configure", OLD_TAG, expect=11).partition("error: history: ")
     for command in find_commands(hint.partition("error: ")[0]):
-        output = site.type(command)
+        output = operator.type(command)
     # The last withdrawal prints the command that builds the change again.
-    site.type(find_commands(output)[-1])
-    site.run("3-create")
+    operator.type(find_commands(output)[-1])
+    operator.run_bundle("3-create")
 
 
 @pytest.mark.long("tests only a hint")

@@ -23,7 +23,6 @@ from bundlegen.reader import bundle_file
 from bundlegen.sealing.sealed_keys import parse_unlock_code
 from bundlegen.sealing.unlock_codes import find_unlock_code
 from bundlegen.store import history_file
-from tests.support import unlock_codes
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 ROOT = Path(__file__).parents[2]
@@ -64,7 +63,6 @@ def run_cli(
     directory: Path, *args: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
 ) -> subprocess.CompletedProcess[str]:
     """Run bundlegen as a subprocess in ``directory``, under the wrapper command ``before`` if one is given."""
-    unlock_codes.remember_command(directory, args)
     return subprocess.run(
         [*DEFAULT_SIGNALS_PREFIX, *before, *BUNDLEGEN_ARGV, *args],
         cwd=directory, env=dict(env or make_environment()), stdin=subprocess.DEVNULL,
@@ -84,7 +82,6 @@ def run_cli_in_process(
     env = plain if env is None else env
     if before or STANDALONE_BINARY or {name for name, _ in env.items() ^ plain.items()} - _PER_RUN_VARIABLES:
         return run_cli(directory, *args, env=env, before=before)
-    unlock_codes.remember_command(directory, args)
     return _run_isolated(directory, args, env)
 
 

@@ -1,59 +1,73 @@
-"""The operator who types a host's unlock code whenever a test runs a bundle without choosing its input.
+"""The unlock codes that an operator brings to a machine: only those that the steps of a delivered change announce.
 
-To run a bundle without a code, pass an empty input. The codes come from the stores that the tests have used last.
+A test therefore fails if a bundle asks for a code without that announcement. To run a bundle with other codes or with
+none, pass an input.
 """
 
 from __future__ import annotations
 
+import json
 import re
 import tempfile
-from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 _RUNS_BUNDLE = re.compile(r"\.run\b|bundlegen-apply")
-_pki_roots: deque[Path] = deque(maxlen=4)
 
 
-def remember_command(directory: Path, arguments: Sequence[str]) -> None:
-    """Note the PKI directory of a bundlegen command that runs in ``directory``."""
-    words = [*map(str, arguments)]
-    _remember(directory / (words[words.index("--pki") + 1] if "--pki" in words[:-1] else "pki"))
+def read_announced_code(bundle: Path) -> str:
+    """Return the line of input for a bundle or one of its parts, or "" if its steps announce no code for its host."""
+    host, record_file = bundle.name.partition(".run")[0], bundle.with_name("change.json")
+    record = json.loads(record_file.read_text()) if record_file.exists() else {}
+    for step in record.get("procedure", {}).get("preparation", ()):
+        if step.get("kind") == "unlock-codes" and host in re.split(",? ", step["description"]):
+            return _read_code(bundle.parent, host)
+    return ""
 
 
-def remember_bundle(file: Path) -> None:
-    """Note the PKI directory beside the output directory that contains ``file``, if there is one."""
-    if len(file.parents) > 3 and (file.parents[3] / "pki").is_dir():
-        _remember(file.parents[3] / "pki")
+def _read_code(change_dir: Path, host: str) -> str:
+    """Read a code from ``pki/`` next to the output directory. The guest of tests/vm has no bundlegen to import."""
+    record = json.loads((change_dir / "change.json").read_text())
+    [number] = (entry["unlockCodeNumber"] for entry in record["hosts"] if entry["name"] == host)
+    file = change_dir.parents[2] / "pki" / record["cluster"] / "unlock" / (f"{host}@{number}" if number else host)
+    return f"{host} {file.read_text()}" if file.exists() else ""
 
 
-def _remember(root: Path) -> None:
-    if root in _pki_roots:
-        _pki_roots.remove(root)
-    _pki_roots.appendleft(root)
+class CarriedCodes:
+    """The announced codes of the bundles that are on one machine."""
 
+    def __init__(self) -> None:
+        self._line_by_path: dict[str, str] = {}
 
-def choose_input(host: str, argv: Sequence[object]) -> str | None:
-    """Return the codes if ``argv`` may run a bundle, those of ``host`` first. A machine may run another's bundle."""
-    if not any(_RUNS_BUNDLE.search(str(word)) for word in argv):
-        return None
-    files = [file for root in _pki_roots.copy() for file in sorted(root.glob("*/unlock/[!.]*"), reverse=True)]
-    # Some tests leave a store that git-crypt has encrypted.
-    files = [file for file in files if file.read_bytes().isascii()]
-    files.sort(key=lambda file: file.name.partition("@")[0] != host)
-    return "".join(f"{file.name.partition('@')[0]} {file.read_text()}" for file in files) or None
+    @property
+    def text(self) -> str:
+        return "".join(dict.fromkeys(reversed(self._line_by_path.values())))
 
+    def note_delivery(self, source: Path, target: str, host: str) -> None:
+        """Take along the code for what is copied to ``target``, in place of that for the bundle that it replaces."""
+        if source.is_dir():
+            source, target = source / f"{host}.run", f"{target}/{host}.run"
+        if ".run" in source.suffixes:
+            self._line_by_path[target] = read_announced_code(source)
 
-@contextmanager
-def add_input(host: str, argv: Sequence[object], options: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Provide the options for ``subprocess.Popen``, with the codes as its input unless they have one."""
-    codes = None if "stdin" in options else choose_input(host, argv)
-    if codes is None:
-        yield options
-        return
-    with tempfile.TemporaryFile("w+") as file:
-        file.write(codes)
-        file.seek(0)
-        yield {**options, "stdin": file}
+    def look_up(self, change_dir: Path, host: str) -> None:
+        """Take along a code that no step can announce, because the test has made the host forget it."""
+        self._line_by_path[str(change_dir)] = _read_code(change_dir, host)
+
+    def choose_input(self, argv: Sequence[object]) -> str | None:
+        """Return the codes if ``argv`` may run a bundle."""
+        return (self.text or None) if any(_RUNS_BUNDLE.search(str(word)) for word in argv) else None
+
+    @contextmanager
+    def add_input(self, argv: Sequence[object], options: dict[str, Any]) -> Iterator[dict[str, Any]]:
+        """Provide the options for ``subprocess.Popen``, with the codes as its input unless they have one."""
+        codes = None if "stdin" in options else self.choose_input(argv)
+        if codes is None:
+            yield options
+            return
+        with tempfile.TemporaryFile("w+") as file:
+            file.write(codes)
+            file.seek(0)
+            yield {**options, "stdin": file}

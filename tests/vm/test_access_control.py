@@ -71,6 +71,7 @@ class Member:
         label = change.change_name.upper()
         drive = change.directory / f"drive-{change.change_name}.raw"
         drives.create_fat32_drive(drive, label, [change.bundle(0), *files])
+        self.machine.codes.note_delivery(change.change_dir, "/media", "infra0")
         self.machine.plug(drive, "virtio-blk-pci")
         device = f"/dev/disk/by-label/{label}"
         self.machine.run(f"udevadm wait --timeout=120 {device}; mount --mkdir -o noexec {device} /media/{label}")

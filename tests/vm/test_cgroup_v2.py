@@ -35,7 +35,8 @@ def machine(
     directory = tmp_path_factory.mktemp("cgroups")
     contents, disk = directory / "rig", directory / "rig.raw"
     shutil.copytree(ROOT / "tests", contents / "tests", ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(build_cluster(directory, binaries).bundle(0), contents)
+    cluster = build_cluster(directory, binaries)
+    shutil.copy(cluster.bundle(0), contents)
     for name, layer in (("top", binaries.layer()), ("base", rootfs())):
         run(["cp", "--archive", layer, contents / name])
     disk.touch()
@@ -44,6 +45,7 @@ def machine(
     shutil.rmtree(contents)
 
     booted = Machine(keeper, directory / "system.qcow2", bare_system)
+    booted.codes.note_delivery(cluster.change_dir, "/rig", "infra0")
     drives.create_overlay(booted.disk, bare_system.disk)
     booted.boot(disk)
     # The test hosts cannot load modules.

@@ -93,6 +93,7 @@ def prepare_member(directory: Path, keeper: Keeper, binaries: Binaries, system: 
     drives.create_ext4_disk(member.data_disk, "etcd")
     changes = [change.change_dir for change in (create, renew, upgrade)]
     drives.create_fat32_drive(member.get_drive("FAT32"), "FAT32", changes)
+    member.machine.codes.note_delivery(create.change_dir, "/media/FAT32/create", "infra0")
     drives.create_exfat_drive(member.get_drive("EXFAT"), "EXFAT")
     return member
 

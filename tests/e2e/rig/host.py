@@ -18,8 +18,8 @@ from tests.e2e.rig.hardening import FIREWALL_DIR, OPERATOR, OPERATOR_ID, UMASK, 
 from tests.e2e.rig.keeper import Keeper
 from tests.e2e.rig.network import script
 from tests.e2e.rig.nspawn import Container
-from tests.support import unlock_codes
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX, HUGE_PAGES_ENV
+from tests.support.unlock_codes import CarriedCodes
 
 # These paths change whenever a host runs, and the installer does not write to them.
 RESTLESS = (
@@ -59,6 +59,8 @@ class HostSpec:
 class Host:
     """A test host. Its writes go to its own overlay directory on top of the shared layers."""
 
+    drive = "/root/stick"
+
     def __init__(
         self,
         spec: HostSpec,
@@ -74,6 +76,7 @@ class Host:
         self.spec = spec
         self.name = spec.name
         self.hardening = hardening
+        self.codes = CarriedCodes()
         self._directory = folder
         self._file_systems = FileSystems(folder, layers, keeper, hardening, containerd)
         self._keeper = keeper
@@ -160,7 +163,7 @@ class Host:
         """
         command = [*self._inside(env or {}, cwd, as_operator=as_operator and self.hardening is not None), *argv]
         if stdin is None:
-            stdin = unlock_codes.choose_input(self.name, argv)
+            stdin = self.codes.choose_input(argv)
         try:
             return run(command, check=check, stdin=stdin, timeout=timeout, umask=self._umask)
         except CommandError as failed:
@@ -175,10 +178,15 @@ class Host:
         variables = (f"{name}={value}" for name, value in {**HUGE_PAGES_ENV, **(env or {})}.items())
         return self.exec(["sudo", "/usr/bin/env", f"--chdir={cwd}", *variables, *argv], as_operator=True, **options)
 
+    def type(self, command: str) -> subprocess.CompletedProcess[str]:
+        """Run a shell command with sudo in the drive's directory."""
+        self.path(self.drive).mkdir(exist_ok=True)
+        return self.sudo(["sh", "-c", command], cwd=self.drive, check=False, timeout=400)
+
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command on the host without waiting for it. ``options`` are passed to subprocess.Popen."""
         command = [*self._inside({}, "/"), *argv]
-        with unlock_codes.add_input(self.name, argv, options) as with_input:
+        with self.codes.add_input(argv, options) as with_input:
             return subprocess.Popen(command, text=True, umask=self._umask, **with_input)
 
     def path(self, path: str) -> Path:
@@ -201,12 +209,12 @@ class Host:
 
     def put(self, source: Path, target: str = "/root/", *, prepares_site: bool = True) -> str:
         """Copy a file to the host and return its path there. By default, run the session's ``before_put`` first."""
-        unlock_codes.remember_bundle(source)
         if self._before_put and prepares_site:
             self._before_put(source)
         inside = f"{target}{source.name}" if target.endswith("/") else target
         self.path(inside).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, self.path(inside))
+        self.codes.note_delivery(source, inside, self.name)
         return inside
 
     def snapshot(self, *, without: Sequence[str] = (), times: bool = True) -> tree.Tree:

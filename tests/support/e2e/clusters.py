@@ -17,7 +17,7 @@ from tests.e2e.rig.session import Session
 from tests.support.builds import run_cli_in_process
 
 GUIDE_ADDRESSES = ("10.0.0.6", "10.0.0.7", "10.0.0.8")
-USB_DIR = "/root/stick"
+USB_DIR = Host.drive
 
 
 @dataclass(frozen=True)

@@ -43,6 +43,7 @@ STOP_ETCD = (
     "systemctl stop kubelet; pkill -x etcd; "
     f"timeout 20 sh -c '{_WAIT_FOR_EXIT}' || pkill -KILL -x etcd; {_WAIT_FOR_EXIT}"
 )
+CODE_FILES = "*-unlock-codes.txt"  # The steps of a diagnosis write these. No other code is typed during them.
 SECRETS = "--sign-key key --ca-passphrase-file passphrase"
 SIGNER = "ops"
 WRITING_SECONDS = 1
@@ -144,9 +145,11 @@ class DiagnosedSite:
         """Build a change with a command such as ``renew cluster.yaml``, and return its name."""
         return Path(json.loads(self.type(f"bundlegen {command} {SECRETS} --json", **variables))["folder"]).name
 
-    def on(self, machine: str, command: str, exit_codes: Sequence[int] = (0,)) -> str:
+    def on(self, machine: str, command: str, exit_codes: Sequence[int] = (0,), typed: str | None = None) -> str:
         """Run a shell command on a machine, in root's home directory, and return its output."""
-        result = self.machines[machine].exec(["bash", "-c", command], cwd="/root", check=False, timeout=600)
+        result = self.machines[machine].exec(
+            ["bash", "-c", command], cwd="/root", stdin=typed, check=False, timeout=600
+        )
         output = result.stdout + result.stderr
         assert result.returncode in exit_codes, f"on {machine}: {command}: exit {result.returncode}\n{output}"
         return output
@@ -217,6 +220,8 @@ class DiagnosedSite:
                 self._follow_on_host(step)
             elif step["command"] is not None:
                 self.type(step["command"], step["exitCodes"])
+        for file in self.directory.glob(CODE_FILES):
+            file.unlink()
 
     def _follow_on_host(self, step: Mapping[str, Any]) -> None:
         (name,) = (name for name, host in self.machines.items() if f"{step['address']}/24" in host.spec.addresses)
@@ -228,7 +233,8 @@ class DiagnosedSite:
             self.machines[name].put(file, prepares_site=False)
         # The test hosts have no Pod network for the add-ons.
         skipped = f" {control_planes.SKIP_ADDONS}" if step["command"].startswith("kubeadm init --config") else ""
-        self.on(name, step["command"] + skipped, step["exitCodes"])
+        codes = "".join(file.read_text() for file in self.directory.glob(CODE_FILES))
+        self.on(name, step["command"] + skipped, step["exitCodes"], typed=codes)
         for file in step["fetch"]:
             shutil.copyfile(self.machines[name].path(file["source"]), self.directory / file["destination"])
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from tests.e2e.rig.host import Host
-from tests.support import fault_injection, unlock_codes
+from tests.support import fault_injection
 from tests.support.e2e.clusters import copy_bundle_to_host
 
 PREFLIGHT_FAILED = 11
@@ -47,7 +47,7 @@ INJECTED_FAULTS: tuple[InjectedFault, ...] = (kill_installer, cut_power, cut_net
 
 def redirect_unlock_codes(host: Host, argv: Sequence[str]) -> list[str]:
     """Return ``argv`` with the host's codes as its input, for ``run_with_fault``. It is valid until the next boot."""
-    host.write(_CODES_FILE, unlock_codes.choose_input(host.name, argv) or "", 0o600)
+    host.write(_CODES_FILE, host.codes.text, 0o600)
     return ["sh", "-c", f'exec "$@" < {_CODES_FILE}', "sh", *argv]
 
 

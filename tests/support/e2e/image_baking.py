@@ -13,7 +13,6 @@ import pytest
 
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
-from tests.support import unlock_codes
 from tests.support.e2e.clusters import run_bundle
 from tests.support.e2e.running_cluster import wait_until
 
@@ -61,7 +60,7 @@ def put_firstboot_bundles(host: Host, *bundles: Path) -> None:
 
 def put_firstboot_code(host: Host) -> None:
     """Put the host's unlock code in the first-boot directory, if it has one."""
-    if codes := unlock_codes.choose_input(host.name, [".run"]):
+    if codes := host.codes.text:
         host.write(f"{FIRSTBOOT_DIR}/unlock-code", codes, 0o600)
 
 

@@ -15,6 +15,7 @@ from bundlegen.record.procedure import PLACE_NAMES
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster
+from tests.support.operator import matches_expected_output
 
 # A step is one command in a code block, or a table or list with one command per host. Its output may follow.
 STEP = re.compile(
@@ -41,14 +42,6 @@ class PrintedCommand:
     def text(self) -> str:
         """The command as change.json has it."""
         return remove_sudo_and_drive(self.line)
-
-    @property
-    def pattern(self) -> str:
-        """A regular expression that matches the entire expected output, or any output if the record gives none."""
-        lines = (self.expected_output or "…").split("\n")
-        return "".join(
-            r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + r"\n" for line in lines
-        )
 
 
 def remove_sudo_and_drive(line: str) -> str:
@@ -112,4 +105,6 @@ def run_as_printed(command: PrintedCommand, change: Path, hosts: dict[str, Host]
         result = type_on_host(hosts[command.host], command.line, check=False, stdin=typed)
     report = f"{command.host}: {command.text}: exit {result.returncode}\n{result.stdout}{result.stderr}"
     assert result.returncode == 0, report
-    assert re.fullmatch(command.pattern, result.stdout), f"{report}\ndoes not match\n{command.expected_output}"
+    assert matches_expected_output(command.expected_output.splitlines(), result.stdout), (
+        f"{report}\ndoes not match\n{command.expected_output}"
+    )

@@ -75,13 +75,6 @@ class BakedHost:
         """Run the command of the first-boot unit."""
         return self.host.run(self.copy, "firstboot")
 
-    def lose_power(self):
-        """Kill kubelet and etcd, and reset the unit state as a reboot would."""
-        self.host.execute("/bin/bash", "-c", KILL_MEMBER_SCRIPT)
-        for name in ("pid", "etcd-pid"):
-            self.host.path(f"/var/stub/{name}").unlink(missing_ok=True)
-        self.host.set_stub("active", "inactive\n")
-
     def start_kubelet(self):
         script = "PATH=/usr/local/sbin:/usr/bin; systemctl daemon-reload; systemctl restart kubelet.service"
         self.host.execute("/bin/bash", "-c", script)

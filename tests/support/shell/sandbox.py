@@ -21,11 +21,12 @@ from typing import Self
 
 import pytest
 
-from tests.support import fault_injection, unlock_codes
+from tests.support import fault_injection
 from tests.support.image_archives import ETCD
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX, HUGE_PAGES_ENV
 from tests.support.shell import host_state_cache
 from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload, encode_cert_pem, get_leaf_pair, get_test_ca
+from tests.support.unlock_codes import CarriedCodes
 
 SHELL_TESTS_DIR = Path(__file__).parents[2] / "shell"
 TREES = ("etc", "var/lib", "usr/local/bin", "usr/local/lib/bundlegen")
@@ -46,11 +47,14 @@ def _compile_stubs() -> Path:
 class Sandbox:
     """A simulated host. Use it as a context manager."""
 
+    drive = "/media"
+
     def __init__(self, folder: Path, name: str = "infra0", address: str = "10.0.0.6") -> None:
         self.folder = folder
         self.name = name
         self.address = address
         self.spawned: list[subprocess.Popen[bytes]] = []
+        self.codes = CarriedCodes()
         self.stub_env: dict[str, str] = {}
 
     def __enter__(self) -> Self:
@@ -104,6 +108,21 @@ class Sandbox:
         file.write_text(text)
         return file
 
+    def put(self, source: Path, target: str = "/media/") -> str:
+        """Copy a file or a change directory to the host, and return its path there."""
+        inside = f"{target}{source.name}" if target.endswith("/") else target
+        self.codes.note_delivery(source, inside, self.name)
+        if source.is_dir():
+            shutil.copytree(source, self.path(inside), dirs_exist_ok=True)
+        else:
+            shutil.copy(source, self.path(inside))
+        return inside
+
+    def type(self, command: str) -> subprocess.CompletedProcess[str]:
+        """Run a shell command in the drive's directory."""
+        path = "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
+        return self.execute("/bin/sh", "-c", f"cd {self.drive} && {command}", env={"PATH": path})
+
     def command(self, argv: Sequence[str]) -> list[str]:
         enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--uts", "--root", "--wd"]
         return [*DEFAULT_SIGNALS_PREFIX, *enter, *argv]
@@ -113,7 +132,7 @@ class Sandbox:
     ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             self.command(argv), capture_output=True, text=True, errors="replace",
-            input=unlock_codes.choose_input(self.name, argv) or "",
+            input=self.codes.choose_input(argv) or "",
             env={**BASE_ENV, **(env or {})}, timeout=timeout, check=False,
         )  # fmt: skip
 

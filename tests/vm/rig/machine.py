@@ -14,11 +14,10 @@ from typing import IO
 
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.keeper import Keeper, children
-from tests.support import unlock_codes
+from tests.support.unlock_codes import CarriedCodes
 from tests.vm.rig import qemu
 from tests.vm.rig.system_disk import KERNEL_ARGUMENTS, SystemDisk
 
-HOST_NAME = "infra0"
 ADDRESS = "10.0.0.6"
 SSH_PORT = 2222
 CLIENT_PORT = 2379
@@ -55,6 +54,7 @@ class Machine:
     def __init__(self, keeper: Keeper, disk: Path, system: SystemDisk, kernel_arguments: str = "") -> None:
         """Describe a machine that is powered off. Its logs and sockets are kept next to its qcow2 image ``disk``."""
         self.disk = disk
+        self.codes = CarriedCodes()
         self._keeper = keeper
         self._system = system
         self._kernel_arguments = f"{DIRECT_BOOT_ARGUMENTS} {kernel_arguments}"
@@ -129,7 +129,7 @@ class Machine:
 
     def run(self, script: str, *, expect: int | None = 0) -> str:
         """Run a shell script as root, assert that it exits with ``expect`` (if not None), and return its output."""
-        codes = unlock_codes.choose_input(HOST_NAME, [script])
+        codes = self.codes.choose_input([script])
         result = run(self._get_ssh_command(script), stdin=codes, check=False, timeout=TIME_LIMIT)
         assert expect in (None, result.returncode), (
             f"{script}: exit {result.returncode}\n{result.stdout}{result.stderr}"
@@ -139,7 +139,7 @@ class Machine:
     def start(self, script: str) -> None:
         """Start a shell script as root, without waiting for it."""
         assert self._job is None, "another script is still running"
-        with unlock_codes.add_input(HOST_NAME, [script], {}) as options:
+        with self.codes.add_input([script], {}) as options:
             self._job = self._spawn(self._get_ssh_command(script), self._output, **options)
 
     def finish(self, *, expect: int = 0) -> str:
