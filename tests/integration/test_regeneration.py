@@ -99,28 +99,24 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
 
 
 @pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")
-@pytest.mark.parametrize("option", ["--seal", "--ticket CHG1"])
-def test_change_that_hosts_ran_is_regenerated_only_with_its_original_options(cluster, option):
+def test_change_that_hosts_ran_is_regenerated_only_with_its_original_options(cluster):
     write_receipts(cluster, load_record(cluster / CREATE))
     # Once every host has run the change, a build goes on to the new defaults instead of repeating it.
     run(cluster, f"reconcile {CREATE} receipts/infra0.json --pki pki", 6)
     assert run_json(cluster, "build cluster.yaml --replace")["written"] is False
-    run(cluster, f"build cluster.yaml {option}", 4)
+    run(cluster, "build cluster.yaml --ticket CHG1", 4)
     shutil.rmtree(cluster / "out")
-    run(cluster, f"build cluster.yaml {option} --replace", 4)
+    run(cluster, "build cluster.yaml --ticket CHG1 --replace", 4)
     run(cluster, "build cluster.yaml --replace")
     run(cluster, f"reconcile {CREATE} receipts --pki pki")
 
 
 @pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")
-def test_adding_a_ticket_keeps_earlier_receipts_but_supersedes_the_earlier_record(cluster):
+def test_adding_a_ticket_keeps_the_earlier_receipts_and_record_valid(cluster):
     write_receipts(cluster, load_record(cluster / CREATE))
     shutil.copytree(cluster / "out", cluster / "copy")
-    # Otherwise, --replace would also seal the readable keys of the release, which makes different bundles.
-    spec = json.loads((cluster / "cluster.yaml").read_text())
-    write_spec(cluster, spec | {"pki": spec["pki"] | {"seal": False}})
     run(cluster, "build cluster.yaml --ticket CHG1 --replace")
-    run(cluster, "verify cluster.yaml --output copy --pki pki", 6)
+    run(cluster, "verify cluster.yaml --output copy --pki pki")
     run(cluster, f"reconcile {CREATE} receipts --pki pki")
 
 
