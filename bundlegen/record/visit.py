@@ -59,7 +59,9 @@ def format_backup_command(cluster: str, change: str, paths: Iterable[Path | None
     archive = f"~/{cluster}-{change}-backup.tar.gz"
     if not asks:
         return f"(umask 077; tar -czf {archive} {words})"
-    return f"(umask 077; tar -czf - {words} | openssl aes-256-cbc -pbkdf2 -iter 600000 -out {archive}.enc)"
+    # If tar fails, openssl still succeeds, and that must not replace an earlier backup.
+    encrypt = 'openssl aes-256-cbc -pbkdf2 -iter 600000 -out "$f.new" && mv "$f.new" "$f"'
+    return f"(umask 077; set -o pipefail; f={archive}.enc; tar -czf - {words} | {encrypt})"
 
 
 def format_visit(command: str, directory: str = "", *, writes_back: bool = False, checksum: str = "") -> str:

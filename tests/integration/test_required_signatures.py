@@ -233,6 +233,11 @@ def test_printed_backup_and_the_secrets_that_it_names_build_the_next_change(dire
     unpacking = manual.format_backup_unpacking("~/prod-create-backup.tar.gz.enc")
     script = f"HOME=$PWD; {manual.TYPE_PASSPHRASE}; {backup}; rm -r pki out; mkdir restored; cd restored; {unpacking}"
     subprocess.run(["bash", "-ec", script], cwd=directory, check=True)
+    saved = (directory / "prod-create-backup.tar.gz.enc").read_bytes()
+    failed = subprocess.run(
+        ["bash", "-c", f"HOME=$PWD; {manual.TYPE_PASSPHRASE}; {backup}"], cwd=directory, check=False
+    )
+    assert (failed.returncode, (directory / "prod-create-backup.tar.gz.enc").read_bytes()) == (2, saved)
     result = run(directory / "restored", "renew", *secrets)
     assert result.returncode == 0, result.stderr
 
