@@ -14,8 +14,14 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.procedure.outline import BundleHost, Outline, OutlineHost
 from bundlegen.record.blocks import WILDCARD
-from bundlegen.record.bundle_commands import SIGNED_RUNNER, format_directory_command, format_installed_command
+from bundlegen.record.bundle_commands import (
+    DIRECTORY_COMMAND,
+    SIGNED_RUNNER,
+    format_directory_command,
+    format_installed_command,
+)
 from bundlegen.record.procedure import Action, Step, StepKind, StepPlace
+from bundlegen.record.visit import WRITE_BACK_VERBS
 
 PREFLIGHT_PASSED_LINE: Final = "This host is ready for this bundle. Nothing was changed."
 INSTALLED_LINE: Final = f"Installed. {WILDCARD}"
@@ -100,7 +106,9 @@ def run_bundles(
         actions.append(Action(host=host.name, address=host.address, command=command, fetch_files=fetch_files))
     last_line = {"install": INSTALLED_LINE, "preflight": PREFLIGHT_PASSED_LINE, "rollback": ROLLED_BACK_LINE}.get(verb)
     options.setdefault("kind", "bundle")
-    options.setdefault("expected_output", (WILDCARD, last_line) if last_line else ())
+    # The apply command also says where it has left the receipts.
+    writes_back = verb in WRITE_BACK_VERBS and any(DIRECTORY_COMMAND in str(action.command) for action in actions)
+    options.setdefault("expected_output", (WILDCARD, last_line, *[WILDCARD] * writes_back) if last_line else ())
     steps = do_actions(actions, description, **options)
     return [step.model_copy(update={"bundle_verb": verb, "bundle_options": arguments}) for step in steps]
 

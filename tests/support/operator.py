@@ -115,7 +115,5 @@ def matches_expected_output(expected_lines: Iterable[str], output: str) -> bool:
 def _assert_promised_result(step: Step, action: Action, result: CompletedProcess[str]) -> None:
     report = f"{action.host}: {action.command}: exit {result.returncode}\n{result.stdout}{result.stderr}"
     assert result.returncode in step.exit_codes, report
-    # bundlegen-apply always copies the receipts. Only the rendered record adds that line to the expected output.
-    output = re.sub(r"Copied the receipts to .*\n\Z", "", result.stdout)
-    assert matches_expected_output(step.expected_output, output), f"{report}\nis not {step.expected_output}"
+    assert matches_expected_output(step.expected_output, result.stdout), f"{report}\nis not {step.expected_output}"
     assert "PRIVATE KEY" not in report
