@@ -14,6 +14,7 @@ from tests.support.shell.functions import run_with_functions
 
 APPLY = "/usr/local/sbin/bundlegen-apply"
 FROM_DRIVE = "HINTED_BUNDLE_DIR='/media/my drive' HINTED_OWN_NAME=db1.run BUNDLE_FILE='/media/my drive/renamed.run'"
+WITH_APPLY = "has_apply_command() { :; }; BUNDLE_FILE='/media/my drive/db1.run'"
 
 
 def run_as_user(code, *args, installer=build_install_script):
@@ -49,9 +50,11 @@ def test_command_line_for_root_keeps_its_quoting():
             [APPLY, "/media/my drive/db2.run", "--", "stop", "--write-back"],
         ),
         (
-            "has_apply_command() { :; }; BUNDLE_FILE='/media/my drive/db1.run'; print_bundle_command rollback",
+            f"{WITH_APPLY}; BUNDLEGEN_DIRECTORY=; print_bundle_command rollback",
             [APPLY, "/media/my drive", "rollback"],
         ),
+        (f"{WITH_APPLY}; has_required_signer() {{ :; }}; print_bundle_command", [APPLY, "/media/my drive"]),
+        (f"{WITH_APPLY}; print_bundle_command", ["sh", "/media/my drive/db1.run"]),
     ],
 )
 def test_bundle_is_named_by_its_path_and_keeps_writing_back(code, words):

@@ -93,9 +93,10 @@ def test_program_of_the_production_page_copies_a_snapshot_only_to_mounted_storag
     assert (result.returncode, list(host.path("/mnt/offsite").iterdir())) == (13, [])
 
 
-def test_production_page_leaves_no_unencrypted_key_on_the_workstation(host, tmp_path):
+def test_production_page_leaves_no_readable_key_that_the_hosts_trust(host, tmp_path):
+    """With a signer, they do not accept the signing key of the store."""
     workstation = tmp_path / "workstation"
     follow_page(host, workstation)
-    (ca_key,) = workstation.glob("pki/**/*.key")
+    (ca_key,) = (path for path in workstation.glob("pki/**/*.key") if path.parent.name != "signing")
     assert "BEGIN ENCRYPTED PRIVATE KEY" in ca_key.read_text()
-    assert host.path("/usr/local/sbin/bundlegen-apply").exists()
+    assert "readonly SIGNER='etcd-operators'" in host.path("/usr/local/sbin/bundlegen-apply").read_text()

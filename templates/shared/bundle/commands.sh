@@ -20,10 +20,10 @@ has_required_signer() {
   [[ -x ${APPLY_COMMAND_PATH} ]] && ! grep -q -F "readonly SIGNER=''" "${APPLY_COMMAND_PATH}"
 }
 
-# Tests whether hints run bundles with bundlegen-apply. One that was started with sh may lack a signature that this
-# host accepts, as after the loss of the store.
+# Tests whether hints run bundles with bundlegen-apply, if the host has it. A bundle that was started with sh may lack a
+# signature that this host accepts, as after the loss of the store.
 prefers_apply_command() {
-  [[ -x ${APPLY_COMMAND_PATH} ]] && { [[ -z ${BUNDLE_FILE} || -v BUNDLEGEN_DIRECTORY ]] || has_required_signer; }
+  [[ -z ${BUNDLE_FILE} || -v BUNDLEGEN_DIRECTORY ]] || has_required_signer
 }
 
 # Tests whether this host has a bundlegen-apply for this cluster.

@@ -64,7 +64,7 @@ is_stream_closed() {
 begin_run() {
   prepare_standard_streams
   clean_environment
-  if prefers_apply_command; then
+  if [[ -x ${APPLY_COMMAND_PATH} ]] && prefers_apply_command; then
     # The full path also works with RHEL's sudo, whose PATH lacks /usr/local/sbin.
     RUN=${APPLY_COMMAND_PATH}
   fi
