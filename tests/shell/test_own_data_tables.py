@@ -58,7 +58,7 @@ def test_uninstalled_member_returns_only_with_its_own_data_and_a_current_bundle(
         *(f"STARTING_DATA={decision}" for decision in ("new", "lost", "foreign")),
         "CONF[OPERATION]=restore",
         "TASK=leave",
-        "prints list_generations journal",
+        "prints list_generations journal; prints installed_conf_value m1",
         "CONF[REMOVES]=m3",
         "LAST_UNINSTALLED_CHANGE=4-renew",
         "TASK=replace",
@@ -67,6 +67,7 @@ def test_uninstalled_member_returns_only_with_its_own_data_and_a_current_bundle(
         "TASK=upgrade",
     )
     table = {"": "yes", "STARTING_DATA=move-back": "yes", "LAST_UNINSTALLED_CHANGE=2-renew": "yes"}
+    table["prints list_generations journal; without installed_conf_value"] = "yes"
     assert_decisions("ask can_reinstate_member", setup, table | dict.fromkeys(refusals, "no"))
 
 

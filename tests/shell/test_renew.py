@@ -8,7 +8,7 @@ from cryptography import x509
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, downgrade_state_to_v0_1, renew_payload
 from tests.support.shell.health_report import read_health_report
 from tests.support.shell.members import LOCAL_MEMBER, member_list_json
-from tests.support.shell.payload import KUBEADM_CONFIG, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 
 def serial(pem):
@@ -138,3 +138,11 @@ def test_file_that_a_renewal_renders_differently_is_no_edit_until_someone_change
     assert read_health_report(host, "--before-reboot", "--accept-downtime").problems == {}
     host.write(path, host.path(path).read_text() + "# edited\n")
     assert read_health_report(host).problems == {"files": "warning"}
+
+
+@pytest.mark.parametrize("damage", ["truncate -s 0", "rm"])
+def test_member_whose_record_of_its_change_is_damaged_returns_with_its_newest_bundle(host, damage):
+    host.ensure_installed(Payload())
+    host.expect_exit(0, Payload(), "stop", "--local", "--accept-downtime", "--ignore", "restart")
+    host.execute("/bin/bash", "-c", f"{damage} {CLUSTER_STATE_DIR}/bundle/bundle.conf; rm {PKI}/etcd/peer.key")
+    host.expect_exit(0, renew_payload(), "install", "--wait", "30")

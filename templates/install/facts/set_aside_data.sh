@@ -57,7 +57,7 @@ can_reinstate_member() {
   local uninstalled_number
   [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave ]] || return 1
   # The journals alone do not show which change is installed.
-  if [[ -n $(list_generations) && -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+  if [[ -n $(list_generations) && -n $(installed_conf_value HOST) ]]; then
     return 1
   fi
   # A manually installed member that still has its manifest is adopted instead.
