@@ -183,6 +183,19 @@ def test_runtime_file_is_untried_after_any_change_since_the_daemon_started():
     assert_decisions('show "$(find_untried_runtime_file || echo none)"', setup, table)
 
 
+def test_doubtful_runtime_file_refuses_everything_but_a_repair():
+    setup = """
+    isolate check_cri report_containerd_configuration report_doubtful_start needs_repair has_check_problem
+    without has_managed_binaries is_runtime find_missing_oci_runtime find_untried_runtime_file has_wal
+    stub get_runtime_setting 'printf -v "$2" %s "${invalid-}"'; given is_local_member_in_service
+    """
+    table = {"": "ok"}
+    for fault in ("given find_untried_runtime_file", "invalid=true"):
+        table |= {fault: "refused", f"{fault}; given has_wal": "refused"}
+        table[f"{fault}; given has_wal; without is_local_member_in_service"] = "warning"
+    assert_decisions("check cri", setup, table)
+
+
 def test_untried_runtime_file_is_refused_until_the_printed_restart(host):
     host.set_stub("runtime-started", "2020-01-01")
     output = host.expect_exit(11, Payload(), "preflight")

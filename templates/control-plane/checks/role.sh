@@ -6,6 +6,11 @@ compare_pod_manifest() {
   return 0
 }
 
+# Fails, because a control plane has no member to repair.
+needs_repair() {
+  return 1
+}
+
 # Prints what to do if this host no longer has the bundle's address, as the end of a sentence.
 print_address_change_hint() {
   printf 'configure that address, or set the new address in controlPlane.hosts and build again.\n'

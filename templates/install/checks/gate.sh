@@ -103,6 +103,11 @@ passes() {
   done
 }
 
+# Tests whether this host has a member that has run before, and is not in service.
+needs_repair() {
+  has_wal && ! is_local_member_in_service
+}
+
 # Tests whether the local member votes or answers reads, whatever its alarms. One that is running counts if it did so
 # earlier in this run, or at a second attempt. Otherwise, a slow answer or the stop of other members would skip every
 # check.

@@ -7,7 +7,7 @@ report_crio_configuration() {
   get_runtime_setting dump_failed is_invalid
   if [[ ${is_invalid} == true ]]; then
     get_runtime_setting error error
-    warn_about_next_start "CRI-O cannot load its configuration, so it would not start again: ${error:0:300}" \
+    report_doubtful_start "CRI-O cannot load its configuration, so it would not start again: ${error:0:300}" \
       "Correct the files in /etc/crio. To test them, run: ${RUNTIME_COMMAND[*]} config > /dev/null"
     return 0
   elif ! has_runtime_settings; then

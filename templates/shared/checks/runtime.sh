@@ -151,13 +151,23 @@ check_cri() {
   # A restart would turn a known fault of the files into an outage of the runtime.
   if ! has_check_problem cri && ! has_check_problem runtime && file=$(find_untried_runtime_file); then
     unit=$(print_runtime_unit)
-    fail_check "${file} has changed since ${unit} started, so its next start is unproven" \
-      "Try it while the containers keep running, and then check again: ${SUDO}systemctl restart ${unit}"
+    report_doubtful_start "${file} has changed since ${unit} started, so its next start is unproven" \
+      "Correct any other problem with it. Then try it while the containers keep running: ${SUDO}systemctl restart ${unit}"
   fi
   if is_runtime crio; then
     pass_check_by_default cri "crio accepts its configuration files, and the programs that they name are present"
   else
     report_cri_plugin
+  fi
+}
+
+# Records that the runtime may not start again. That must not hold back the repair of a member that does not serve.
+# Arguments: message, hint.
+report_doubtful_start() {
+  if needs_repair; then
+    warn_about_next_start "$@"
+  else
+    fail_check "$@"
   fi
 }
 
@@ -175,7 +185,7 @@ report_containerd_configuration() {
     fail_check "containerd cannot start a Pod without ${program}, which ${RUNTIME_CONFIG_FILE} names" \
       "Install that binary, or change default_runtime_name. Then run: ${SUDO}systemctl restart containerd"
   elif [[ ${is_invalid} == true ]]; then
-    warn_about_next_start "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
+    report_doubtful_start "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
       "Correct that file, or copy it from another member. To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
   elif ! has_runtime_settings; then
     record_unknown_runtime_settings cri
