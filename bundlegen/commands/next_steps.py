@@ -134,11 +134,12 @@ def _format_host_commands(step: Step, result: BuildResult) -> Iterator[str]:
     is_serial = not step.parallel and len(step.hosts) > 1
     pace = ", one at a time, and stop if one fails" if is_serial else ""
     if step.bundle_verb:
-        yield Remark(f"On {', '.join(step.hosts)}{pace}:")
-        lines = [format_step_visit(result.record, step, action.command or "") for action in step.actions]
-        yield from lines[:1] if len(set(lines)) == 1 else lines
-        if any((action.command or "").startswith(f"sh {layout.bundle_name(action.host)}") for action in step.actions):
-            yield Remark(CHECKSUM_NOTE)
+        # The apply command names no host, so hosts with and without it get headings of their own.
+        for is_applied, group in groupby(step.actions, key=lambda action: layout.APPLY_COMMAND in str(action.command)):
+            lines = {action.host: format_step_visit(result.record, step, action.command or "") for action in group}
+            yield from (Remark(f"On {', '.join(lines)}{pace}:"), *dict.fromkeys(lines.values()))
+            if not is_applied and not bundle_commands.get_signer(result.record):
+                yield Remark(CHECKSUM_NOTE)
         return
     default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
     for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):

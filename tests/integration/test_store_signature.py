@@ -49,6 +49,15 @@ def test_steps_rely_on_the_signature_only_where_a_receipt_shows_the_key(mine, ho
     assert APPLY not in mine.run("renew --new")
 
 
+def test_hosts_with_and_without_the_key_get_headings_of_their_own(tmp_path):
+    mine = Workstation(tmp_path / "mine", host_count=3)
+    mine.edit()
+    mine.run("build")
+    install(mine, Host(tmp_path, "infra2"), "create")
+    commands = re.findall(r"^On (infra[\w, ]*\d).*:\n  sudo (\S+)", mine.run("renew"), re.MULTILINE)
+    assert commands == [("infra0, infra1", "sha256sum"), ("infra2", layout.APPLY_COMMAND)]
+
+
 def test_lost_key_is_replaced_and_its_hosts_get_the_command_with_a_checksum(mine, host):
     shutil.rmtree(mine.store / "signing")
     output = mine.run("renew")
