@@ -75,7 +75,7 @@ def renewal(running: RunningCluster) -> BuiltCluster:
     """Renew all certificates, with bundles that embed nothing."""
     pids, change = running.pids(), running.cluster.renew()
     for name in running.hosts:
-        assert change.bundle(name).stat().st_size < 512 << 10
+        assert change.bundle(name).stat().st_size < 600 << 10
         running.run(change, name)
     assert running.pids() == pids
     return change

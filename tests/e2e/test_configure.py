@@ -42,7 +42,9 @@ def test_invalid_flag_is_rolled_back_on_the_first_host(running: RunningCluster) 
         # Pause the installer so that it cannot roll back before the second host has checked the quorum.
         first.exec(["pkill", "--signal=STOP", "--full", "[i]nstall.sh"])
         try:
-            refused = second.exec(["sh", f"{USB_DIR}/infra1.run"], check=False, timeout=COMMAND_TIMEOUT)
+            # The paused run holds the lock, for which this one would wait.
+            argv = ["sh", f"{USB_DIR}/infra1.run", "--", "--ignore", "lock"]
+            refused = second.exec(argv, check=False, timeout=COMMAND_TIMEOUT)
         finally:
             first.exec(["pkill", "--signal=CONT", "--full", "[i]nstall.sh"])
         thread.join()

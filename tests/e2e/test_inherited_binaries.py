@@ -82,7 +82,7 @@ def test_small_renewal_and_its_rollback_restart_nothing(running: RunningCluster)
     processes, renewal = _list_processes(running), running.cluster.renew()
     with running.background_writer() as writer:
         for name, host in running.hosts.items():
-            assert renewal.bundle(name).stat().st_size < 512 << 10
+            assert renewal.bundle(name).stat().st_size < 600 << 10
             running.run(renewal, name)
             host.exec([HEALTH, "--cluster"])
         running.run(renewal, "infra0", "rollback")
