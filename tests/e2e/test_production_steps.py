@@ -29,7 +29,7 @@ from tests.support.e2e.bare_hosts import bare_layers, containerd_archive
 from tests.support.e2e.host_keys import only_write_spec
 from tests.support.e2e.package_layers import make_package_layer
 from tests.support.e2e.site_preparation import prepare_site
-from tests.support.manual import list_protected_steps, read_first_command
+from tests.support.manual import TYPE_PASSPHRASE, format_backup_unpacking, list_protected_steps, read_first_command
 from tests.support.reader_shell import ReaderShell, open_reader_shell
 
 pytestmark = pytest.mark.long("integration/test_first_year.py and shell/test_host_keys_page.py cover each side")
@@ -158,6 +158,7 @@ def operator(session, binaries, archives, tmp_path):
         tags = {"etcd": get_default_version("etcd"), "pause": binaries.pause_image.rpartition(":")[2]}
         for (name, tag), archive in zip(tags.items(), archives, strict=True):
             server.publish_archive(name, tag, archive)
+        shell.type(TYPE_PASSPHRASE)
         yield Operator(shell, session, {host.name: host for host in hosts})
     session.discard(hosts)
 
@@ -183,6 +184,10 @@ def read_public_keys(hosts):
     return {host.exec(command).stdout for host in hosts}
 
 
+def list_backup(shell, change):
+    return shell.type(format_backup_unpacking(f"~/prod-etcd-{change}-backup.tar.gz.enc").replace("-xzf", "-tzf"))
+
+
 def read_installed_changes(shell):
     status = json.loads(shell.type("bundlegen status cluster.yaml --json"))
     return [host["ran"] for host in status["clusters"][0]["hosts"]]
@@ -197,7 +202,7 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, 
     follow_production_page(operator, rig_spec)
     assert (operator.visits, len(operator.commands)) == (dict.fromkeys(MEMBERS, 2), 19)
     [snapshot] = members[-1].path(STORAGE).iterdir()
-    [ca_key] = shell.directory.glob("pki/**/*.key")
+    [ca_key] = (path for path in shell.directory.glob("pki/**/*.key") if path.parent.name != "signing")
     assert re.findall("BEGIN ([A-Z ]+)", ca_key.read_text()) == ["ENCRYPTED PRIVATE KEY"]
     assert members[0].exec(["stat", "--file-system", "--format=%T", "/var/lib/etcd"]).stdout == "xfs\n"
     for timer in ("health", "maintain", "snapshot"):
@@ -210,7 +215,7 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, 
     assert len(first_keys | read_public_keys(members)) == 6
     members[0].exec([layout.HEALTH_COMMAND, "--cluster"])
     assert read_installed_changes(shell) == ["2-renew"] * 3
-    assert "pki/prod-etcd/ca/ca.key" in shell.type("tar -tzf ~/prod-etcd-2-renew-backup.tar.gz")
+    assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "2-renew")
 
     operator.start_task()
     history = (shell.directory / "pki/prod-etcd/changes.jsonl").read_text()
@@ -231,5 +236,5 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, 
     operator.start_task()
     reinstalled.exec([layout.HEALTH_COMMAND, "--cluster"])
     assert read_installed_changes(shell) == ["2-renew", "3-replace", "2-renew"]
-    assert "pki/prod-etcd/ca/ca.key" in shell.type("tar -tzf ~/prod-etcd-3-replace-backup.tar.gz")
+    assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "3-replace")
     shell.type("bundlegen withdraw cluster.yaml", expect=4)

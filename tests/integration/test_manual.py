@@ -198,7 +198,8 @@ def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_pat
     blocks = read_code_blocks("control-plane.md", "3. Run the bundles")
     commands = [text.strip() for _, text in blocks if not text.startswith("sudo kubectl")]
     assert len(commands) == 3
-    assert [command for command in commands if command not in (change / "CHANGE.md").read_text()] == []
+    record = re.sub(r"grep [0-9a-f]{32} && ", "grep CHECKSUM &&\n  ", (change / "CHANGE.md").read_text())
+    assert [command for command in commands if command not in record] == []
 
 
 @pytest.mark.long("the commands themselves run in the test above")
