@@ -132,6 +132,12 @@ def test_joined_script_passes_shellcheck(rendered: dict[str, str], name: str) ->
     check([*SHELLCHECK, "-"], stdin=rendered[name])
 
 
+def test_every_return_names_its_status() -> None:
+    """A rollback runs in the EXIT trap, where a bare `return` gives the status from before the trap."""
+    bare = re.compile(r"(^|[;|&]) *return *($|;)", re.MULTILINE)
+    assert [name for name in list_shell_templates() if bare.search(resources.read_template(name))] == []
+
+
 def test_installer_has_no_unused_or_unassigned_variable() -> None:
     assert find_variable_problems(install_script.load_script_parts().values()) == (set(), set())
 

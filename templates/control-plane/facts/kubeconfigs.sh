@@ -98,10 +98,10 @@ print_kubeconfig_cert() {
   while IFS=$'\t' read -r field value; do
     if [[ ${field} == users.*.client-certificate-data ]]; then
       base64 -d <<< "${value}" 2> /dev/null | openssl x509 2> /dev/null
-      return
+      return "$?"
     elif [[ ${field} == users.*.client-certificate ]]; then
       openssl x509 -in "${value}" 2> /dev/null
-      return
+      return "$?"
     fi
   done <<< "$(flatten_yaml < "${file}")"
   return 1

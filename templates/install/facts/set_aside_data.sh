@@ -105,7 +105,7 @@ is_cluster_at_bundle_version() {
   for member in "${OTHER_MEMBERS[@]}"; do
     query_etcd_version "${MEMBER_ADDRESS[${member}]}" version || continue
     [[ $(get_etcd_minor "${bundle_version}") == "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]
-    return
+    return "$?"
   done
 }
 

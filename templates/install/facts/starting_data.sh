@@ -125,7 +125,7 @@ has_other_move_in() {
   is_moving_in || return 1
   if read_token_marker "${dir}" _ _; then
     is_from_other_move_in "${dir}"
-    return
+    return "$?"
   fi
   # The other build may have used another data directory.
   if [[ $(installed_conf_value MOVES_IN) != yes || ! -e ${HOST_STATE_DIR}/member ]] || is_snapshot_undecided; then

@@ -60,7 +60,7 @@ is_disabled_at_boot() {
   for root in "${BOOT_CONFIG_ROOTS[@]}"; do
     if [[ -e ${root}/systemd/system/${unit} ]]; then
       [[ -z $(list_boot_links "${unit}") ]]
-      return
+      return "$?"
     fi
   done
   return 1

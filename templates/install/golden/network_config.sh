@@ -81,7 +81,7 @@ names_builder_address() {
   local settings=$1 address
   if ! is_running_image; then
     [[ ${settings} =~ ${MAC_ADDRESS_PATTERN} ]]
-    return
+    return "$?"
   fi
   while read -r address; do
     if [[ " ${settings} " == *[!0-9a-f.:]"${address}"[!0-9a-f.:]* ]]; then

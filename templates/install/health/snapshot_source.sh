@@ -30,7 +30,7 @@ find_snapshot_source() {
   local data_dir dir newest=''
   if [[ -n ${DATA_DIR_OPTION} ]]; then
     select_snapshot_source "${DATA_DIR_OPTION}/member" || select_snapshot_source "${DATA_DIR_OPTION}"
-    return
+    return "$?"
   fi
   data_dir=$(find_relocated_data_dir) || data_dir=${CONF[DATA_DIR]}
   if select_snapshot_source "${data_dir}/member"; then

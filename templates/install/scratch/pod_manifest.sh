@@ -15,7 +15,7 @@ generate_pod_manifest() {
   rm -rf -- "${PRIVATE_TMP_DIR:?}${KUBERNETES_DIR}"
   if [[ ${CONF[MANIFEST_MODE]} == rendered ]]; then
     copy_to_private_dir "${POD_MANIFEST}"
-    return
+    return "$?"
   fi
   for path in $(list_kubeadm_inputs); do
     copy_to_private_dir "${path}" || return 1

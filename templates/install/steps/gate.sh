@@ -16,7 +16,7 @@ can_stop_member() {
   local STOP_KIND=$1 HAS_HANDED_OVER=no
   if ! is_local_member_in_service; then
     passes ask_for_turn
-    return
+    return "$?"
   fi
   if [[ " ${IGNORED_CHECKS[*]-} " == *' restart '* ]]; then
     passes ask_for_turn || return 1

@@ -140,7 +140,7 @@ save_snapshot_with_etcdctl() {
   if is_on_essential_file_system "${file%/*}/" || ! create_snapshot_dir "${dir}" \
     || ! (require_snapshot_space "${dir}/" _) 2> /dev/null; then
     write_snapshot_with_etcdctl "${file}"
-    return
+    return "$?"
   fi
   remove_stale_partial_snapshots "${dir}"
   copy=${dir}/.staged.db.$$.$(machine_id)

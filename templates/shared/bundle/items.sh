@@ -208,7 +208,7 @@ is_indexed_image_piece() {
   while read -r name _ size checksum; do
     if [[ images/${name} == "${path}" && ${size} == "${piece#* }" ]]; then
       [[ $(read_bytes "${file}" "${piece% *}" "${piece#* }" | print_stream_checksum) == "${checksum}" ]]
-      return
+      return "$?"
     fi
   done < "${index}"
   return 1

@@ -18,7 +18,7 @@ is_installed_from_earlier_store() {
     # Release 0.1 recorded neither the number on the host nor its builds in the store.
     parse_number installed_number "$(installed_conf_value CHANGE_NUMBER)" || return 0
     ((installed_number <= superseded_number))
-    return
+    return "$?"
   fi
   # After an adoption, or a rebuild by release 0.7 or earlier, only the ages of the two stores are known.
   parse_number started_at "${CONF[HISTORY_STARTED_AT]}" || return 0

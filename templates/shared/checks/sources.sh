@@ -29,7 +29,7 @@ has_source() {
   local source=$1
   if [[ ${source} == root ]]; then
     ((EUID == 0))
-    return
+    return "$?"
   fi
   # The checks of a directory tree do not ask the running system.
   is_live_system || [[ ${source} == openssl ]] || return 0

@@ -31,7 +31,7 @@ connect_etcdctl_streams() {
   local input=$1
   if [[ ${input} == terminal ]]; then
     start_etcdctl_container "$@"
-    return
+    return "$?"
   fi
   # ctr hangs if its output is closed early, as by `head`, so the second cat discards the rest.
   start_etcdctl_container "$@" < <(forward_etcdctl_input "${input}" 2> /dev/null) \

@@ -22,7 +22,7 @@ has_image_id() {
   parse_json "${manifest}" || return 1
   if [[ -n ${JSON_FIELDS[config.digest]-} ]]; then
     [[ ${JSON_FIELDS[config.digest]} == "${image_id}" ]]
-    return
+    return "$?"
   fi
   machine=$(uname -m)
   for ((index = 0; ; index++)); do
