@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Sequence
 from html import escape
 from pathlib import Path
+from textwrap import wrap
 from typing import NamedTuple
 
 import yaml
@@ -83,7 +84,8 @@ def record_transcripts(directory: Path, session: Session) -> list[Transcript]:
         host.write(f"/etc/sudoers.d/{USER}", f"{USER} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
         shutil.copytree(directory / "out" / cluster.name / "create", host.path(drive))
         host.codes.note_delivery(directory / "out" / cluster.name / "create", drive, host.name)
-        installs.append(run_on_host_terminal(host, f"sudo sh {drive}/{host.name}.run -- --write-back"))
+        [command] = (line.strip() for line in build.lines if f"{drive}/{host.name}.run" in line)
+        installs.append(run_on_host_terminal(host, command))
     return [build, installs[-1], run_on_host_terminal(hosts[-1], f"sudo {HEALTH_COMMAND} --cluster")]
 
 
@@ -92,7 +94,10 @@ def render_picture(transcripts: Sequence[Transcript]) -> str:
     rows = []
     for transcript in transcripts:
         prompt = f'<tspan fill="#7ee787">{escape(transcript.machine)}$</tspan>'
-        rows.append(f'<tspan font-weight="bold">{prompt} {escape(transcript.command)}</tspan>')
+        first, *others = wrap(transcript.command, COLUMNS - len(f"{transcript.machine}$ "), break_on_hyphens=False)
+        rows += (
+            f'<tspan font-weight="bold">{row}</tspan>' for row in (f"{prompt} {escape(first)}", *map(escape, others))
+        )
         for line in (*transcript.lines, ""):
             rows += (escape(line[start : start + COLUMNS]) for start in range(0, len(line) or 1, COLUMNS))
     width, height = round(COLUMNS * COLUMN_WIDTH) + 2 * MARGIN, (len(rows) - 1) * ROW_HEIGHT + 2 * MARGIN
