@@ -88,7 +88,8 @@ def test_etcd_that_can_corrupt_its_database_is_saved_first_and_only_the_newest_c
 @pytest.fixture
 def is_kubelet_suspended(tmp_path):
     """Start a process that stands for kubelet, and yield a function that tests whether it is suspended."""
-    with subprocess.Popen(["sleep", "100"]) as kubelet:
+    # In a session of its own, it gets no SIGCONT that is meant for the tests' process group.
+    with subprocess.Popen(["sleep", "100"], start_new_session=True) as kubelet:
         (tmp_path / "kubelet.pid").write_text(str(kubelet.pid))
         yield lambda: "State:\tT" in Path(f"/proc/{kubelet.pid}/status").read_text()
         kubelet.kill()

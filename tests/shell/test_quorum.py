@@ -76,7 +76,8 @@ def test_restart_waits_for_another_hosts_lock_and_releases_its_own(three):
 
 
 def test_authentication_denies_the_lock_until_it_is_ignored_by_name(three):
-    three.set_stub("auth", "enabled")
+    for name in ("auth", "infra1/auth", "infra2/auth"):
+        three.set_stub(name, "enabled")
     assert "--ignore lock" in three.expect_exit(15, CONFIGURE, "stop", "--local", "--ignore", "restart")
     three.expect_exit(0, CONFIGURE, "stop", "--local", "--ignore", "restart", "--ignore", "lock")
 
