@@ -79,6 +79,7 @@ def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_
     host.path(CLIENT_CERTIFICATE).unlink()
     run_in_media(host, "sh report.run")
     problem = read_report(host, "infra0.report.txt").find_problem("files")
+    assert problem is not None, host.path("/media/infra0.report.txt").read_text()
     assert (problem.kind, problem.paths) == ("repairable", (CLIENT_CERTIFICATE,))
 
 
