@@ -15,17 +15,6 @@ demands_signature() {
   [[ -n ${ENTRY_INDEX[${ALLOWED_SIGNERS}]-} ]]
 }
 
-# Tests whether this host has a bundlegen-apply that requires the signature of a person.
-has_required_signer() {
-  [[ -x ${APPLY_COMMAND_PATH} ]] && ! grep -q -F "readonly SIGNER=''" "${APPLY_COMMAND_PATH}"
-}
-
-# Tests whether hints run bundles with bundlegen-apply, if the host has it. A bundle that was started with sh may lack a
-# signature that this host accepts, as after the loss of the store.
-prefers_apply_command() {
-  [[ -z ${BUNDLE_FILE} || -v BUNDLEGEN_DIRECTORY ]] || has_required_signer
-}
-
 # Tests whether this host has a bundlegen-apply for this cluster.
 has_apply_command() {
   local script

@@ -152,7 +152,7 @@ check_cri() {
   if ! has_check_problem cri && ! has_check_problem runtime && file=$(find_untried_runtime_file); then
     unit=$(print_runtime_unit)
     report_doubtful_start "${file} has changed since ${unit} started, so its next start is unproven" \
-      "Correct any other problem with it. Then try it while the containers keep running: ${SUDO}systemctl restart ${unit}"
+      "Correct its other problems. Then try it while the containers keep running: ${SUDO}systemctl restart ${unit}"
   fi
   if is_runtime crio; then
     pass_check_by_default cri "crio accepts its configuration files, and the programs that they name are present"

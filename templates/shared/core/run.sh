@@ -59,6 +59,17 @@ is_stream_closed() {
   [[ ! -e ${link} || ${link} -ef ${BASH_SOURCE[0]} ]]
 }
 
+# Tests whether this host has a bundlegen-apply that requires the signature of a person.
+has_required_signer() {
+  [[ -x ${APPLY_COMMAND_PATH} ]] && ! grep -q -F "readonly SIGNER=''" "${APPLY_COMMAND_PATH}"
+}
+
+# Tests whether hints run bundles with bundlegen-apply, if the host has it. A bundle that was started with sh may lack a
+# signature that this host accepts, as after the loss of the store.
+prefers_apply_command() {
+  [[ -z ${BUNDLE_FILE} || -n ${BUNDLEGEN_DIRECTORY+set} ]] || has_required_signer
+}
+
 # Prepares the streams and the environment, and installs the traps. Call it before anything else.
 # Globals: sets RUN if this host has the command that verifies a bundle's signature before running it, and SUDO.
 begin_run() {
