@@ -18,6 +18,8 @@ from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 
 RELEASE_COMMITS: Final = {fact.version: fact.checksum for fact in load_release_facts("commit")}
 PREVIOUS_RELEASE: Final = [*RELEASE_COMMITS][-1]
+PREVIOUS_ETCD_TAG: Final = "3.6.17-0"
+"""The etcd that the previous release gives a new cluster."""
 RELEASED_ETCD_IMAGE: Final = "registry.k8s.io/etcd:3.5.15-0"
 """The etcd that releases up to 0.10 chose for ``make_spec_data``, which is kubeadm's default."""
 PARTS = ("bundlegen", "docs", "examples", "templates", "setup.cfg")  # A release finds its data next to setup.cfg.

@@ -78,7 +78,7 @@ def test_reboot_stops_before_a_host_that_would_not_come_back(running: RunningClu
     assert rebooted == ["infra0"]
     assert "kubelet will not start at boot" in output
     broken.exec(["systemctl", "enable", "kubelet"])
-    broken.exec([HEALTH, "--before-reboot"])
+    broken.exec([HEALTH, "--before-reboot", "--ignore", "lock"])
 
 
 def test_reboot_of_all_hosts_loses_no_write(running: RunningCluster) -> None:

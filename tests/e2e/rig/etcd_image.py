@@ -18,6 +18,7 @@ from bundlegen.images.contents import ImageError
 from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.upstream import get_default_version
 from tests.e2e.rig import cache, images
+from tests.older import PREVIOUS_ETCD_TAG
 
 VARIABLE = "BUNDLEGEN_E2E_ETCD_ARCHIVE"
 TOOLS = ("etcd", "etcdctl", "etcdutl")
@@ -107,7 +108,8 @@ def name_default_image(name: str) -> str:
 def archive(name: str, suite: str = images.ETCD_SUITE) -> Path:
     """Return an archive of the etcd image under test.
 
-    It also has the tag that a new cluster gets. A chosen image keeps its own tag instead, for ``add_image_tag``.
+    It also has the tags that a new cluster gets from this release and from the previous one. A chosen image keeps its
+    own tag instead, for ``add_image_tag``.
 
     Args:
         name: The image name that the hosts expect.
@@ -115,7 +117,9 @@ def archive(name: str, suite: str = images.ETCD_SUITE) -> Path:
     """
     image = find_chosen_image()
     if image is None:
-        return images.etcd_archive(name, suite, name_default_image(name))
+        return images.etcd_archive(
+            name, suite, name_default_image(name), f"{name.rpartition(':')[0]}:{PREVIOUS_ETCD_TAG}"
+        )
     names = sorted({name, f"{name.rpartition(':')[0]}:{image.tag}"})
     recipe = [image.sha256, names, Path(__file__).read_text()]
     directory = cache.made_once("etcd-archive", recipe, lambda target: _rename(image.path, names, target / "image.tar"))
