@@ -24,9 +24,11 @@ from bundlegen.system.prose import mark_command
 
 def complete_request(plan: Plan, history: History, settings: BuildSettings, *, is_signed: bool) -> Request:
     """Return the request of ``plan`` with its signature, and with the signer that earlier golden images require."""
+    # --change rebuilds a recorded change with its recorded options.
     if settings.change is not None:
         return plan.request
     request = plan.request.model_copy(update={"signed": is_signed})
+    # Only a base bundle inherits a signer, and only if the user has neither named one nor waived it.
     if settings.allow_unsigned or not request.base or request.signer or plan.cluster.trust is not None:
         return request
     existing = plan.existing_entry
@@ -60,16 +62,17 @@ def find_unencrypted_ca_key(plan: BuildPlan) -> ConflictError | None:
     if not is_required or plan.inputs.has_only_history:
         return None
     try:
-        signer = load_active_cas(plan).signer
+        ca = load_active_cas(plan).signer
     except MissingPassphraseError:
-        return None
-    if signer is None:
+        return None  # What needs a passphrase is encrypted.
+    if ca is None:
+        # The build will create the CA, and each of these makes it encrypt the key.
         if pki.encrypt_ca_key or get_passphrases().encrypts_new_key or generated_ca.find_encrypted_ca_dir(store):
             return None
         remedy = "set pki.encryptCaKey: true for a new CA with an encrypted key"
-    elif signer.is_encrypted:
+    elif ca.is_encrypted:
         return None
-    elif signer.is_external:
+    elif ca.is_external:
         command = mark_command("openssl pkey -aes256 -in ca.key -out ca-encrypted.key")
         remedy = f"set pki.ca.key to an encrypted copy: {command}"
     else:

@@ -65,6 +65,7 @@ def publish_change(staging: StagingDirectory, plan: BuildPlan, entry: HistoryEnt
         ticket_archive.require_free_paths(archive, earlier_archive)
         if new_entry is not None:
             store.append_history(*plan.amendment.withdrawals, new_entry)
+        # The rebuild of an earlier change must not bring back the key of an earlier CA.
         signing_keys.publish_public_key(store.path, store.load_history().changes[-1].signing_key or entry.signing_key)
         ticket_archive.remove_archive(earlier_archive)
         written = staging.publish(inventory)
@@ -80,6 +81,7 @@ def _select_new_entry(plan: BuildPlan, entry: HistoryEntry) -> HistoryEntry | No
         return entry
     # The original time decides whether a repeated command creates another change.
     entry_with_original_time = entry.model_copy(update={"time": existing.time})
+    # Another version has built the change, and this one builds the same change with other bytes.
     if entry.earlier_builds and regeneration.is_regeneration(existing, entry.request):
         return entry_with_original_time
     if entry_with_original_time == existing:
@@ -89,6 +91,7 @@ def _select_new_entry(plan: BuildPlan, entry: HistoryEntry) -> HistoryEntry | No
     changed_hosts = [
         host for host, bundle in entry.hosts.items() if bundle.payload_digest != existing.hosts[host].payload_digest
     ]
+    # The hosts get the same files, and the directory must stay as it is, so the history needs no new entry.
     if not changed_hosts and not repetition.may_replace_files(plan):
         return None
     repetition.require_harmless_difference(plan, existing, changed_hosts)

@@ -1,4 +1,7 @@
-"""The unlock codes with which a build seals its bundles. Only a change that is new or newly sealed creates any."""
+"""The unlock codes with which a build seals its bundles. Only a change that is new or newly sealed creates any.
+
+A host can have several codes over time. Each is known by a *number*: that of the change which first used it.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +20,17 @@ from bundlegen.system.text import truncate_list
 
 
 def find_hosts_with_lost_code(plan: Plan, store: Path) -> frozenset[str]:
-    """Return the hosts that get a new code, because their current one is missing or damaged."""
+    """Return the hosts that get a new code, because their current one is missing or damaged.
+
+    A code that no build has used, and that has no file, is merely still to be created. A host that an earlier build of
+    this same change has sealed cannot get a new one, so :func:`require_original_codes` refuses instead.
+    """
     if not os.path.lexists(store / STORE_JSON):
         # A preview may have only a copy of the history, which says nothing about the codes in the real store.
         return frozenset()
     recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
     numbers = {host: number for host, number in choose_code_numbers(plan).items() if host not in recorded}
-    used = {code for build in plan.prior_history.builds for code in build.code_numbers.items()}
+    used = {(host, number) for build in plan.prior_history.builds for host, number in build.code_numbers.items()}
     lost = (
         host
         for host in numbers.keys() - unlock_codes.read_unlock_codes(store, numbers).keys()
@@ -37,6 +44,7 @@ def require_original_codes(plan: Plan, history: History, store: Path) -> None:
     recorded = {} if plan.existing_entry is None else plan.existing_entry.code_numbers
     numbers = choose_code_numbers(plan)
     if plan.outcome.may_issue:
+        # The build creates the other codes.
         numbers = {host: number for host, number in numbers.items() if recorded.get(host) == number}
     codes = unlock_codes.read_unlock_codes(store, numbers)
     if hosts := [host for host in numbers if host not in codes]:
